@@ -1,4 +1,4 @@
-"""hadelect: keeps exactly one scheduler running on one of a few central managers."""
+"""hadelect keeps exactly one batch scheduler running on one of a few head nodes."""
 
 from hadelect import build
 

@@ -1,21 +1,23 @@
-"""Which build this is: the release, or the commit before it from which this code comes.
+"""Finds the version of the running code: a release, or a commit before the next release.
 
-The running code is named correctly, even in a clone that was pulled and not installed again.
-This module does not run git: it reads some small files, once per process.
+The version is correct even in a clone that was pulled and not installed again. This module does not
+run git. It reads some small files, once per process.
 """
 
 import os
 import time
 
-RELEASE = "0.4.0"  # The next release, until its commit has the tag v0.4.0.
+RELEASE = "0.4.0"  # This is the next release, until a commit has the tag v0.4.0.
 ARCHIVED = "$Format:%ct %H %D$"  # `git archive` writes time, hash and tags here (.gitattributes).
-NOTED = "built_from"  # Beside this file: the same, from scripts/built-from, at each build.
+# At each build, scripts/built-from writes the time, the hash and the tags into a file with this
+# name, beside this module.
+NOTED = "built_from"
 
 
 def version() -> str:
-    """The version in PEP 440's form, so that later builds sort behind earlier ones.
+    """Return hadelect's version, for example 0.2.0 or 0.2.0.dev202612201253+gdd96e79.
 
-    For example 0.2.0.dev202612201253+gdd96e79.
+    The version has the form of PEP 440, so that a later build sorts after an earlier one.
     """
     here = os.path.dirname(os.path.abspath(__file__))
     noted = _read(here, NOTED) or ARCHIVED
@@ -31,7 +33,10 @@ def version() -> str:
 
 
 def _checked_out(git: str) -> str:
-    """The commit of a clone or worktree; "" = there is none, or this user cannot read it."""
+    """Return the hash of the commit that is checked out, given the path of a clone's `.git`.
+
+    Return "" if there is no clone or worktree, or if this user cannot read it.
+    """
     elsewhere = _read(git).removeprefix("gitdir: ")  # In a worktree .git is a file.
     git = os.path.join(os.path.dirname(git), elsewhere) if elsewhere else git
     head = _read(git, "HEAD")
@@ -44,6 +49,7 @@ def _checked_out(git: str) -> str:
 
 
 def _read(*path: str) -> str:
+    """Return the stripped text of the file at this path, or "" if the file cannot be read."""
     try:
         with open(os.path.join(*path), encoding="utf-8") as file:
             return file.read().strip()

@@ -1,18 +1,22 @@
-"""The daemon: `python -m hadelect.daemon ARGS`, a child of the supervisor. It puts all parts
-together.
+"""The main program of HAD's daemon, `python -m hadelect.daemon ARGS`, which the supervisor starts.
 
-1. Everything that an operator must put right stops the start: all problems at once, one line
-   each, exit code 78 (75 if they may pass by themselves).
-2. Our own bug ends this process at once; the supervisor makes that safe.
+This file runs one Member, and handles the signals and the exit of the process.
+
+1. A problem that an operator must repair prevents the start. All problems are printed at once, one
+   on each line. The exit code is 78, or 75 if the problems may go away by themselves.
+2. A bug of hadelect makes this process exit at once. That is safe, because the supervisor then
+   kills the scheduler.
 3. Once the member runs, the event loop touches no file and no resolver.
-4. The end waits for no hung disk, resolver, client or reader of stderr. It calls os._exit as
-   soon as the last messages are out or their time is over.
+4. The exit waits for no hung disk, resolver, client or reader of stderr. The process calls os._exit
+   as soon as the last messages are sent, or their time limit has passed.
 """
 
 import gc
 
 if __name__ == "__main__":
-    gc.disable()  # Imports stay in memory: searching them for garbage costs a tenth of the start.
+    # Imported modules stay in memory anyway. Searching them for garbage would take a tenth of the
+    # start-up time.
+    gc.disable()
 
 import asyncio
 import contextlib
@@ -42,10 +46,18 @@ from hadelect.supervisor.death_watch import LifeMutex
 from hadelect.supervisor.linux import Notifier
 
 PASSING = LOST = 75  # EX_TEMPFAIL: no name server answers, or the supervisor is gone.
-STOP_SECONDS = 30.0  # Plus the time of scheduler and hooks; then a clean stop is given up.
-LAST_WORDS_SECONDS = 0.5  # For Resign, the clean record and Goodbye, without a supervisor.
-RESPITE_SECONDS = 0.05  # For a successor on this same machine, before this member shuts down.
-ONE_SIGNAL_SECONDS = 1.0  # The process group and the supervisor may both send us the same signal.
+# A clean stop is abandoned after this time, plus the time limits of the scheduler's stop and of the
+# hooks.
+STOP_SECONDS = 30.0
+# After the loss of the supervisor, the daemon has this long to resign, to write its record and to
+# say goodbye.
+LAST_WORDS_SECONDS = 0.5
+# A leader that stops leaves the CPU to a successor on the same machine for this long, before it
+# closes its parts.
+RESPITE_SECONDS = 0.05
+# Two signals within this time are taken for one. The daemon may get the same signal through its
+# process group and from the supervisor.
+ONE_SIGNAL_SECONDS = 1.0
 
 
 def main(argv: list[str]) -> NoReturn:
@@ -61,11 +73,15 @@ def main(argv: list[str]) -> NoReturn:
     me = prepared.config.me
     process = Process(prepared, fd, lambda: read_again(arguments, me))
     loop.run_until_complete(process.live(stand_in.command_for(arguments, me.name)))
-    os._exit(BUG)  # Not reached: live() ends the process.
+    os._exit(BUG)  # This line is not reached, because live() exits the process.
 
 
 def get_ready(arguments: Arguments) -> tuple[Prepared, int]:
-    """With the supervisor's socket. Raises UsageError; a mistake ends this process."""
+    """Load and check the configuration, and open the member's files and ports.
+
+    Return what was opened, and the descriptor of the socket to the supervisor. If the configuration
+    cannot be used, print the problems and exit. Raises UsageError if there is no supervisor.
+    """
     path, sets = arguments.config, arguments.sets
     try:
         config = load(path, sets, port=arguments.port, member=arguments.member)
@@ -85,7 +101,10 @@ def read_again(arguments: Arguments, running: Address) -> Config:
 
 
 def supervisor_fd() -> int:
-    """The descriptor of the supervisor's socket. Raises UsageError."""
+    """Return the descriptor of the socket that the supervisor has passed to this process.
+
+    Raises UsageError if no supervisor has started this process.
+    """
     fd = os.environ.pop("HADELECT_SUPERVISOR_FD", "")
     if not fd.isdecimal():
         raise UsageError(f"the daemon has no supervisor; start it with `{HADELECT} had`")
@@ -93,7 +112,7 @@ def supervisor_fd() -> int:
 
 
 class Process:
-    """The member, and what belongs to its process: signals, the supervisor, the end."""
+    """A Process runs one member, and handles signals, the loss of the supervisor and the exit."""
 
     def __init__(self, prepared: Prepared, fd: int, read: Callable[[], Config]) -> None:
         self._loop = asyncio.get_event_loop()
@@ -103,11 +122,18 @@ class Process:
         self._read = read
         self._life = LifeMutex(fd)
         self._asked_at: float | None = None
-        self._led = False  # It was leading when it was asked to stop.
+        self._led = False  # _led is true if the member was the leader when it was asked to stop.
         self._member: Member | None = None
-        self._is_lost = False  # The supervisor is gone, or the two do not understand each other.
+        # _is_lost is true if the supervisor is gone, or if it and the daemon do not understand each
+        # other.
+        self._is_lost = False
 
     async def live(self, stand_in_command: tuple[str, ...]) -> NoReturn:
+        """Start the member, run it until it has stopped, and then exit this process.
+
+        `stand_in_command` starts a temporary replication daemon, in case the leader needs one for
+        its last copy.
+        """
         self._loop.set_exception_handler(self._unexpected)
         deps = MemberDeps(self._crashed, self._systemd, read=self._read, stand_in=stand_in_command)
         member = self._member = Member(self._prepared, deps)
@@ -123,7 +149,9 @@ class Process:
         self._listen_to_signals()
         self._say_start(member)
         member.boot(supervisor)
-        gc.freeze()  # Never search the present objects for garbage: that would cause long pauses.
+        # The objects that exist by now are never searched for garbage, because that search would
+        # cause long pauses.
+        gc.freeze()
         gc.enable()
         code = await self._run(member)
         if self._led:
@@ -147,7 +175,7 @@ class Process:
         for warning in self._prepared.config.warnings:
             member.note(warning, warning=True)
 
-    # --- signals -------------------------------------------------------------------------------
+    # --- Signals ---
 
     def _listen_to_signals(self) -> None:
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT):
@@ -156,6 +184,10 @@ class Process:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGHUP})  # The supervisor blocked it.
 
     def _on_stop(self, name: str) -> None:
+        """Begin a clean stop because of the signal `name`.
+
+        If another such signal comes more than ONE_SIGNAL_SECONDS later, exit without a clean stop.
+        """
         assert self._member is not None
         now = self._loop.time()
         if self._asked_at is None:
@@ -173,17 +205,21 @@ class Process:
         assert self._member is not None
         self._member.reload("SIGHUP")
 
-    # --- the end of the process ----------------------------------------------------------------
+    # --- The exit of the process ---
 
     def _give_up(self, because: str) -> NoReturn:
-        """End without a clean stop: the supervisor kills the tree and sends the death notice."""
+        """Exit without a clean stop.
+
+        The supervisor then kills the scheduler's process tree, and tells the other members.
+        """
         self._last_words(f"ends without a clean stop: {because}")
         end(1)
 
     def _lost(self) -> None:
-        """The supervisor is gone: resign, tell all members, then end.
+        """Handle the loss of the supervisor: resign, tell the other members, and exit.
 
-        Its tree is verified dead, or it is unknown to this process and ends at its deadline.
+        At this point, the scheduler's process tree is verified to be dead. Or else this process
+        does not know the process tree, which is then killed at its deadline.
         """
         assert self._member is not None
         self._is_lost = True
@@ -192,20 +228,24 @@ class Process:
         self._loop.call_later(LAST_WORDS_SECONDS, end, LOST)
 
     def _refused(self, because: str) -> NoReturn:
-        if self._prepared.config.log.path is not None:  # Otherwise stderr would show it twice.
+        """Report problems that an operator must repair, one on each line, and exit with 78."""
+        # Without a log file, stderr would show the problems twice.
+        if self._prepared.config.log.path is not None:
             self._last_words("; ".join(because.splitlines()))
         refused_start.note(self._prepared.config.state_dir, because.splitlines())
         refuse(because.splitlines())
 
     def _hang_up(self) -> None:
-        """Tell the supervisor that this process ends, by closing its socket. It then ends our tree
-        and sends the death notice. This comes before any text is written, because a disk may delay
-        that.
+        """Close the socket to the supervisor, which tells the supervisor that this process exits.
+
+        The supervisor then kills the scheduler's process tree, and tells the other members. Call
+        this before writing any text, because a slow disk may delay the writing.
         """
         with contextlib.suppress(OSError), socket.socket(fileno=os.dup(self._fd)) as supervisor:
             supervisor.shutdown(socket.SHUT_RDWR)
 
     def _crashed(self) -> NoReturn:
+        """Report the exception that is being handled as a bug of hadelect, and exit with 70."""
         words = traceback.format_exc()
         self._hang_up()
         to_stderr(words)
@@ -213,6 +253,7 @@ class Process:
         end(BUG)
 
     def _unexpected(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+        """Handle an exception that the event loop has caught. Exit if it is a bug of hadelect."""
         if (error := bug_in(context)) is None:
             if self._member is not None:
                 words = f"{context.get('message')}: {context.get('exception')!r}"

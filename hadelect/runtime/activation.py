@@ -1,7 +1,8 @@
-"""Whether this member is active. `hadelect activate` and `hadelect deactivate` change that.
+"""Stores whether this member is active. `hadelect activate` and `hadelect deactivate` change that.
 
-`activate` makes every head node WAITING. The one with the state goes on to CUTTING_OVER. When its
-scheduler serves, all become ACTIVE. If it does not, that head node is WAITING again.
+`activate` first puts every head node into the stage WAITING. The head node that has the scheduler's
+state goes on to CUTTING_OVER. When its scheduler serves users, all members become ACTIVE. If the
+scheduler does not serve, that head node goes back to WAITING.
 
 1. The stage is in the file `activation.json` in HAD_STATE_DIR. A member without that file is
    active, so a pool that is started with `systemctl` needs neither command.
@@ -31,25 +32,33 @@ FILE = "activation.json"
 ADOPT_AT_START = "replication.adopt"
 FORMAT = 1
 LONGEST_NAME = 300
-LATEST = 253_402_300_799  # The end of the year 9999.
+LATEST = 253_402_300_799  # This is the end of the year 9999, in seconds since 1970.
 
 
 class Stage(Enum):
+    """A Stage says how far `hadelect activate` or `hadelect deactivate` has got on a member."""
+
     ACTIVE = "active"
-    WAITING = "waiting"  # It votes, but it does not lead before the cut-over has succeeded.
-    CUTTING_OVER = "cutting_over"  # Only this member leads. It may still go back.
-    DEACTIVATED = "deactivated"  # It neither leads nor votes.
+    # A WAITING member votes, but does not lead before the cut-over has succeeded.
+    WAITING = "waiting"
+    # During the cut-over, only this member leads. It may still go back to WAITING.
+    CUTTING_OVER = "cutting_over"
+    DEACTIVATED = "deactivated"  # The member neither leads nor votes.
 
 
 @frozen_struct
 class Activation:
+    """An Activation holds a member's stage of activation, as it is stored and sent."""
+
     stage: Stage = Stage.ACTIVE
-    # If it is deactivated, `home` is the only member that may start the scheduler's own unit.
+    # In the stage DEACTIVATED, `home` is the only member that may start the scheduler's own unit.
     home: str = ""
-    # If it waits, this is when its own files last changed, in seconds since 1970. 0 means none.
+    # In the stage WAITING, `state_changed` is when the scheduler's files on this member last
+    # changed, in seconds since 1970. It is 0 if there are no files.
     state_changed: int = 0
 
     def event(self) -> ActivationChanged:
+        """Return the event that tells the core whether this stage forbids leading, and why."""
         if self.stage is Stage.WAITING:
             return ActivationChanged(
                 f"it waits for the cut-over: run `{HADELECT} activate` where the scheduler runs,"
@@ -70,7 +79,11 @@ class Activation:
 
 
 def from_wire(sent: pb.Activation) -> Activation:
-    """A member of an earlier release sends none, and is active. An unknown stage does not lead."""
+    """Turn a received protobuf message into an Activation.
+
+    A member of an earlier release sends no stage, and is ACTIVE. An unknown stage becomes WAITING,
+    which forbids leading.
+    """
     stages = {pb.Activation.Stage.Value(f"STAGE_{stage.name}"): stage for stage in Stage}
     return _checked(stages.get(sent.stage, Stage.WAITING), sent.home, sent.state_changed)
 
@@ -80,7 +93,10 @@ def _checked(stage: Stage, home: str, state_changed: int) -> Activation:
 
 
 def read(state_dir: Path) -> Activation:
-    """A file that cannot be understood keeps this member from leading."""
+    """Return the stage of activation that is stored in `state_dir`.
+
+    Without a file, the member is ACTIVE. A damaged file gives WAITING, which forbids leading.
+    """
     try:
         stored = json.loads((state_dir / FILE).read_bytes())
         if stored["format"] == FORMAT:
@@ -95,7 +111,10 @@ def read(state_dir: Path) -> Activation:
 
 
 def write(state_dir: Path, activation: Activation) -> None:
-    """It is on disk when this returns. Raises OSError."""
+    """Store the stage of activation durably in `state_dir`. Raises OSError.
+
+    The stage ACTIVE is stored by deleting the file.
+    """
     path = state_dir / FILE
     if activation.stage is Stage.ACTIVE:
         path.unlink(missing_ok=True)
@@ -114,24 +133,33 @@ def write(state_dir: Path, activation: Activation) -> None:
         os.close(directory)
 
 
-# --- The order to adopt the live files ---
+# --- The order to take this machine's files as the state ---
 #
-# The replication daemon carries it out before it does anything else. An order through its socket
-# could come after it has replaced those files by a copy from an earlier attempt.
+# The order is a file, which the replication daemon reads before it does anything else. An order
+# through the daemon's socket could come too late: the daemon may by then have replaced the files by
+# a copy from an earlier attempt.
 
 
 def order_adoption(state_dir: Path) -> None:
-    """The order counts for the daemon's next start in this boot. Raises OSError."""
+    """Order the replication daemon to take this machine's files as the state, at its next start.
+
+    The order is valid only until this machine reboots. Raises OSError.
+    """
     (state_dir / ADOPT_AT_START).write_text(boot_id())
 
 
 def cancel_adoption(state_dir: Path) -> None:
+    """Withdraw the order that `order_adoption` has left for the replication daemon, if any."""
     with contextlib.suppress(OSError):
         (state_dir / ADOPT_AT_START).unlink()
 
 
 def take_adoption_order(state_dir: Path) -> bool:
-    """Return whether there was an order that counts, and remove it."""
+    """Return whether the replication daemon must take this machine's files as the state.
+
+    That is so if `order_adoption` was called since the last boot, and the member is still WAITING.
+    The order is removed, even if it is not valid.
+    """
     try:
         is_ours = (state_dir / ADOPT_AT_START).read_text(errors="replace") == boot_id()
         (state_dir / ADOPT_AT_START).unlink()
@@ -141,7 +169,7 @@ def take_adoption_order(state_dir: Path) -> bool:
 
 
 class Activator:
-    """Keeps the stage of a running member. Must be created inside a running loop."""
+    """An Activator holds a running member's stage of activation, and changes it on request."""
 
     def __init__(self, driver: Driver, state_dir: Path, found: Activation) -> None:
         self._driver, self._state_dir = driver, state_dir
@@ -149,6 +177,7 @@ class Activator:
         self._turn = asyncio.Lock()
 
     def tell_core(self) -> None:
+        """Tell the core the stage that was found at the start, unless that stage is ACTIVE."""
         if self.current.stage is not Stage.ACTIVE:
             self._driver.hear(self.current.event())
 
@@ -163,7 +192,9 @@ class Activator:
         return pb.CommandReply(ok=not refusal, text=refusal)
 
     async def _change(self, wanted: Activation) -> str:
-        """Return why it was refused, or ""."""
+        """Put the stage `wanted` in force and store it. Return why that failed,
+        or "" on success.
+        """
         me, before = self._driver.rules.me, self.current
         if wanted.home and before.home not in {"", wanted.home}:
             return f"{me} was deactivated in favour of {before.home}"

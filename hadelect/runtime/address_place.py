@@ -20,27 +20,38 @@ FIXED = (
 
 
 class PlaceError(OSError):
-    """This machine cannot take the address. The text has the remedy."""
+    """This machine cannot take the service address. The message includes the remedy."""
 
 
 @frozen_struct
 class Place:
+    """A Place is the network device, and the prefix length, with which the service
+    address is added.
+    """
+
     device: netlink.Device
-    # /32 or /128 if the device has the subnet already. Else the kernel could make it the source of
-    # the machine's connections, or the primary address, whose removal takes the others along.
+    # `prefix` is 32 or 128 if the device has an address in the subnet already. Otherwise the kernel
+    # could make the service address the source of the machine's connections. It could also make it
+    # the primary address, whose removal removes the other addresses too.
     prefix: int
-    is_fixed: bool = False  # Somebody else has added the address, without one of our lifetimes.
+    # `is_fixed` is true if somebody else has added the address, without one of hadelect's
+    # lifetimes.
+    is_fixed: bool = False
 
     @property
     def identity(self) -> tuple[int, bytes, bool]:
-        """If this changes, the address must be added and announced anew."""
+        """Return the values whose change means that the address must be added
+        and announced again.
+        """
         return self.device.index, self.device.hardware, self.is_fixed
 
 
 def place_of(address: ServiceAddress, held: Place | None = None, owner: str = "") -> Place:
-    """Return where the address belongs on this machine. Raises OSError.
+    """Return the network device and the prefix length for the service address on this machine.
 
-    `held` is where the leader has it now. `owner` is the other member whose own address it is.
+    `held` is the place where this machine has the address at present, if it has it. `owner` names
+    the other member that uses the address as its own, if there is one. Raises OSError if this
+    machine cannot take the address.
     """
     devices = {device.index: device for device in netlink.devices()}
     assigned = [one for one in netlink.addresses() if one.ip and one.device in devices]
@@ -58,17 +69,18 @@ def place_of(address: ServiceAddress, held: Place | None = None, owner: str = ""
         raise PlaceError("run hadelect as root, or with CAP_NET_ADMIN and CAP_NET_RAW")
     if held is not None and held.device.name == device.name and not held.is_fixed:
         return Place(device, held.prefix)
-    # Another pool's service address does not count: it may leave, and take the route along.
+    # Another pool's service address is ignored, because it may leave and take the route along.
     fixed = [one for one in assigned if one.is_fixed and one.device == device.index]
     has_subnet = any(_is_in_subnet(address, one) for one in fixed)
     return Place(device, address.interface.max_prefixlen if has_subnet else address.prefix)
 
 
 def _best_of(near: list[tuple[netlink.Device, int]], held: Place | None) -> netlink.Device:
-    """Choose among the devices that are in the subnet, each with the length of its prefix.
+    """Choose the network device for the service address. Raises PlaceError if `near` is empty.
 
-    The address stays on its device while that device works. Otherwise the narrowest subnet wins,
-    as in routing, and then the first device that has a link.
+    `near` holds the devices that are in the address's subnet, each with its prefix length. The
+    address stays on its present device (`held`) while that device is up. Otherwise the narrowest
+    subnet wins, as in routing, and then the first device that has a link.
     """
     if not near:
         raise PlaceError("no device is in its subnet: correct the address, or add `dev NAME` to it")
@@ -94,7 +106,11 @@ def _capabilities() -> int:
 
 
 def protect_later_addresses(address: ServiceAddress, place: Place) -> None:
-    """Let the addresses that the device gets later in the same subnet outlive ours."""
+    """Make sure that removing the service address removes no other address from the device.
+
+    Linux removes the later IPv4 addresses of a subnet together with the first one, unless the
+    device has the setting promote_secondaries. This function turns that setting on.
+    """
     if place.prefix < 32 and address.interface.version == 4 and not place.is_fixed:
         settings = Path("/proc/sys/net/ipv4/conf", place.device.name)
         with contextlib.suppress(OSError):
@@ -102,7 +118,7 @@ def protect_later_addresses(address: ServiceAddress, place: Place) -> None:
 
 
 def trouble_with(address: ServiceAddress) -> str:
-    """Return why this machine cannot take the address and give it back; "" = it can."""
+    """Return why this machine cannot add and remove the service address, or "" if it can."""
     try:
         return in_words(address, PlaceError(FIXED)) if place_of(address).is_fixed else ""
     except OSError as error:
@@ -110,4 +126,5 @@ def trouble_with(address: ServiceAddress) -> str:
 
 
 def in_words(address: ServiceAddress, error: OSError) -> str:
+    """Return the message for an error about the service address, beginning with the address."""
     return f"HAD_SERVICE_ADDRESS {address.interface}: {error.strerror or error}"

@@ -1,4 +1,4 @@
-"""The two clocks: one for decisions, one for people."""
+"""Reads the two clocks: CLOCK_BOOTTIME for decisions, and the wall clock for people."""
 
 import time
 from datetime import UTC, datetime
@@ -7,27 +7,27 @@ from hadelect.core.vocabulary import Millis
 
 
 def boottime_ms() -> Millis:
-    """Whole milliseconds of CLOCK_BOOTTIME, rounded down: the only clock for decisions."""
+    """Return the whole milliseconds since the boot. Decisions use no other clock."""
     return Millis(time.clock_gettime_ns(time.CLOCK_BOOTTIME) // 1_000_000)
 
 
 def wall_clock() -> str:
-    """The present time in UTC. For people only: no decision may use it."""
+    """Return the present time in UTC, as text for people. No decision may use this time."""
     return stamp(datetime.now(UTC))
 
 
 def stamp(at: datetime) -> str:
-    """The time format of history and log: 2026-01-01T00:00:00.000Z, in UTC."""
+    """Format a UTC time as the history and the log show it: 2026-01-01T00:00:00.000Z."""
     return at.strftime("%Y-%m-%dT%H:%M:%S.%f")[:-3] + "Z"
 
 
 def stamp_at(seconds: float) -> str:
-    """The same for seconds since 1970."""
+    """Format seconds since 1970 as the history and the log show a time, in UTC."""
     return stamp(datetime.fromtimestamp(seconds, UTC))
 
 
 def seconds_of(text: str) -> float | None:
-    """The reverse of `stamp_at`; None = the text is no time."""
+    """Convert an ISO 8601 time to seconds since 1970. Return None if the text is no time."""
     try:
         return datetime.fromisoformat(text).timestamp()
     except (ValueError, OverflowError):

@@ -1,14 +1,16 @@
-"""The one list of checks for a configuration that has loaded, and what each finding refuses.
+"""The one list of checks for a configuration that has loaded, and what each failed check prevents.
 
-`check config` runs the whole list. `hadelect had` runs the checks that refuse its start. Where only
-an act is refused, the part that would do the act calls the same function, and again while it runs.
+`hadelect check config` runs the whole list. `hadelect had` runs only the checks that prevent its
+start. Some checks prevent a single act, such as a planned move. The part that would do this act
+calls the same function, and calls it again while it runs.
 
-1. A check changes nothing, and takes no lock and no port: it may run beside a running member.
-   So only a real start finds a port that is in use.
-2. A check may refuse a start only if earlier releases did not start either. A new check refuses
+1. A check changes nothing, and takes no lock and no port, because it may run beside a running
+   member. So only a real start finds a port that is in use.
+2. A check may prevent a start only if earlier releases did not start either. A new check prevents
    only the act that would do harm.
 
-Mistakes in the files themselves come first (config/checks.py). Each of them refuses every start.
+Mistakes in the files themselves are found earlier (config/checks.py).
+Each of them prevents every start.
 """
 
 import errno
@@ -38,7 +40,10 @@ from hadelect.schedulers.table import background_warnings, program_of, service_o
 
 
 class Refusal(Enum):
-    """What the daemons refuse because of an error. The gravest comes first."""
+    """A Refusal says what the daemons would refuse to do because a check has failed.
+
+    The gravest refusal comes first.
+    """
 
     HAD_START = "hadelect had would not start"
     REPLICATION_START = "hadelect had would start, but hadelect replication would not"
@@ -49,53 +54,74 @@ class Refusal(Enum):
 
 
 class CheckError(Exception):
-    """A check has found something. The text is one line with the remedy."""
+    """A check of the configuration has found a problem. The message is one line with the remedy."""
 
 
 class Subject:
-    """A configuration on this machine. It keeps what the checks have read, for later use."""
+    """A Subject is the configuration that is being checked on this machine.
+
+    It also keeps the certificates and the voters' list that the checks have read, for later use.
+    """
 
     def __init__(self, config: Config, store: Store | None = None, *, is_here: bool = True) -> None:
-        """Only the daemon has an open `store`. `is_here`: the member runs on this machine."""
+        """Prepare `config` for the checks.
+
+        Only the daemon passes its open `store`. `is_here` says that the configured member runs on
+        this machine.
+        """
         self.config = config
         self.is_here = is_here
         self._store = store
-        self.key_pairs: dict[str, tls.KeyPair] = {}  # The accepted ones, by the name of the host.
-        self.membership: Membership | None = None  # None means that the list in force is unknown.
+        # key_pairs maps a host name to its certificate and key, if these have passed their check.
+        self.key_pairs: dict[str, tls.KeyPair] = {}
+        # `membership` is None while the voters' list in force is unknown.
+        self.membership: Membership | None = None
 
     @cached_property
     def addresses(self) -> dict[str, frozenset[str]]:
-        """Return the addresses of each host name in the lists that resolves in time."""
+        """Return the IP addresses of each configured host name that resolves in time."""
         daemons = self.config.replication.daemons if self.config.replication else ()
         hosts = {entry.host for entry in (*self.config.voters, *daemons)}
         return resolve_within_limit(host for host in hosts if not is_literal(host))
 
     def read_membership(self) -> None:
-        """Raises StoreError."""
+        """Read the voters' list in force from the disk into `membership`.
+
+        Raises StoreError if the record is damaged, or if this member must not start with that list.
+        """
         config = self.config
         store = self._store or preview(config.state_dir, proposed(config))
         self.membership = in_force(config, store)
 
 
-Find = Callable[[Subject], Iterable[str]]  # It may also raise CheckError, StoreError or TlsError.
+# A Find returns the problems that it has found. It may also raise CheckError, StoreError or
+# TlsError.
+Find = Callable[[Subject], Iterable[str]]
 
 
 @frozen_struct
 class Check:
+    """A Check is a function that finds problems, and what the daemons refuse if it finds one."""
+
     find: Find
-    refusal: Refusal | None = None  # None means that the findings are only warnings.
+    refusal: Refusal | None = None  # `refusal` is None if the findings are only warnings.
 
 
 @frozen_struct
 class Finding:
-    error: Exception  # Its cause tells whether the problem may pass by itself.
+    """A Finding is one problem that a check has found, and what the daemons refuse
+    because of it.
+    """
+
+    error: Exception  # The cause of `error` tells whether the problem is temporary.
     refusal: Refusal | None
 
 
 def findings(subject: Subject, among: Iterable[Check]) -> list[Finding]:
-    """Run all these checks. They read files and resolve names, so keep them off the event loop.
+    """Run the checks in `among`, and return the problems that they find. Raises OSError.
 
-    If two checks find the same, only the first one reports it. Raises OSError.
+    If two checks find the same problem, only the first one reports it. The checks read files and
+    resolve names, so do not call this on the event loop.
     """
     found: dict[str, Finding] = {}
     for check in among:
@@ -112,13 +138,14 @@ def findings(subject: Subject, among: Iterable[Check]) -> list[Finding]:
 
 
 def record(subject: Subject) -> Iterable[str]:
-    """The record must be whole, and its voters' list must allow this member to run."""
+    """Check that the member's record is intact, and that its voters' list lets this member run."""
     if subject.is_here:
         subject.read_membership()
     return ()
 
 
 def certificate(subject: Subject) -> Iterable[str]:
+    """Check that HAD can use its TLS certificate and key, if the configuration has any."""
     config, known = subject.config, subject.membership
     alone = not known.addresses if known else len(config.voters) == 1
     return _try_certificate(subject, config.me.host, alone=alone)
@@ -146,7 +173,10 @@ def http_address(subject: Subject) -> Iterable[str]:
 
 
 def control_socket(subject: Subject) -> Iterator[str]:
-    """The daemon makes HAD_STATE_DIR, but no other directory."""
+    """Yield a problem if the socket HAD_CONTROL_SOCKET could not be created.
+
+    The socket's directory must exist, because the daemon creates no directory except HAD_STATE_DIR.
+    """
     path, made = subject.config.control_socket, subject.config.state_dir
     if subject.is_here and path.is_dir():
         yield f"HAD_CONTROL_SOCKET: {path} is a directory; name a socket in it"
@@ -197,7 +227,10 @@ def unusable_history(path: Path, error: OSError) -> str:
 
 
 def _append_error(path: Path) -> OSError | None:
-    """Try a file that exists. A pipe or a device is not opened, because its reader would notice."""
+    """Return the error from opening an existing file for appending, or None if there is no error.
+
+    A pipe or a device is not opened, because its reader would notice that.
+    """
     try:
         if path.is_file() or path.is_dir():
             os.close(os.open(path, os.O_WRONLY | os.O_APPEND | os.O_CLOEXEC))
@@ -207,6 +240,9 @@ def _append_error(path: Path) -> OSError | None:
 
 
 def _foreign_address(subject: Subject, name: str, at: tuple[str, int] | None) -> Iterator[str]:
+    """Yield a problem if `at`, the value of the variable `name`, is no IP address
+    of this machine.
+    """
     if at is None or not is_literal(at[0]) or not subject.is_here:
         return
     host, port = at
@@ -222,15 +258,20 @@ def _foreign_address(subject: Subject, name: str, at: tuple[str, int] | None) ->
 
 
 def one_member_twice(subject: Subject) -> Iterator[str]:
-    """The daemon finds this in the handshake, and refuses that connection."""
+    """Yield a problem if two entries in the lists of members lead to the same machine and port.
+
+    A running daemon notices this in the handshake, and refuses that connection.
+    """
     found = {name.lower(): ips for name, ips in subject.addresses.items()}
     if pair := same_member(subject.config.voters, found):
         yield f"HAD_LIST: {'; '.join(checks.double(*pair))}"
 
 
 def unknown_names(subject: Subject) -> Iterator[str]:
-    """For a member that starts, such a peer is only down. Here it is more often a typing error,
-    which would stay in the list in force.
+    """Yield a warning for each other member whose host name does not resolve on this machine.
+
+    A starting member takes such a peer to be down. But the cause is more often a typing error,
+    which would then stay in the voters' list in force.
     """
     config = subject.config
     names = {entry.host for entry in config.voters if not is_literal(entry.host)}
@@ -243,6 +284,7 @@ def unknown_names(subject: Subject) -> Iterator[str]:
 
 
 def address_of_a_member(subject: Subject) -> Iterator[str]:
+    """Yield a problem if HAD_SERVICE_ADDRESS is the own address of one of the pool's machines."""
     config = subject.config
     if (address := config.service_address) is None:
         return
@@ -257,7 +299,10 @@ def address_of_a_member(subject: Subject) -> Iterator[str]:
 
 
 def address_trouble(subject: Subject) -> Iterator[str]:
-    """This is only a warning, because the network may be late at a boot."""
+    """Yield a warning if this head node cannot take the service address at present.
+
+    This is only a warning, because the network may come up late at a boot.
+    """
     address = None if subject.config.witness else subject.config.service_address
     if address is not None and (trouble := trouble_with(address)):
         yield trouble
@@ -271,7 +316,10 @@ def certificate_warnings(subject: Subject) -> Iterator[str]:
 
 
 def obstacles_to_serving(subject: Subject) -> Iterable[str]:
-    """These are only warnings here. The daemon finds them too, and its member is then not ready."""
+    """Return warnings about whatever would keep the scheduler from serving users on this machine.
+
+    The daemon finds the same problems, and its member is then not ready.
+    """
     config = subject.config
     is_usable = subject.is_here and not any(wrong_module(config))
     service = service_of(lambda: config) if is_usable else None
@@ -280,7 +328,10 @@ def obstacles_to_serving(subject: Subject) -> Iterable[str]:
 
 
 def conflicts_of_scheduler(subject: Subject) -> Iterable[str]:
-    """These are only warnings, because the pool may have run with them. No daemon looks at them."""
+    """Return warnings about settings in the scheduler's own configuration that break this pool.
+
+    These are only warnings, because the pool may have run with them so far. No daemon checks them.
+    """
     config = subject.config
     return program_of(config.controllee).conflicts(config) if subject.is_here else ()
 
@@ -289,15 +340,18 @@ def conflicts_of_scheduler(subject: Subject) -> Iterable[str]:
 
 
 def state_paths(subject: Subject, spec: ReplicationSpec) -> Iterable[str]:
+    """Return the problems of the paths in STATE_FILE, such as wildcards or mounts inside them."""
     return state_faults.path_faults(spec.roots)
 
 
 def state_of_scheduler(subject: Subject, spec: ReplicationSpec) -> Iterator[str]:
+    """Yield the reasons why the scheduler might start on other files than the replicated state."""
     yield from (mount.fault for mount in bind_mounts(spec.roots))
     yield from scheduler_faults(subject.config.controllee, spec.roots)
 
 
 def state_of_others(subject: Subject, spec: ReplicationSpec) -> Iterable[str]:
+    """Return a warning for each path in STATE_FILE that also has files of other programs."""
     return crowded_state(subject.config.controllee, spec.roots)
 
 
@@ -340,7 +394,8 @@ CHECKS = (
     Check(_if_replicated(state_of_others)),
 )
 HAD_START_CHECKS = tuple(check for check in CHECKS if check.refusal is Refusal.HAD_START)
-# The steps that `init` prints remove the obstacles, such as the scheduler's own unit.
+# `init` and `activate` leave out two checks. The steps that `init` prints remove those obstacles,
+# such as the scheduler's own unit.
 INIT_CHECKS = tuple(
     check for check in CHECKS if check.find not in {obstacles_to_serving, conflicts_of_scheduler}
 )

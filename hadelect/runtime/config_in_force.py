@@ -76,8 +76,8 @@ class ConfigInForce:
     def still_true(self, warnings: Iterable[str]) -> list[str]:
         """Return those warnings about the file that also apply to the pool.
 
-        The warning about only two voters is dropped if the list in force has more voters than the
-        file.
+        The warning about only two voters is dropped if the list in force has more voters
+        than the file.
         """
         is_outdated = len(self.rules.voters) > len(self.facts.file.voters)
         return [
@@ -130,7 +130,7 @@ class ConfigInForce:
 
 
 def same_run(one: Controllee, other: Controllee) -> bool:
-    """Whether both are one run of the scheduler, which still goes on."""
+    """Return whether both values describe the same scheduler process, which still runs."""
     runs = other.state is ControlleeState.RUNNING
     return runs and (one.pid, one.since) == (other.pid, other.since)
 

@@ -1,13 +1,15 @@
-"""The one event loop: take an event, let the core decide, carry out its effects. Only this file
-changes the state.
+"""The daemon's main loop: it takes an event, lets the core decide, and carries out the effects.
 
-1. Events are handled in the order in which they arrive. All effects of one event are carried
-   out before the next event, in the same turn of the loop. Log, history and metrics are told in
-   the next turn, so that messages to peers leave first.
-2. There is one timer. A Tick carries the time at which it was due. If the timer fires late, the
-   driver first reads what waits in the sockets (once, for READ_FIRST seconds): a message from a
-   peer that seems silent may wait there.
-3. An error in this file is our own bug. It ends the daemon; the supervisor makes that safe.
+Only this file replaces the core's state.
+
+1. Events are handled in the order in which they arrive. All effects of one event are carried out
+   before the next event, in the same turn of the event loop. The log, the history and the metrics
+   get the core's reports in the next turn, so that messages to peers are sent first.
+2. The core has one timer. A Tick carries the time at which it was due. If the timer fires late, the
+   driver first reads the sockets once, for READ_FIRST seconds. A message from a peer that seems
+   silent may be waiting there.
+3. An exception in this file is a bug of hadelect, and makes the daemon exit. That is safe, because
+   the supervisor then kills the scheduler.
 """
 
 import asyncio
@@ -35,11 +37,11 @@ from hadelect.core.state import Decision, State
 from hadelect.core.vocabulary import OF_STATE, Millis, Name, Rules
 from hadelect.runtime.clock import boottime_ms
 
-READ_FIRST = 0.010  # Seconds to read what waits in the sockets, before a late Tick.
+READ_FIRST = 0.010  # Before a late Tick, the driver reads the sockets for so many seconds.
 
 
 class Core(Protocol):
-    """`hadelect.core.member`, or a smaller core in a test."""
+    """A Core makes a member's decisions. It is `hadelect.core.member`, except in some tests."""
 
     def boot(
         self, rules: Rules, found: Record | None, same_boot: bool, now: Millis, /
@@ -49,20 +51,30 @@ class Core(Protocol):
 
 
 class PeerPort(Protocol):
+    """A PeerPort sends the core's messages to peers, and can replace the connection to a peer."""
+
     def send(self, to: Name, message: Message) -> None: ...
     def refresh(self, name: Name) -> None: ...
 
 
 class DatagramPort(Protocol):
+    """A DatagramPort sends the core's UDP messages to peers."""
+
     def send(self, effect: effects.SendDatagram) -> None: ...
 
 
 class StorePort(Protocol):
+    """A StorePort writes the member's record to disk in the background.
+
+    It then calls `written` with the record's serial number and an error text,
+    which is "" after a success.
+    """
+
     def persist(self, record: Record, written: Callable[[int, str], None]) -> None: ...
 
 
 class SupervisorPort(Protocol):
-    """Carries out the core's effects on the scheduler; answers with events."""
+    """A SupervisorPort starts and stops the scheduler for the core, and answers with events."""
 
     def start(self, effect: effects.Start) -> None: ...
     def extend(self, effect: effects.Extend) -> None: ...
@@ -74,39 +86,52 @@ class SupervisorPort(Protocol):
 
 
 class ActionPort(Protocol):
-    """Runs commands, or asks the replication daemon; answers with ActionFinished."""
+    """An ActionPort runs the core's actions, and reports the end of each as ActionFinished.
+
+    An action is a hook, a probe, the fence command or a request to the replication daemon.
+    """
 
     def run(self, effect: effects.Run) -> None: ...
     def cancel(self, effect: effects.Cancel) -> None: ...
 
 
 class Observer:
-    """Is told what the core hears and decides. A subclass overrides the methods it needs."""
+    """An Observer is told of the core's events and decisions.
+
+    A subclass overrides the methods that it needs.
+    """
 
     def booted(
         self, rules: Rules, found: Record | None, decision: Decision, *, same_boot: bool
     ) -> None:
-        """Called at the start. `found` is the record that was on disk."""
+        """React to the start of the core. `found` is the record that was on disk,
+        if there was one.
+        """
 
     def hears(self, rules: Rules, state: State, event: Event, now: Millis) -> None:
-        """Called before the core decides."""
+        """React to an event before the core handles it."""
 
     def decided(self, event: Event, decision: Decision) -> None:
-        """Called before the decision is carried out."""
+        """React to a decision of the core before its effects are carried out."""
 
     def emit(self, effect: effects.Emit, operator: str) -> None:
-        """Called with each report for people. `operator`: whose command caused it, or empty."""
+        """React to a report of the core for the log and the history.
+
+        `operator` is the user whose command caused the report, or "" if there is none.
+        """
 
     def stepped(self, old: State, new: State) -> None:
-        """Called after every step."""
+        """React to a step of the core from state `old` to `new`,
+        after its effects are carried out.
+        """
 
     def late(self, seconds: float) -> None:
-        """Called at every wake-up of the core: `seconds` after it was due."""
+        """React to a wake-up of the core by its timer, which came `seconds` after it was due."""
 
 
 @frozen_struct
 class World:
-    """Everything that the effects act on."""
+    """A World holds the parts through which the driver carries out the core's effects."""
 
     peers: PeerPort
     datagrams: DatagramPort
@@ -114,19 +139,23 @@ class World:
     supervisor: SupervisorPort
     observers: Sequence[Observer] = ()
     replication: ActionPort | None = None
-    actions: ActionPort | None = None  # If it is there, it stands in front of the supervisor's.
+    # `actions`, if it is set, gets the hooks and probes instead of `supervisor.actions`.
+    actions: ActionPort | None = None
 
 
 @dataclasses.dataclass(slots=True)
 class Waiting:
-    """An operator's command that has not been answered yet."""
+    """A Waiting holds an operator's command that the core has not answered yet."""
 
     answer: "asyncio.Future[effects.Answer]"
     operator: str
 
 
 class Driver:
-    """Carries out the core's effects: implements `EffectHandler` of hadelect.core.effects."""
+    """A Driver feeds events to the core, holds the core's state, and carries out its effects.
+
+    It implements `EffectHandler` of core/effects.py.
+    """
 
     def __init__(
         self,
@@ -135,9 +164,16 @@ class Driver:
         crashed: Callable[[], None],
         clock: Callable[[], Millis] = boottime_ms,
     ) -> None:
-        """`crashed` is called when a step or an effect has raised; it must end this process."""
-        self.own = self.rules = rules  # Of the file; with what the pool agreed on.
-        self.follow: Callable[[Rules], None] | None = None  # Is told when `rules` change.
+        """Create a driver inside a running event loop.
+
+        `crashed` is called when a step or an effect has raised an exception.
+        It must exit the process.
+        """
+        # `own` holds the rules from this member's file alone. `rules` is `own` with the lists and
+        # the lease that the pool has agreed on.
+        self.own = self.rules = rules
+        # `follow` is called when `rules` change.
+        self.follow: Callable[[Rules], None] | None = None
         self._core = core
         self._crashed = crashed
         self._clock = clock
@@ -145,13 +181,16 @@ class Driver:
         self._inbox: deque[Event] = deque()
         self._busy = False
         self._state: State | None = None
-        self._world: World  # Set by `boot`.
+        self._world: World  # `boot` sets _world.
         self._timer: asyncio.TimerHandle | None = None
-        self._asked = self._due = Millis(0)  # wake_at's last answer; when the timer is due.
+        # _asked is the last answer of `wake_at`. _due is when the timer is due, which is later than
+        # _asked if that answer lay in the past.
+        self._asked = self._due = Millis(0)
         self._reading_first = False
         self._sends_after_write: dict[int, tuple[effects.Send, ...]] = {}
         self._commands: dict[int, Waiting] = {}
-        self._reload_operator = ""  # The operator who asked for the reload that is being reported.
+        # _reload_operator is the user whose reload the core is handling, if any.
+        self._reload_operator = ""
         self._unreported: list[tuple[effects.Emit, str]] = []
         self._next_command = 1
         self._waiters: list[tuple[Callable[[State], bool], asyncio.Future[State]]] = []
@@ -159,7 +198,7 @@ class Driver:
 
     @property
     def state(self) -> State:
-        """A frozen snapshot; any thread may read it."""
+        """Return the core's present state. The state is immutable, so any thread may read it."""
         assert self._state is not None
         return self._state
 
@@ -167,10 +206,14 @@ class Driver:
     def now(self) -> Millis:
         return self._clock()
 
-    # --- in ------------------------------------------------------------------------------------
+    # --- Events for the core ---
 
     def boot(self, world: World, found: Record | None, *, same_boot: bool) -> None:
-        """Start the core. Events that came earlier are handled now."""
+        """Start the core, and then handle the events that have arrived before.
+
+        `found` is the record from the disk. `same_boot` says that it is the newest record that was
+        written since this machine booted.
+        """
         self._world = world
         self._busy = True
         try:
@@ -186,18 +229,22 @@ class Driver:
         self._drain()
 
     def hear(self, event: Event) -> None:
-        """Handle an event at once, or right after the step that is running."""
+        """Let the core handle an event: at once, or right after the step that is running."""
         self._inbox.append(event)
         if not self._busy and self._state is not None:
             self._drain()
 
     def reloaded(self, event: Reloaded, operator: str) -> None:
+        """Tell the core of a reload, so that the resulting reports name this operator."""
         self._reload_operator = operator
         self.hear(event)
         self._reload_operator = ""
 
     async def ask(self, command: Callable[[int], Order], operator: str) -> effects.Answer:
-        """Pass an operator's command to the core, and return its answer."""
+        """Pass an operator's command to the core, and return the core's answer.
+
+        `command` builds the event from the id that the driver chooses for it.
+        """
         number = self._next_command
         self._next_command += 1
         answer: asyncio.Future[effects.Answer] = self._loop.create_future()
@@ -209,7 +256,10 @@ class Driver:
             self._commands.pop(number, None)
 
     async def until(self, condition: Callable[[State], bool]) -> State:
-        """Return the first state for which `holds` is true; the present state counts too."""
+        """Wait until the core's state meets `condition`, and return that state.
+
+        Return at once if the present state meets the condition.
+        """
         if condition(self.state):
             return self.state
         found: asyncio.Future[State] = self._loop.create_future()
@@ -224,13 +274,17 @@ class Driver:
         self.hear(Shutdown(because))
 
     def disk_hangs(self, because: str) -> None:
-        """The running write does not return: drop what waits for it, and tell the core."""
+        """Tell the core that the write of its record has failed, because the disk does not answer.
+
+        The messages that were to be sent after that write are dropped.
+        """
         if self._sends_after_write:
             newest = max(self._sends_after_write)
             self._sends_after_write.clear()
             self.hear(PersistFailed(newest, because))
 
     def _drain(self) -> None:
+        """Handle all queued events, set the timer, and schedule the reports for the observers."""
         self._busy = True
         try:
             while self._inbox:
@@ -261,7 +315,10 @@ class Driver:
                 found.set_result(decision.state)
 
     def _follow_rules(self) -> None:
-        """Before the effects: they may name members that are new."""
+        """Update `rules` from the core's state, and call `follow` if they have changed.
+
+        This must happen before the effects are carried out, because they may name new members.
+        """
         rules = rules_in_force(self.own, self.state)
         if rules is not self.rules:
             changed, self.rules = rules != self.rules, rules
@@ -275,17 +332,19 @@ class Driver:
                 observer.emit(effect, operator)
 
     def _end_if_busy(self) -> None:
-        """If our own bug has stopped a step halfway: pass on the earlier reports, then crash."""
+        """Crash the daemon if an exception has interrupted a step.
+        Pass on earlier reports first.
+        """
         if self._busy:
             self._report()
             self._crashed()
 
-    # --- the timer -----------------------------------------------------------------------------
+    # --- The timer ---
 
     def _arm(self) -> None:
-        """Set the timer to the core's next wake-up.
+        """Set the timer to the time at which the core next wants to be woken.
 
-        If that time has not changed, the timer stays, and so does the time at which it was due.
+        If that time has not changed, leave the timer and its due time as they are.
         """
         if self._reading_first or self.ended.done():
             return
@@ -301,7 +360,7 @@ class Driver:
     def _wake(self) -> None:
         self._timer = None
         late = self._clock() - self._due
-        if late < 0:  # The loop's clock rounds differently from ours.
+        if late < 0:  # The event loop's clock rounds differently from the core's clock.
             self._timer = self._loop.call_later(0.001, self._wake)
             return
         if late > self.rules.stall_ms and not self._reading_first:
@@ -313,7 +372,7 @@ class Driver:
             observer.late(late / 1000)
         self.hear(Tick(self._due))
 
-    # --- out: hadelect.core.effects.EffectHandler -----------------------------------------------
+    # --- The core's effects (EffectHandler) ---
 
     def send(self, effect: effects.Send) -> None:
         self._world.peers.send(effect.to, effect.message)
@@ -349,7 +408,7 @@ class Driver:
 
     def cancel(self, effect: effects.Cancel) -> None:
         actions = self._world.actions or self._world.supervisor.actions
-        actions.cancel(effect)  # Only the one that runs this command reacts.
+        actions.cancel(effect)  # Only the port that runs this action reacts.
         if self._world.replication is not None:
             self._world.replication.cancel(effect)
 
@@ -366,14 +425,18 @@ class Driver:
         if not self.ended.done():
             self.ended.set_result(effect.code)
 
-    # --- the disk's answers --------------------------------------------------------------------
+    # --- The disk's answers ---
 
     def _written_elsewhere(self, serial: int, failed: str) -> None:
-        """Called in the writer's thread."""
+        """Pass the result of a write from the store's thread to the event loop."""
         with contextlib.suppress(RuntimeError):  # The loop is closed: nobody waits for the answer.
             self._loop.call_soon_threadsafe(self._written, serial, failed)
 
     def _written(self, serial: int, failed: str) -> None:
+        """Send the messages that waited for this record, and tell the core that it is on disk.
+
+        If `failed` is not "", drop these messages and tell the core why the write has failed.
+        """
         then = self._sends_after_write.pop(serial, ())
         if failed:
             self.hear(PersistFailed(serial, failed))
@@ -382,18 +445,22 @@ class Driver:
         self.hear(Persisted(serial))
 
 
-# --- The pulse: regular checks, which also prove that the loop runs ---
+# --- The pulse: regular checks, which also prove that the event loop runs ---
 #
-# The checks run when the core is woken anyway, as waking an idle machine costs more than the
-# checks. The pulse has a timer of its own only for a core that sleeps longer.
+# The checks run when the core is woken anyway, because waking an idle machine costs more than the
+# checks do. The pulse needs its own timer only if the core sleeps for longer.
 
 SECONDS = 1.0
-DEAD_AFTER = 3.0  # Seconds without a pulse after which the loop counts as stuck.
-PATIENCE = 1.25  # Pulses without a wake-up of the core; then the pulse's own timer fires.
+DEAD_AFTER = 3.0  # After so many seconds without a pulse, the event loop is taken to be stuck.
+# The pulse's own timer fires after so many intervals without a wake-up of the core.
+PATIENCE = 1.25
 
 
 class Pulse(Observer):
-    """Must be created inside a running loop."""
+    """A Pulse calls `look` about every `seconds`, which also proves that the event loop runs.
+
+    Create it inside a running event loop.
+    """
 
     def __init__(
         self,
@@ -410,11 +477,14 @@ class Pulse(Observer):
 
     @property
     def beats(self) -> bool:
-        """Whether the loop runs. Any thread may ask."""
+        """Return whether the event loop has run in the last DEAD_AFTER seconds, from any thread."""
         return self._loop.time() - self._at < DEAD_AFTER
 
     def beat(self) -> None:
-        """Check now, and regularly from now on. Warn if the loop did not run meanwhile."""
+        """Run the regular checks now, and set the timer for the next ones.
+
+        Warn if the event loop has not run for DEAD_AFTER seconds.
+        """
         self.stop()
         now = self._loop.time()
         if self._timer is not None and now - self._at >= DEAD_AFTER:
@@ -424,13 +494,15 @@ class Pulse(Observer):
             )
         self._at = now
         self._timer = self._loop.call_later(PATIENCE * self._seconds, self.beat)
-        self._loop.call_soon(self._look)  # After the core has handled its Tick.
+        self._loop.call_soon(self._look)  # So the checks run after the core has handled its Tick.
 
     def stop(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
 
     def late(self, seconds: float) -> None:
-        """The core was woken: check if a pulse is due."""
+        """Run the regular checks if they are due. The driver calls this whenever it
+        wakes the core.
+        """
         if self._loop.time() - self._at >= self._seconds:
             self.beat()

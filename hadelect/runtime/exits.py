@@ -1,4 +1,4 @@
-"""How the process of either daemon ends."""
+"""Makes the process of HAD's daemon or of the replication daemon exit, without ever hanging."""
 
 import contextlib
 import os
@@ -11,20 +11,22 @@ from hadelect.config.errors import printable
 
 BUG = 70  # EX_SOFTWARE
 CONFIGURATION = 78  # EX_CONFIG
-STDERR_SECONDS = 0.5  # For stderr to be read.
+STDERR_SECONDS = 0.5  # An exit waits this long for somebody to read stderr.
 
 
 def refuse(problems: Iterable[str], code: int = CONFIGURATION) -> NoReturn:
+    """Print each problem on a line of stderr, and exit this process with `code`."""
     end(code, "".join(f"hadelect: {printable(problem)}\n" for problem in problems))
 
 
 def end(code: int, text: str = "") -> NoReturn:
+    """Write `text` to stderr, and exit this process at once with `code`."""
     to_stderr(text)
     os._exit(code)
 
 
 def to_stderr(text: str) -> None:
-    """Write `text` and everything buffered before it. Give up if nobody reads stderr."""
+    """Write `text` to stderr and flush it. Return after STDERR_SECONDS even if the write blocks."""
 
     def write() -> None:
         with contextlib.suppress(OSError):
@@ -32,12 +34,16 @@ def to_stderr(text: str) -> None:
             sys.stderr.flush()
 
     thread = threading.Thread(target=write, name="stderr", daemon=True)
-    with contextlib.suppress(RuntimeError):  # Too many processes: end without it.
+    with contextlib.suppress(RuntimeError):  # If no thread can be started, the text is not written.
         thread.start()
         thread.join(STDERR_SECONDS)
 
 
 def bug_in(context: Mapping[str, Any]) -> BaseException | None:
-    """Of the errors that no task awaits, only one in a callback is ours. The others are gRPC's."""
+    """Return the exception in an asyncio error context if it is a bug of hadelect, or else None.
+
+    Among the errors that no task awaits, only an error in a callback is hadelect's own. The other
+    errors come from gRPC.
+    """
     error: BaseException | None = context.get("exception")
     return error if "handle" in context and not isinstance(error, BlockingIOError) else None

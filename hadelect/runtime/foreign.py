@@ -1,14 +1,18 @@
-"""Finds schedulers that hadelect does not control: the scheduler's program, run here by hand or
-by its own service, and condor_had at a peer's address.
+"""Finds foreign schedulers, which are schedulers that hadelect does not control.
 
-1. Only processes of our own PID namespace count: those of a container are not ours to judge.
-2. What hadelect has started is never foreign: it has our variables, or is below our supervisor, or
-   is in a cgroup of ours. This includes other members on this machine, and leftovers.
-3. A program that runs all kinds of things (a shell, Python, `sleep`) counts only with the same
-   arguments. A script counts by its own path.
-4. A process counts only if it belongs to root or to the scheduler's user, and if it may use this
-   pool's configuration or state (schedulers/instance.py).
-5. A witness looks, too. It may be the former head node, whose old service is still enabled.
+Somebody may have started the scheduler's program on this machine, by hand or through its own
+service. Or HTCondor's condor_had may run at a peer's address.
+
+1. Only processes in HAD's own PID namespace are examined. The processes of a container are not
+   hadelect's business.
+2. A process that hadelect has started is never foreign. Such a process has hadelect's environment
+   variables, descends from the supervisor, or is in one of hadelect's cgroups. This includes the
+   schedulers of other members on this machine, and leftovers of an earlier run.
+3. A general program, such as a shell, Python or `sleep`, is taken for the scheduler only if it has
+   the same arguments. A script is recognised by its own path.
+4. A process is foreign only if it belongs to root or to the scheduler's user, and if it may use
+   this pool's configuration or state (schedulers/instance.py).
+5. A witness searches, too. It may be a former head node whose old service is still enabled.
 """
 
 import asyncio
@@ -39,12 +43,13 @@ GENERAL = re.compile(
 
 
 def find_foreign(spec: ControlleeSpec, state: Sequence[Path], supervisor: int) -> tuple[int, int]:
-    """Return when the oldest foreign scheduler started (in ticks since boot), and its pid.
+    """Find the oldest scheduler on this machine that hadelect did not start.
 
-    The answer is (0, 0) if there is none. `state` is STATE_FILE, and `supervisor` is the pid of our
-    own supervisor.
+    Return its start time, in ticks since the boot, and its pid. Return (0, 0) if there is none.
+    `state` holds the paths in STATE_FILE, and `supervisor` is the pid of this member's supervisor.
     """
-    if not spec.argv or not spec.argv[0].startswith("/"):  # A witness may have any text there.
+    # A witness's configuration may have any text as the scheduler's command.
+    if not spec.argv or not spec.argv[0].startswith("/"):
         return 0, 0
     program = Program(PoolScheduler(spec, state))
     found = [
@@ -56,7 +61,10 @@ def find_foreign(spec: ControlleeSpec, state: Sequence[Path], supervisor: int) -
 
 
 class Program:
-    """Recognises processes that run this pool's scheduler. It serves for one look at /proc."""
+    """A Program recognises the processes that run this pool's scheduler.
+
+    It caches paths and users, so create a new one for each search of /proc.
+    """
 
     def __init__(self, scheduler: PoolScheduler) -> None:
         self._scheduler = scheduler
@@ -66,7 +74,11 @@ class Program:
         self._is_general = GENERAL.fullmatch(os.path.basename(self._path)) is not None
 
     def is_foreign_in(self, pid: str, supervisor: int) -> bool:
-        """The owner is checked before any path is followed that the process names."""
+        """Return whether the process `pid` runs this pool's scheduler,
+        and hadelect did not start it.
+
+        The owner of the process is checked before any path that the process names is followed.
+        """
         try:
             if not self._has_command(pid) or is_ours(pid, supervisor):
                 return False
@@ -74,7 +86,7 @@ class Program:
             if 0 not in owners and owners.isdisjoint(self._users):
                 return False
             process = _process(pid)
-        except OSError:  # It has ended, is a kernel thread, or we may not see it.
+        except OSError:  # The process has exited, is a kernel thread, or is hidden from this user.
             return False
         if self._interpreter and not self._has_script(process):
             return False
@@ -85,7 +97,10 @@ class Program:
         return self._scheduler.users()
 
     def _has_command(self, pid: str) -> bool:
-        """Of a script, this compares only the file's name. Raises OSError."""
+        """Return whether the process `pid` runs the scheduler's program. Raises OSError.
+
+        If the program is a script, only its interpreter and its file name are compared.
+        """
         running = os.readlink(f"/proc/{pid}/exe").removesuffix(" (deleted)")
         if running != (self._interpreter or self._path):
             return False
@@ -94,11 +109,18 @@ class Program:
         return not self._is_general or _words(pid, "cmdline")[1:] == self._scheduler.argv[1:]
 
     def _scripts_in(self, argv: Sequence[str]) -> list[str]:
-        """The kernel puts the interpreter, and perhaps one option, before the script."""
+        """Return the words of a command line that could be the path of the scheduler's script.
+
+        The kernel puts the interpreter, and perhaps one option, before the script.
+        """
         return [word for word in argv[1:3] if os.path.basename(word) in self._names]
 
     def _has_script(self, process: Process) -> bool:
-        """A shell keeps its script open, which still tells after the script has used `cd`."""
+        """Return whether the process runs the scheduler's script, and not another one of that name.
+
+        A shell keeps its script open, so this works even after the script has
+        changed its directory.
+        """
         named = (
             os.path.realpath(directory / word)
             for word in self._scripts_in(process.argv)
@@ -108,16 +130,18 @@ class Program:
 
 
 def _owners(pid: str) -> set[int]:
-    """Return its real and its effective user. HTCondor's daemons change only the second one."""
+    """Return the real and the effective uid of a process.
+    HTCondor changes only the effective one.
+    """
     line = _read(pid, "status").partition(b"\nUid:")[2]
     return set(map(int, line.split()[:2]))
 
 
 def _process(pid: str) -> Process:
-    """Raises OSError."""
+    """Read the arguments, environment, directories and open files of a process. Raises OSError."""
     pairs = (word.partition("=") for word in _words(pid, "environ"))
     environ = {name: value for name, _, value in pairs}
-    # PWD is the directory of the shell in which it was typed. A daemon leaves that directory.
+    # PWD is the directory in which the command was typed. A daemon leaves that directory.
     directories = (os.readlink(f"/proc/{pid}/cwd"), environ.get("PWD", ""))
     files = []
     for number in os.listdir(f"/proc/{pid}/fd"):
@@ -129,11 +153,14 @@ def _process(pid: str) -> Process:
 
 
 def _words(pid: str, name: str) -> tuple[str, ...]:
+    """Return the strings in the file /proc/`pid`/`name`, which NUL bytes separate."""
     return tuple(map(os.fsdecode, _read(pid, name).split(b"\0")[:-1]))
 
 
 def interpreter_of(path: str) -> str:
-    """The program that runs this script; "" if it is none."""
+    """Return the path of the interpreter of the script at `path`, or "" if the file
+    is no script.
+    """
     try:
         with open(path, "rb") as file:
             first = os.fsdecode(file.read(256).partition(b"\n")[0])
@@ -148,7 +175,11 @@ def interpreter_of(path: str) -> str:
 
 
 def is_ours(pid: str, supervisor: int) -> bool:
-    """Whether hadelect has started it, here or in a container; also if it has just ended."""
+    """Return whether the process `pid` cannot be a foreign scheduler.
+
+    That is so if hadelect has started it, if it is in another PID namespace, or if it has just
+    exited. `supervisor` is the pid of this member's supervisor.
+    """
     try:
         if os.readlink(f"/proc/{pid}/ns/pid") != os.readlink("/proc/self/ns/pid"):
             return True
@@ -171,22 +202,25 @@ def _read(pid: str, name: str) -> bytes:
         return file.read()
 
 
-# --- Looking for it again and again ---
+# --- The regular search ---
 #
-# 1. It counts if two looks have seen it: `slurmctld -V` is over by then.
-# 2. The looks are in a thread that nobody waits for: /proc may hang.
+# 1. A process is reported only after two searches have found it. A short command such as `slurmctld
+#    -V` has exited by then.
+# 2. The search runs in a thread that nobody waits for, because reading /proc may hang.
 
 LOOK_MS = 5_000
-CONFIRM_MS = 1_000  # After something has changed.
+CONFIRM_MS = 1_000  # After a search with a new result, the next search comes sooner.
 
 
 class ForeignWatch:
-    """Must be created inside a running loop."""
+    """A ForeignWatch regularly searches this machine for a scheduler that hadelect
+    did not start.
+    """
 
     def __init__(
         self, config: Callable[[], Config], hear: Callable[[ForeignControllee], None]
     ) -> None:
-        """`hear` is called when such a process has appeared or ended."""
+        """Create the watch. It calls `hear` when a foreign scheduler has appeared or has exited."""
         self._config = config
         self._hear = hear
         self._seen = self._told = (0, 0)
@@ -194,7 +228,7 @@ class ForeignWatch:
         self._looks = False
 
     def look(self) -> None:
-        """Call this every second or so: it looks when it is time."""
+        """Begin a search for a foreign scheduler if one is due. Call this about once a second."""
         if self._looks or boottime_ms() < self._due:
             return
         self._looks = True
@@ -206,7 +240,8 @@ class ForeignWatch:
 
     def _on_looked(self, look: "asyncio.Future[tuple[int, int]]") -> None:
         self._looks = False
-        if look.cancelled() or look.exception():  # No thread, or no descriptor: try again.
+        # The search has failed, for example for lack of a thread or a descriptor.
+        if look.cancelled() or look.exception():
             self._due = boottime_ms() + LOOK_MS
             return
         seen, before = look.result(), self._seen
@@ -218,7 +253,7 @@ class ForeignWatch:
 
     def _in_words(self, pid: int) -> str:
         config = self._config()
-        spec = scheduler_of(config)  # A reload may have removed the program since the look.
+        spec = scheduler_of(config)  # A reload may have removed the program since the search.
         name = PoolScheduler(spec, ()).name if spec.argv else spec.name
         return (
             f"{name} runs on {config.me.name} with pid {pid}, and hadelect did not start it:"
@@ -227,22 +262,31 @@ class ForeignWatch:
 
 
 def scheduler_of(config: Config) -> ControlleeSpec:
+    """Return the description of the scheduler to search for.
+
+    A witness runs no scheduler, but gets the command line that its configuration names.
+    """
     spec = config.controllee
     return replace(spec, argv=config.witnessed_argv) if config.witness else spec
 
 
 # --- The scheduler's own failover at a member's address, such as condor_had ---
 #
-# It elects a leader of its own, whose scheduler may run beside ours: log and status must say so.
+# Such a rival elects a leader of its own, whose scheduler may run beside this pool's scheduler. The
+# log and the status must say so.
 
 
 class RivalWarner(Observer):
-    """Warns when this member begins to lead while such a rival runs at a peer's address."""
+    """A RivalWarner warns when this member begins to lead while condor_had or the like runs
+    on a peer.
+    """
 
     def __init__(
         self, found: Callable[[], Mapping[Name, str]], warn: Callable[[str], None]
     ) -> None:
-        """`found` returns the warning for each peer that has a rival."""
+        """Create the observer. `found` returns a warning for each peer where such
+        a rival answers.
+        """
         self._found = found
         self._warn = warn
 

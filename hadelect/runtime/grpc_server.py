@@ -1,8 +1,8 @@
-"""HAD's gRPC server: Election for members, Control for operators, the standard health service.
+"""HAD's gRPC server, with the services Election (for members), Control (for operators) and health.
 
-There is one server with two entrances, the HAD_LIST port and the Unix socket. Each method
-checks through which one a call came: members must use TCP, commands must use the socket.
-Calls of unknown methods are counted and dropped (transport.py).
+The one server listens at the member's port in HAD_LIST and at the Unix socket. Each method checks
+where a call came from: members must use TCP, and operators' commands must use the socket. A call of
+an unknown method is counted and dropped (net/transport.py).
 """
 
 import asyncio
@@ -28,16 +28,17 @@ from hadelect.runtime.telemetry.metrics import Metrics
 from hadelect.runtime.threads import in_a_daemon_thread
 from hadelect.supervisor.linux import set_timer_slack
 
-# gRPC starts its threads with its first server. After each message they look for more work ten
-# times. Timers that slip by 250 ms would save another seventh of the CPU at rest. But on a busy
-# machine about one message in some thousand is only seen at such a look.
+# IDLE_SLIP_MS is how much the kernel may delay the timers of gRPC's threads. gRPC starts these
+# threads with its first server. After each message they poll for more work ten times. A delay of
+# 250 ms would save another seventh of the CPU time at rest. But on a busy machine, about one
+# message in some thousand is only noticed at such a poll.
 IDLE_SLIP_MS = 50
-SOCKET_CHECK_SECONDS = 2.0  # Between two looks at the Unix socket.
+SOCKET_CHECK_SECONDS = 2.0  # The server checks this often whether its Unix socket exists.
 SERVICES = ("", ELECTION, "hadelect.v1.Control")
 
 
 class Server:
-    """The server without its ports; runtime/net/ports.py adds them."""
+    """A Server is HAD's gRPC server with its services. The caller adds the ports to `grpc`."""
 
     def __init__(
         self, peers: Peers, commands: Commands, control: ControlServicer, metrics: Metrics
@@ -50,12 +51,14 @@ class Server:
         set_timer_slack(IDLE_SLIP_MS)
         self.grpc = self._build()
         set_timer_slack(0)
-        self._second: grpc.aio.Server | None = None  # Only for a Unix socket that was deleted.
+        # _second is another server, which listens at the Unix socket after the first socket was
+        # deleted.
+        self._second: grpc.aio.Server | None = None
 
     def _build(self) -> grpc.aio.Server:
         refused = self._metrics.message
         server = strict_server(server_options(), lambda: refused("unknown", "in", "refused"))
-        # Connect takes bytes, so that this member refuses and counts whatever is not an envelope.
+        # Connect takes raw bytes, so that this member itself refuses and counts invalid messages.
         calls = {
             "Connect": grpc.stream_stream_rpc_method_handler(self._peers.accept),
             "Operate": grpc.unary_unary_rpc_method_handler(
@@ -74,15 +77,18 @@ class Server:
         await self.grpc.start()
 
     async def keep_socket(self, path: Path, note: Callable[[str], None]) -> None:
-        """Until cancelled: if the Unix socket was deleted, make it again. A disk that hangs stops
-        this task only.
+        """Create the Unix socket again whenever it has been deleted, until the task is cancelled.
+
+        A disk that hangs blocks only this task.
         """
         while True:
             await asyncio.sleep(SOCKET_CHECK_SECONDS)
             with contextlib.suppress(OSError, PortError):
                 if await in_a_daemon_thread("socket", path.exists):
                     continue
-                if self._second is not None:  # First: gRPC deletes the path of a server that stops.
+                # The old server must stop first, because gRPC deletes the socket of a server that
+                # stops.
+                if self._second is not None:
                     await self._second.stop(None)
                 self._second = server = self._build()
                 await in_a_daemon_thread("socket", partial(add_socket, server, path))
@@ -90,6 +96,7 @@ class Server:
                 note(f"HAD_CONTROL_SOCKET: {path} was deleted, and is there again")
 
     async def health(self, *, serving: bool) -> None:
+        """Set whether the standard gRPC health service answers SERVING or NOT_SERVING."""
         status = HealthCheckResponse.SERVING if serving else HealthCheckResponse.NOT_SERVING
         for service in SERVICES:
             await self._health.set(service, status)

@@ -1,15 +1,16 @@
-"""The lock of mode lock, as files in one directory; and the thread that uses them.
+"""Reads and changes the lock of mode lock, which is a directory on a shared disk with these files:
 
-    id-1f0c…               names this lock: a member uses no other one that lies in its place
-    lock-17_term-65_…      the lock itself: all is in its name (core/election/lock.py)
-    list-65.2.json         the agreed configuration that this name names
+    id-1f0c…               the lock's id: a member refuses a lock with another id at this place
+    lock-17_term-65_…      the lock itself, whose name has all its data (core/election/lock.py)
+    list-65.2.json         the agreed configuration that the lock's name refers to
     mark-65.0_by-65_9e2…   the state mark, if the state is replicated (core/scheduler/marks.py)
 
-1. Every look opens the directory anew, so that an NFS client asks its server.
+1. Every listing opens the directory anew, so that an NFS client asks its server.
 2. A lock is made once, by an operator or by the first member of a new pool. That member must
    know that all others see the same directory. Otherwise the file system may not be mounted,
    and the member would lead beside the others.
-3. Only one thread waits for the file system, which may hang for hours; nothing waits for it.
+3. Only one thread waits for the file system, which may hang for hours.
+   Nothing waits for that thread.
 """
 
 import asyncio
@@ -52,19 +53,22 @@ from hadelect.core.vocabulary import LOCK, ConfigId, Millis, Name, PoolConfig, T
 from hadelect.runtime.clock import boottime_ms
 from hadelect.runtime.memory import config_from, config_to
 
-KNOWN = "lock.id"  # In HAD_STATE_DIR: which lock this member uses.
-FORMAT = 2  # Of list-….json.
-TRIES = 5  # While a file gets another name, a listing of its directory may lack both names.
+KNOWN = "lock.id"  # This file in HAD_STATE_DIR has the id of the lock that this member uses.
+FORMAT = 2  # This is the format of the files list-….json.
+# The directory is listed up to so many times, because during a rename a listing may lack both
+# names.
+TRIES = 5
 NAME = re.compile(r"lock-(\d+)_term-(\d+)_lease-(\d+)_list-(\d+)\.(\d+)_(.+)")
 MARK = re.compile(r"mark-(\d+)\.(\d+)_by-(\d+)_([0-9a-f]{16}|)")
-FREE = "free"  # No member has this name: each has a port.
+FREE = "free"  # No member can have this name, because each name includes a port.
 
 
 class LockError(OSError):
-    """The lock cannot be used; the text says why and names the remedy."""
+    """The lock on the shared disk cannot be used. The message says why, and names the remedy."""
 
 
 def name_of(state: LockState) -> str:
+    """Return the file name that encodes this state of the lock."""
     holder = FREE if state.holder is None else quote(state.holder, safe="")
     term, number = state.config
     lasts = f"term-{state.term}_lease-{state.lease_ms}"
@@ -72,7 +76,7 @@ def name_of(state: LockState) -> str:
 
 
 def lock_state_in(name: str) -> LockState | None:
-    """None: this is the name of another file."""
+    """Parse the name of the lock's file. Return None if `name` is the name of another file."""
     found = NAME.fullmatch(name)
     if found is None:
         return None
@@ -84,12 +88,17 @@ def lock_state_in(name: str) -> LockState | None:
 
 
 def mark_name_of(state: LockState) -> str:
+    """Return the file name that encodes the state mark in this state of the lock."""
     mark = state.mark
     return f"mark-{mark.term}.{mark.number}_by-{state.marked_by}_{mark.state_id}"
 
 
 def marks_in(names: list[str]) -> list[LockState]:
-    """Return what the files with a state mark say, the oldest first. There is usually one file."""
+    """Parse the state marks among these file names, and return them with the oldest first.
+
+    A state mark says in which term a scheduler was last started. There is usually only
+    one such file.
+    """
     found = sorted(
         (int(it[1]), int(it[2]), int(it[3]), it[4]) for it in map(MARK.fullmatch, names) if it
     )
@@ -100,9 +109,10 @@ def marks_in(names: list[str]) -> list[LockState]:
 
 
 def write_whole(place: Path, text: str) -> None:
-    """After a crash, the file is there with all of the text, or not at all.
+    """Write `text` to the file `place` atomically, so that a crash leaves no half-written file.
 
-    Two may write at once: `lock create`, and the daemon that sees the new lock.
+    Two processes may write the file at once: `hadelect lock create`, and the daemon that sees the
+    new lock.
     """
     new = place.with_suffix(f".{secrets.token_hex(8)}.new")
     try:
@@ -116,17 +126,25 @@ def write_whole(place: Path, text: str) -> None:
 
 
 class LockDirectory:
-    """The directory of the lock, and which lock this member takes for the pool's."""
+    """A LockDirectory is the lock's directory on the shared disk.
+
+    It also stores, on this member's own disk, the id of the lock that the pool uses.
+    """
 
     def __init__(self, lock_file: Path, state_dir: Path) -> None:
         self.path = lock_file.with_name(f"{lock_file.name}.d")
         self._known = state_dir / KNOWN
 
     def known(self) -> str:
-        """Empty if it has never seen or heard of one. An operator may change it at any time."""
+        """Return the stored id of the pool's lock, or "" if this member has never learned
+        of a lock.
+
+        The file is read each time, because an operator may change it at any time.
+        """
         return self._known.read_text().strip() if self._known.exists() else ""
 
     def remember(self, lock: str) -> None:
+        """Store `lock` as the id of the pool's lock, on this member's own disk."""
         if lock != self.known():
             write_whole(self._known, f"{lock}\n")
 
@@ -137,7 +155,12 @@ class LockDirectory:
             return []
 
     def make(self, why: str) -> None:
-        """Make the directory with the lock in it, in one step: two may try at once."""
+        """Create the lock's directory with a free lock in it,
+        unless the directory has files already.
+
+        This takes one atomic rename, because two members may try it at once. `why` is written into
+        the file that has the lock's id.
+        """
         new = self.path.with_name(f".{self.path.name}.{secrets.token_hex(8)}")
         new.mkdir()
         try:
@@ -146,11 +169,15 @@ class LockDirectory:
             new.rename(self.path)
         except OSError as error:
             if error.errno not in (errno.ENOTEMPTY, errno.EEXIST):
-                raise  # Even so it may have been renamed: remove nothing.
+                # Nothing is removed, because the rename may have succeeded in spite of the error.
+                raise
             shutil.rmtree(new, ignore_errors=True)
 
     def create(self, why: str) -> None:
-        """For an operator: use the lock that is there, or make one."""
+        """Carry out `hadelect lock create`: make a lock if there is none, and store the lock's id.
+
+        Raises LockError if the directory exists but has no complete lock.
+        """
         self.make(why)
         lock = id_in(self.names())
         if not lock or not any(map(lock_state_in, self.names())):
@@ -160,14 +187,16 @@ class LockDirectory:
 
 
 def id_in(names: list[str]) -> str:
-    """Empty unless there is exactly one."""
+    """Return the lock's id among these file names, or "" unless there is exactly one id."""
     found = [name for name in names if name.startswith("id-")]
     return found[0] if len(found) == 1 else ""
 
 
 class RollCall:
-    """Before there is a lock, each member keeps changing a file of its own beside that place. Who
-    sees such a file change knows that its member sees the same directory.
+    """A RollCall checks that all head nodes see the same shared directory, before a lock is made.
+
+    Each head node keeps rewriting a file of its own beside the place of the lock. A member that
+    sees such a file change knows that its writer sees the same directory.
     """
 
     def __init__(self, directory: Path, config: Config) -> None:
@@ -181,7 +210,11 @@ class RollCall:
         self._has_called = False
 
     def waits_for(self) -> list[str]:
-        """Empty = this member may make the lock. Only the first one does, so that it leads."""
+        """Rewrite this member's file, and return the head nodes for which the new lock must wait.
+
+        An empty list means that this member may make the lock. Only the first head node in HAD_LIST
+        makes it, so that this head node becomes the leader.
+        """
         self._has_called = True
         self._files[self._me].write_text(secrets.token_hex(8))
         others = [name for name in self._files if name != self._me]
@@ -197,13 +230,17 @@ class RollCall:
         return self._first_seen.setdefault(name, content) != content
 
     def end(self) -> None:
+        """Remove this member's file of the roll call, because the lock exists."""
         if self._has_called:
             self._files[self._me].unlink(missing_ok=True)
             self._has_called = False
 
 
 class LockFiles:
-    """Carries out what `Lock` asks for. Every method may raise OSError, and may take for ever."""
+    """A LockFiles does the file operations on the shared disk that the core's `Lock` asks for.
+
+    Every method may raise OSError, and may block for ever.
+    """
 
     def __init__(self, lock_file: Path, config: Config) -> None:
         self._lock_file = lock_file
@@ -229,9 +266,12 @@ class LockFiles:
         assert_never(request)
 
     def lacks_state(self) -> str:
-        """Why no scheduler may start here although it needs no lock; "" = no reason is known.
+        """Return why the scheduler's state seems to be missing here,
+        such as an unmounted file system.
 
-        Without STATE_FILE, the state is taken to lie on the file system of the lock.
+        Return "" if no such reason is known. The reason keeps a scheduler from starting even when
+        this member needs no lock. Without STATE_FILE, the state is assumed to be on the file system
+        of the lock.
         """
         places = self._config.state_files
         try:
@@ -247,6 +287,11 @@ class LockFiles:
         return ""
 
     def _find_lock(self) -> LockState:
+        """List the lock's directory, and return the present state of the lock.
+
+        Remove outdated files, and make the lock if the pool is new. Raises LockError if there is no
+        usable lock.
+        """
         for _ in range(TRIES):
             names = self._lock.names()
             if states := sorted(
@@ -254,10 +299,12 @@ class LockFiles:
             ):
                 lock = self._checked(id_in(names))
                 self._roll_call.end()
-                for older in states[:-1]:  # A backup was copied over it.
+                # These files exist if a backup was copied over the directory.
+                for older in states[:-1]:
                     (self.directory / name_of(older)).unlink(missing_ok=True)
                 *older_marks, marked = marks_in(names) or [LockState(0)]
-                for older in older_marks:  # Two members have tried to take the lock at once.
+                # These exist if two members have tried to take the lock at once.
+                for older in older_marks:
                     (self.directory / mark_name_of(older)).unlink(missing_ok=True)
                 return replace(states[-1], lock=lock, mark=marked.mark, marked_by=marked.marked_by)
             if not names:
@@ -274,6 +321,11 @@ class LockFiles:
         )
 
     def _checked(self, found: str) -> str:
+        """Return `found`, the id of the lock on the shared disk, if it is the pool's lock.
+
+        Raises LockError if it is empty or belongs to another lock. The first id that a member sees
+        is stored as the pool's.
+        """
         known = self._lock.known()
         if not found:
             raise LockError(f"{self.directory} is no whole lock. {self._remedy(remove=True)}")
@@ -301,18 +353,25 @@ class LockFiles:
         self._lock.make(f"made by {self._config.me.name}")
 
     def _touch(self) -> None:
+        """Create and remove a trial file beside the lock.
+        Raises LockError if writing is refused.
+        """
         trial = self.directory / f"trial-{quote(self._config.me.name, safe='')}"
         try:
             trial.touch()
             trial.unlink(missing_ok=True)
         except FileNotFoundError:
-            return  # The next look says what is missing.
+            return  # The next listing of the directory finds out what is missing.
         except OSError as error:
-            if error.errno not in (errno.ENOSPC, errno.EDQUOT):  # A rename needs no room.
+            # A full disk is no obstacle, because renaming the lock needs no free space.
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT):
                 why = f"{self.directory} takes no writes ({error.strerror})"
                 raise LockError(f"{why}: mount it writable for this user") from error
 
     def _rename(self, old: LockState, new: LockState) -> bool:
+        """Rename the lock's file from state `old` to `new`. Return False if the old
+        name is gone.
+        """
         has_new_mark = mark_name_of(old) != mark_name_of(new)
         try:
             if has_new_mark:
@@ -325,16 +384,20 @@ class LockFiles:
         return True
 
     def _store_mark(self, old: LockState, new: LockState) -> None:
-        """Rename the mark's file, which needs no room. Raises FileNotFoundError if `old` is stale.
+        """Store the state mark of `new` in the name of its file beside the lock.
 
-        The first file is made here. Without room for it, every holder of the lock counts as having
-        started, as with an earlier release.
+        The file is renamed, which needs no free space. If there is no such file yet, it is created.
+        If there is no space for it, every holder of the lock is assumed to have started a
+        scheduler, as with an earlier release. Raises FileNotFoundError if the lock is no longer in
+        the state `old`.
         """
         if old.marked_by:
             with contextlib.suppress(FileNotFoundError):
                 (self.directory / mark_name_of(old)).rename(self.directory / mark_name_of(new))
                 return
-        (self.directory / name_of(old)).lstat()  # Only who may still get the lock makes a file.
+        # Only a member that can still get the lock creates the file. This raises if the lock has
+        # changed.
+        (self.directory / name_of(old)).lstat()
         try:
             (self.directory / mark_name_of(new)).touch()
         except OSError as error:
@@ -344,7 +407,7 @@ class LockFiles:
     def _sync(self) -> None:
         directory = os.open(self.directory, os.O_RDONLY | os.O_DIRECTORY)
         try:
-            with contextlib.suppress(OSError):  # Some file systems have written it already.
+            with contextlib.suppress(OSError):  # Some file systems have written the rename already.
                 os.fsync(directory)
         finally:
             os.close(directory)
@@ -368,10 +431,14 @@ class LockFiles:
 
 
 class LockPort:
-    """The peer `LOCK`: takes messages of the core, and hears the lock's answers to them."""
+    """A LockPort makes the lock on the shared disk look like a peer to the core.
+
+    It takes the core's messages to the peer `LOCK`, does the file operations in a thread, and
+    returns the answers as events.
+    """
 
     def __init__(self, lock: Lock, files: LockFiles, hear: Callable[[Event], None]) -> None:
-        """`hear` is called in the loop that runs now."""
+        """Start the lock's thread. `hear` gets the lock's answers, in the running event loop."""
         self._lock = lock
         self._files = files
         self._hear = hear
@@ -388,7 +455,10 @@ class LockPort:
             self._changed.notify()
 
     def close(self, timeout: float) -> None:
-        """Let it answer what waits, such as the end of a leadership, for so many seconds."""
+        """Stop the lock's thread after it has handled the queued messages, such as a resignation.
+
+        Wait at most `timeout` seconds.
+        """
         with self._changed:
             self._ends = True
             self._changed.notify()
@@ -423,7 +493,11 @@ class LockPort:
 def lock_port(
     config: Config, found: Record | None, hear: Callable[[Event], None]
 ) -> LockPort | None:
-    """None: this pool has no lock. `found`: see `Lock`."""
+    """Return the core's connection to the lock, or None if the pool is not in mode lock.
+
+    `found` is this member's record from an earlier run since the last boot, if there is one. That
+    run may have held the lock.
+    """
     if config.arbitration != "lock" or config.lock_file is None:
         return None
     replicates = config.replication is not None

@@ -1,8 +1,8 @@
-"""Names this machine, so that the pool can tell two machines under one name apart
-(core/membership/twins.py).
+"""Gives this machine an id, so that the pool can tell apart two machines that use one name.
 
-Nothing on a disk would do: twins boot one image, and a reinstalled machine must stay the same one.
-So the id comes from a network card. If it changes, the pool sees a new machine and accepts it.
+Nothing on a disk could serve as the id. Two machines may boot the same image, and a reinstalled
+machine must keep its id. So the id comes from a network card. If the id changes, the pool sees a
+new machine and accepts it. core/membership/twins.py uses the id.
 """
 
 import hashlib
@@ -12,12 +12,13 @@ from functools import cache
 from hadelect.supervisor import netlink
 
 DIGITS = 12
-LOCALLY_ASSIGNED = 0x02  # In the first byte of a hardware address.
+LOCALLY_ASSIGNED = 0x02  # This is a bit in the first byte of a hardware address.
 PORT_BYTES = 8  # Only the end of an InfiniBand address stays the same after a reboot.
 
 
 @cache
 def machine_id() -> str:
+    """Return this machine's id, which is a short hash of a network card's hardware address."""
     try:
         address = lasting_address(netlink.devices())
     except OSError:
@@ -26,11 +27,11 @@ def machine_id() -> str:
 
 
 def lasting_address(devices: Sequence[netlink.Device]) -> bytes:
-    """Return the hardware address that is least likely to change.
+    """Return the hardware address, among those of `devices`, that is least likely to change.
 
-    A card has a permanent address, also while it is part of a bond. Bridges, bonds and VLANs have
-    none. An address from the card's maker comes before one that a hypervisor or a BMC has chosen.
-    A container has no card at all, so there the first device must do.
+    A network card has a permanent address, even while it is part of a bond. Bridges, bonds and
+    VLANs have none. An address from the card's maker is preferred to one that a hypervisor or a BMC
+    has chosen. A container has no card at all, so the address of its first device is used.
     """
     cards = [one.permanent[-PORT_BYTES:] for one in devices if any(one.permanent)]
     if cards:

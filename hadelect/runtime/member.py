@@ -1,7 +1,7 @@
-"""One running member: builds its parts, starts them and stops them in order.
+"""Builds the parts of one running member, connects them, and starts and stops them in order.
 
-This file never touches the process itself (signals and exit codes belong to daemon.py), so
-that several members can live in one process, as they do in tests.
+This file never touches the process itself: signals and exit codes belong to daemon.py. So several
+members can run in one process, as they do in tests.
 """
 
 import asyncio
@@ -59,11 +59,19 @@ from hadelect.schedulers.table import service_of
 from hadelect.supervisor.linux import Notifier
 from hadelect.supervisor.packets import Body
 
-DISK_SECONDS = 3.0  # A write that takes longer counts as failed until it returns.
-FAREWELL_SECONDS = 0.5  # For the streams to send their last messages.
+# A write of the record is treated as failed if it takes longer than this time, and longer than the
+# lease.
+DISK_SECONDS = 3.0
+# At a stop, the gRPC server and the lock each get this long for their last messages.
+FAREWELL_SECONDS = 0.5
 
 
 class SupervisorLink(SupervisorPort, Protocol):
+    """A SupervisorLink is what a member needs of its connection to the supervisor.
+
+    SupervisorClient implements it. Tests use an implementation that starts no processes.
+    """
+
     fence_kind: str
     prelude: tuple[str, ...]
     has_exited_cleanly: bool
@@ -74,15 +82,17 @@ class SupervisorLink(SupervisorPort, Protocol):
 
 @frozen_struct
 class MemberDeps:
-    """Dependencies that the process passes to its member."""
+    """A MemberDeps holds what a member gets from the process in which it runs."""
 
     crashed: Callable[[], None]
     systemd: Notifier
     core: driver.Core = member
     look: Lookup = lookup
-    # Reads the configuration again; may raise ConfigError.
+    # `read` reads the configuration again for a reload. It may raise ConfigError.
     read: Callable[[], Config] | None = None
-    stand_in: tuple[str, ...] = ()  # The command of a replication daemon for the last copy.
+    # `stand_in` is the command that starts a temporary replication daemon for the leader's last
+    # copy.
+    stand_in: tuple[str, ...] = ()
 
 
 class PeersAndLock:
@@ -103,7 +113,11 @@ class PeersAndLock:
 
 
 class Member:
-    """Must be created inside a running loop."""
+    """A Member owns all parts of one running HAD, and connects them with each other.
+
+    Create it inside a running event loop. Then call `start`, `boot`, `run` and `stop`,
+    in this order.
+    """
 
     def __init__(self, prepared: Prepared, around: MemberDeps) -> None:
         self._prepared = prepared
@@ -272,7 +286,7 @@ class Member:
     # --- Start and stop ---
 
     async def start(self) -> None:
-        """Open the ports and start the servers. Raises PortError, with all ports that failed."""
+        """Open the ports and start the servers. Raises PortError, which names all failed ports."""
         prepared = self._prepared
         config = prepared.config
         problems = []
@@ -291,7 +305,7 @@ class Member:
         await self._server.start()
 
     def boot(self, supervisor: SupervisorLink) -> None:
-        """Take part in the election: from here on the core decides."""
+        """Start the core, so that this member takes part in the election from now on."""
         self._supervisor = supervisor
         self._addresses_changed()
         store = self._prepared.store
@@ -314,7 +328,10 @@ class Member:
             self.note(differs, warning=True)
 
     async def run(self) -> int:
-        """Run until the core quits; return its exit code. Raises the error of a failed part."""
+        """Run the member's background tasks until the core quits, and return the core's exit code.
+
+        If one of these tasks fails, raise its exception.
+        """
         replication = self._replication
         ending = tls.watch_expiry(self._prepared.tls, self.log.warning)
         others = (ending, replication.keep()) if replication else (ending,)
@@ -340,14 +357,14 @@ class Member:
             waited = {self.driver.ended, *lasting}
             done, _ = await asyncio.wait(waited, return_when=asyncio.FIRST_COMPLETED)
             for task in done & lasting:
-                task.result()  # Raises the error of that part.
+                task.result()  # This raises the exception of a task that has failed.
                 lasting.discard(task)
         return self.driver.ended.result()
 
     async def stop(self) -> None:
-        """Send the last messages, write what is queued, close ports and files."""
+        """Send the last messages, write what is still queued, and close all ports and files."""
         await self.peers.close()
-        if self._lock is not None:  # It gives the lock back.
+        if self._lock is not None:  # The lock's thread may still have to release the lock.
             lock = self._lock
             await in_a_thread(lambda: lock.close(FAREWELL_SECONDS))
         self._pulse.stop()
@@ -371,6 +388,11 @@ class Member:
     # --- For the process and for the connections ---
 
     def hear(self, event: Event) -> None:
+        """Pass an event to the core.
+
+        The end of a hook is held back if the scheduler's module has a step to run after that hook.
+        The core is then told after that step.
+        """
         actions = self._service.actions if self._service else None
         if not (actions and isinstance(event, ActionFinished) and actions.takes(event)):
             self.driver.hear(event)
@@ -379,7 +401,7 @@ class Member:
         return self._reporter.status()
 
     def reload(self, operator: str) -> None:
-        """Start a reload; it logs its own result."""
+        """Begin a reload of the configuration in the background. The reload logs its own result."""
         self._start_task(self._reloads.reload(operator))
 
     @property
@@ -387,15 +409,21 @@ class Member:
         return self._http.port if self._http is not None else None
 
     def note(self, text: str, *, warning: bool = False) -> None:
+        """Write one line to the log, as information or as a warning."""
         (self.log.warning if warning else self.log.info)(text)
 
     def output(self, stream: str, line: str) -> None:
-        """Log one line of the scheduler or of the supervisor."""
+        """Log one line of output from the scheduler, from a hook or probe,
+        or from the supervisor.
+        """
         name = self.rules.identity.controllee
         self.log.output(stream if stream == "supervisor" else f"{name} {stream}", line)
 
     def last_words(self, text: str) -> None:
-        """Before an unclean end: write the log and the flight record, in a second or two."""
+        """Log a last warning, and flush and close the log and the flight recorder.
+
+        Call this before an exit without a clean stop. It takes a second or two at most.
+        """
         self.note(text, warning=True)
         if self.recorder is not None:
             self.recorder.close()
@@ -404,7 +432,11 @@ class Member:
     # --- Callbacks that connect the parts ---
 
     def _on_pulse(self) -> None:
-        """Called at every pulse: systemd's time limits, silent streams, a disk that hangs."""
+        """Do the checks that are due about once a second.
+
+        Tell systemd that the daemon is alive, close silent connections, search for a scheduler that
+        hadelect did not start, and tell the core if the disk hangs.
+        """
         if self._systemd.watchdog_seconds is not None:
             self._systemd.watchdog()
         if self.driver.state.role is Role.PRE or self.driver.state.ending:
@@ -416,22 +448,28 @@ class Member:
             self.driver.disk_hangs(f"the disk has not answered for {busy:.0f} s")
 
     async def _make_way(self, to: str, because: str) -> bool:
+        """Ask the core to hand over to the head node `to`. Return whether the core has agreed."""
         answer = await self.driver.ask(
             lambda number: MakeWay(number, Name(to), because), "hadelect"
         )
         return answer.ok
 
     def _our_hello(self) -> Hello:
+        """Return the Hello with which this member introduces itself on a new connection."""
         if self._supervisor is None:
             return self._hello
         state = self.driver.state
         return replace(self._hello, role=role_to_tell(state), config=state.record.config)
 
     def _follow(self, rules: Rules) -> None:
-        """The pool has agreed on other members or another lease, or the file has changed."""
+        """Pass new rules to all parts that have a copy of the rules.
+
+        The rules change when the pool agrees on other members or another lease, and at a reload.
+        """
         former: tuple[Name, ...] = ()
         if rules.identity.arbitration is Arbitration.NONE:
-            # Both sides of a split may have removed each other: one must call, so that one ends.
+            # During a network split, both sides may have removed each other from the pool. So a
+            # removed member is still called, or two leaders would never find each other.
             own = self.driver.own
             former = tuple([name for name in own.others if name not in rules.others])
         self.book.know(rules.others + former)
@@ -446,6 +484,7 @@ class Member:
         self._addresses_changed()
 
     def _addresses_changed(self) -> None:
+        """Give the supervisor the peers' addresses, so that it can report this daemon's death."""
         if self._supervisor is not None:
             found = self.book.everywhere()
             self._supervisor.set_peers((endpoint.ip, endpoint.port) for endpoint in found)
@@ -458,6 +497,7 @@ class Member:
         return self._supervisor is not None and self._supervisor.fence_kind == "subreaper"
 
     def _on_started(self) -> None:
+        """Make the gRPC health service answer SERVING, because the member has left role PRE."""
         self._start_task(self._server.health(serving=True))
 
     def _start_task(self, part: Any) -> None:

@@ -1,5 +1,7 @@
-"""The voters' list and the Rules of this member: what its file proposes, what its disk says, and
-how they differ.
+"""Builds the core's Rules from a member's configuration and from the voters' list in force.
+
+The voters' list names the head nodes and the witnesses. The list in force is on the member's disk.
+The configuration file only proposes a list.
 """
 
 import hashlib
@@ -33,12 +35,14 @@ from hadelect.supervisor.spec import ConfigurationError
 
 @frozen_struct
 class Membership:
+    """A Membership holds the voters' list in force, and the addresses of the other members."""
+
     voters: Voters
-    addresses: tuple[Address, ...]  # Of every voter except this member.
+    addresses: tuple[Address, ...]  # `addresses` has every voter except this member.
 
 
 def proposed(config: Config) -> Voters:
-    """The voters' list that the configuration proposes."""
+    """Return the head nodes and the witnesses that the configuration file lists."""
     return Voters(
         tuple(Name(member.name) for member in config.members),
         tuple(Name(witness.name) for witness in config.witnesses),
@@ -46,7 +50,10 @@ def proposed(config: Config) -> Voters:
 
 
 def member_key(config: Config) -> str:
-    """A name for this member in its network and mode, for Store."""
+    """Return a text that identifies this member by its network namespace, its name and its mode.
+
+    Store uses this key to find out which record the member has last written since the boot.
+    """
     try:
         network = Path("/proc/self/ns/net").stat().st_ino
     except OSError:
@@ -55,10 +62,10 @@ def member_key(config: Config) -> str:
 
 
 def reset(config: Config) -> tuple[Voters, Voters, tuple[str, ...]]:
-    """Put the list of the configuration in force. Returns the old list, the new list and warnings.
+    """Replace the voters' list on this member's disk by the list in the configuration file.
 
-    Raises StoreError, also while a HAD runs here: its supervisor holds the lock even if its daemon
-    has crashed.
+    Return the old list, the new list and warnings. Raises StoreError, for example while a HAD runs
+    here. The supervisor of that HAD locks the state directory even if its daemon has crashed.
     """
     try:
         lock = previous_run.lock_state_dir(str(config.state_dir))
@@ -73,7 +80,10 @@ def reset(config: Config) -> tuple[Voters, Voters, tuple[str, ...]]:
 
 
 def in_force(config: Config, store: Store | Preview) -> Membership:
-    """Check the voters' list from the disk, and find its addresses. Raises StoreError."""
+    """Return the voters' list from this member's disk, with the addresses of the other members.
+
+    Raises StoreError if this member must not start with that list.
+    """
     voters, current = store.voters, store.current
     is_agreed = voters_of(store.found.record) is not None
     names = (*voters.members, *voters.witnesses)
@@ -98,8 +108,10 @@ def in_force(config: Config, store: Store | Preview) -> Membership:
 
 
 def own_rules(config: Config, record: Record | None, voters: Voters) -> Rules:
-    """The rules of this member, for the core. Once the pool has agreed on its voters, the list of
-    the file is heard beside that one; until then only the list from the disk counts.
+    """Return the rules with which the core is started or reloaded.
+
+    Until the pool has agreed on a voters' list, the rules have `voters`, the list from the disk.
+    After that, they have the list from the file, and the core itself adds the agreed list.
     """
     if record is not None and record.config is not None:
         rules = rules_of(config)
@@ -119,13 +131,19 @@ def _address(name: str) -> Address:
 
 
 def file_of(config: Config) -> PoolSettings:
-    """What the file proposes; seats are given when the pool agrees."""
+    """Return the head nodes, the witnesses and the lease that the configuration file proposes.
+
+    The result has no term offsets, because the members get those when the pool agrees.
+    """
     wanted = proposed(config)
     return PoolSettings(wanted.members, wanted.witnesses, (), millis(config.lease))
 
 
 def warning_if_lists_differ(wanted: Voters, voters: Voters) -> str:
-    """How the file differs from the list on disk, which counts until the pool agrees on one."""
+    """Return a warning if the file's voters (`wanted`) differ from those in force, or else "".
+
+    The list in force is the one on this member's disk, until the pool agrees on a list.
+    """
     if wanted == voters:
         return ""
     return (
@@ -135,11 +153,11 @@ def warning_if_lists_differ(wanted: Voters, voters: Voters) -> str:
     )
 
 
-# --- The configuration as the core's Rules: whole milliseconds, names, one identity ---
+# --- The configuration as the core's Rules ---
 
 
 def millis(seconds: float) -> Millis:
-    """Round down to whole milliseconds. The rounding error of a binary fraction is ignored."""
+    """Convert seconds to whole milliseconds, rounding down, but ignoring floating-point errors."""
     return Millis(round(seconds * 1_000_000) // 1000)
 
 
@@ -148,9 +166,9 @@ def rules_of(
     members_in_force: tuple[Name, ...] = (),
     witnesses_in_force: tuple[Name, ...] | None = None,
 ) -> Rules:
-    """The rules of this member. The voters' list in force is on disk: the file only proposes one.
+    """Turn a configuration into the core's Rules, with the given head nodes and witnesses.
 
-    Without a list on disk (`members_in_force` is empty) the file's list is used.
+    If `members_in_force` is empty, the lists in the configuration are used.
     """
     members, witnesses = members_in_force, witnesses_in_force or ()
     if not members:
@@ -186,7 +204,11 @@ def rules_of(
 
 
 def actions_of(config: Config) -> tuple[ActionKind, ...]:
-    """The steps of a scheduler's module are run as parts of these hooks (service/actions.py)."""
+    """Return the hooks and probes that the core must ask for under this configuration.
+
+    With HAD_SCHEDULER, some are included even if no command is configured. The steps of the
+    scheduler's module run as parts of them (service/actions.py).
+    """
     kinds = [ActionKind(key) for key, _ in config.actions]
     if config.scheduler and not config.witness:
         kinds += [
@@ -198,18 +220,22 @@ def actions_of(config: Config) -> tuple[ActionKind, ...]:
     return tuple(dict.fromkeys(kinds))
 
 
-_SALT = secrets.token_bytes(16)  # Per process: a recorded digest does not help to guess.
+# Each process has its own salt, so that a recorded digest does not help to guess the command.
+_SALT = secrets.token_bytes(16)
 
 
 def check_digest(config: Config) -> str:
-    """Tells whether two probes are the same command, without the text, which may hold a secret."""
+    """Return a salted hash of the probe's command, by which the core notices a changed probe.
+
+    The core does not get the command itself, because the command may contain a secret.
+    """
     argv = [spec.argv for key, spec in config.actions if key == ActionKind.CHECK.value]
     text = repr(argv).encode("utf-8", "backslashreplace")
     return hashlib.sha256(_SALT + text).hexdigest()[:12]
 
 
 def _how_to_take_the_list() -> str:
-    """Return how to use the file's list instead of the one in force."""
+    """Return the advice on how to replace the voters' list in force by the list in the file."""
     return (
         f"if all other members run with that list already, stop this one, type `{HADELECT} had"
         " --reset-membership` and start it; else stop all members, type it on each, then start them"

@@ -1,6 +1,7 @@
-"""What a member remembers, as JSON: the content of election.record.
+"""Encodes and decodes the JSON in election.record, which is what a member remembers over a restart.
 
-Names on disk never follow names in the code: the fields of Record keep their first names here.
+A name on disk never changes when a name in the code does. So the fields of Record keep their first
+names here.
 """
 
 import json
@@ -16,7 +17,7 @@ from hadelect.supervisor import double_slot_file
 # tests/formats. If releases with an older number may still read the file, write that number as
 # `readable_by`.
 FORMAT = 5
-# Fields of Record that format 1 lacks, and the first format with them.
+# SINCE has the fields of Record that format 1 lacks, each with the first format that has it.
 SINCE = {
     "file_lease_ms": 2,
     "drained_because": 2,
@@ -26,12 +27,12 @@ SINCE = {
     "planned_end": 5,
 }
 MARK_SINCE = 5
-TERMS = ("term", "led", "promised_term", "planned_end")  # The fields of Record that hold a term.
+TERMS = ("term", "led", "promised_term", "planned_end")  # These fields of Record hold a term.
 
 
 @frozen_struct
 class Voters:
-    """A voters' list: HAD_LIST and HAD_WITNESS_LIST."""
+    """A Voters holds the names of the pool's head nodes (`members`) and of its witnesses."""
 
     members: tuple[Name, ...]
     witnesses: tuple[Name, ...] = ()
@@ -39,15 +40,19 @@ class Voters:
 
 @frozen_struct
 class Memory:
-    """The content of the file."""
+    """A Memory is the content of election.record: the voters' list,
+    the boot's id and the record.
+    """
 
     voters: Voters
     boot_id: str
-    record: Record | None  # None = this member has never written one.
+    record: Record | None  # `record` is None if this member has never written a record.
 
 
 def voters_of(record: Record | None) -> Voters | None:
-    """The agreed list; None = the pool has not agreed on one yet."""
+    """Return the voters' list that the pool has agreed on, or None if the record has
+    no such list.
+    """
     if record is None or record.config is None:
         return None
     return Voters(record.config.now.members, record.config.now.witnesses)
@@ -58,8 +63,9 @@ def encode(memory: Memory) -> bytes:
     config = record.config if record else None
     body = {
         "format": FORMAT,
-        # Format 1 knows the list, but no change of it. Format 3 lacks the mode and the
-        # state mark: a release that drops the mark makes the next one presume a start.
+        # A reader of format 1 knows the voters' list, but no change of that list. A reader of
+        # format 3 lacks the mode and the state mark, which is safe: if a release drops the mark,
+        # the next release assumes that a scheduler was started.
         "readable_by": 3 if config and config.number > 1 else 1,
         "boot_id": memory.boot_id,
         "members": memory.voters.members,
@@ -79,7 +85,11 @@ def _fields(record: Record) -> dict[str, Any]:
 
 
 def decode(content: bytes) -> Memory:
-    """Raises KeyError, TypeError, ValueError, double_slot_file.NewerError."""
+    """Parse the content of election.record.
+
+    Raises KeyError, TypeError or ValueError if the content is damaged. Raises
+    double_slot_file.NewerError if only a newer release can read it.
+    """
     body = json.loads(content)
     if not isinstance(body, dict):
         raise TypeError("not a JSON object")
@@ -98,8 +108,10 @@ def _names(listed: Any) -> tuple[Name, ...]:
 
 
 def _record(body: dict[str, Any], number: int) -> Record:
-    """`number`: the format of `body`. Every field of that format must be there: a missing one may
-    have been a promise.
+    """Parse the JSON object of a record, which was written in the format `number`.
+
+    Raises ValueError if a field of that format is missing or invalid. No default is used, because
+    the missing field may have been a promise.
     """
     known, fields = {}, stored_names(Record)
     for name, default in as_stored(Record()).items():
@@ -130,20 +142,24 @@ def _mark(stored: Any) -> StateMark | None:
 
 
 def config_to(config: PoolConfig) -> dict[str, Any]:
-    """The agreed configuration alone, with its lists."""
+    """Return the pool's agreed configuration, including its voters' lists, as a JSON object."""
     now = config.now
     return {"members": now.members, "witnesses": now.witnesses, "agreed": _agreed(config)}
 
 
 def config_from(body: dict[str, Any]) -> PoolConfig:
-    """Raises KeyError, TypeError, ValueError."""
+    """Parse the pool's agreed configuration from the JSON object that `config_to` has made.
+
+    Raises KeyError, TypeError or ValueError if the object is damaged.
+    """
     return _config(body["agreed"], Voters(_names(body["members"]), _names(body["witnesses"])))
 
 
 # --- The agreed configuration ---
 #
-# The lists in force stand in "members" and "witnesses" already, for the first release, too. The
-# slot is small: so names of the old lists that are also in the new ones are written as places.
+# The lists in force are in the keys "members" and "witnesses" already, where the first release
+# reads them too. The file has little room. So a name in the old lists that is also in the new lists
+# is written as its index in the new lists.
 
 
 def _agreed(config: PoolConfig) -> dict[str, Any]:
@@ -169,7 +185,11 @@ def _agreed(config: PoolConfig) -> dict[str, Any]:
 
 
 def _machines(settings: PoolSettings) -> dict[str, Any]:
-    """Most pools have no twins, and do not write this key. Earlier releases ignore it."""
+    """Return the JSON key "machines", which says which machine may use a disputed member name.
+
+    Most pools have never seen two machines under one name, and then the result is empty. Earlier
+    releases ignore this key.
+    """
     places = [[settings.voters.index(name), machine] for name, machine in settings.machines]
     return {"machines": places} if places else {}
 

@@ -1,10 +1,11 @@
-"""Asks whether the scheduler would be of use on this member.
+"""Finds out whether this head node is ready, that is, whether its scheduler would serve users well.
 
-<X>_READY is the administrator's command for that; it runs on standbys. condor_negotiator has a
-check of its own (collectors.py), which also moves it away from an empty collector.
+<X>_READY is the administrator's command for this question, and runs on standbys. A scheduler's
+module may have a check of its own. For example, the check of condor_negotiator also moves the
+negotiator away from an empty collector.
 
-Nothing waits for the answer. A member that is not ready comes last in an election, but it
-leads if there is no other.
+Nothing waits for the answer. A head node that is not ready comes last in an election, but it leads
+if no other head node can.
 """
 
 import asyncio
@@ -22,27 +23,40 @@ from hadelect.runtime.threads import in_a_daemon_thread
 from hadelect.schedulers.table import program_of
 
 UNKNOWN = "its first check is under way"
-UNKNOWN_SECONDS, UNREADY_SECONDS, READY_SECONDS = 1.0, 5.0, 30.0  # Until the next question.
+# These are the pauses until the next check, for each result of the last check.
+UNKNOWN_SECONDS, UNREADY_SECONDS, READY_SECONDS = 1.0, 5.0, 30.0
 LEADER_SECONDS = 3.0
 
-Tell = Callable[[str], None]  # Gets why the scheduler would be of no use here; "" = it would.
-HandOver = Callable[[str, str], Awaitable[bool]]  # To whom, and why. Whether it was accepted.
+# A Tell gets the reason why this member is not ready, or "" if it is ready.
+Tell = Callable[[str], None]
+# A HandOver gets a successor's name and a reason. It returns whether the core has agreed.
+HandOver = Callable[[str, str], Awaitable[bool]]
 
 
 class Readiness:
-    """Several parts may find this member not ready. The core hears the gravest reason."""
+    """A Readiness collects the reasons why this member is not ready, from several of its parts.
+
+    It tells the core only the gravest reason, and only when that reason changes.
+    """
 
     def __init__(self, hear: Callable[[Event], None]) -> None:
         self._hear = hear
         self._reasons: list[ReadinessChanged] = []
 
     def add_source(self, *, unable: bool = False) -> Tell:
-        """For one more part. `unable`: its reasons refuse a planned move to this member."""
+        """Return a function through which one more part reports why this member is not ready.
+
+        The part passes "" when it has no reason any more. If `unable` is set, the part's reasons
+        also prevent a planned move to this member.
+        """
         self._reasons.append(ReadinessChanged("", unable))
         return partial(self._tell, len(self._reasons) - 1)
 
     def add_graded_source(self) -> Callable[[ReadinessChanged], None]:
-        """For one more part, whose reasons are not all equally grave."""
+        """Return a function through which one more part reports why this member is not ready.
+
+        This part says with each reason whether the reason also prevents a planned move.
+        """
         self._reasons.append(ReadinessChanged(""))
         return partial(self._set, len(self._reasons) - 1)
 
@@ -63,6 +77,11 @@ class Readiness:
 async def keep_asking(
     config: Callable[[], Config], state: Callable[[], State], tell: Tell, hand_over: HandOver
 ) -> None:
+    """Check again and again whether this head node is ready, until the task is cancelled.
+
+    Each result goes to `tell`: why the head node is not ready, or "". On the leader, only the check
+    of the scheduler's module runs, and it may call `hand_over`.
+    """
     if _is_asked(config()):
         tell(UNKNOWN)
     while True:
@@ -82,7 +101,11 @@ async def keep_asking(
 
 
 async def _leave_if_cold(config: Config, tell: Tell, hand_over: HandOver) -> None:
-    """It asks twice: a user's first jobs reach one collector a moment before the other."""
+    """Hand over if the scheduler lacks data on this leader that another head node has.
+
+    The check is made twice, because a user's first jobs reach one HTCondor collector a moment
+    before the other.
+    """
     better, because = await _warmer_members(config)
     if better:
         await asyncio.sleep(LEADER_SECONDS)
@@ -94,6 +117,9 @@ async def _leave_if_cold(config: Config, tell: Tell, hand_over: HandOver) -> Non
 
 
 async def _warmer_members(config: Config) -> tuple[list[Address], str]:
+    """Return the head nodes that have data which the scheduler lacks here,
+    and the reason as text.
+    """
     ask = partial(program_of(config.controllee).warmer_members, config.me, config.members)
     try:
         return await in_a_daemon_thread("readiness", ask)
@@ -117,14 +143,21 @@ def _needs_warm_up(config: Config) -> bool:
 
 
 def why_not(config: Config, leader: str) -> str:
-    """Runs in a thread. `leader`: its entry in HAD_LIST, or ""."""
+    """Return why this standby is not ready, or "" if it is ready.
+
+    `leader` is the leader's entry in HAD_LIST, or "" if there is no leader. This function may run a
+    command, so call it in a thread.
+    """
     if config.ready is not None:
         return _answer_of(config.ready, config, leader)
     return program_of(config.controllee).warm_up_lacks(config.me, config.members)
 
 
 def _answer_of(command: ActionSpec, config: Config, leader: str) -> str:
-    """Exit 0 = ready; else the last line that the command prints says why not."""
+    """Run the command <X>_READY, and return why this standby is not ready, or "" if it is.
+
+    Exit code 0 means ready. After any other exit code, the last line of the output is the reason.
+    """
     about = {"HADELECT_MEMBER": config.me.name, "HADELECT_NEW_LEADER": leader}
     try:
         done = subprocess.run(

@@ -1,27 +1,30 @@
-"""Why HAD last refused to start, for `hadelect status` on the same machine.
+"""Stores why HAD last refused to start, so that `hadelect status` on this machine can show it.
 
-It is only a hint: if the state directory cannot be used, there is none.
+The reasons are only a hint. If the state directory cannot be used, they are not stored.
 """
 
 import contextlib
 from collections.abc import Iterable
 from pathlib import Path
 
-FILE = "refused"  # In HAD_STATE_DIR: plain lines.
+FILE = "refused"  # This file is in HAD_STATE_DIR. It has one problem on each line.
 
 
 def note(state_dir: Path, problems: Iterable[str]) -> None:
+    """Store the problems because of which HAD refuses to start. Errors are ignored."""
     with contextlib.suppress(OSError):
         text = "".join(f"{problem}\n" for problem in problems)
         (state_dir / FILE).write_text(text, errors="backslashreplace")
 
 
 def forget(state_dir: Path) -> None:
+    """Delete the stored reasons of an earlier refused start. Errors are ignored."""
     with contextlib.suppress(OSError):
         (state_dir / FILE).unlink()
 
 
 def problems(state_dir: Path) -> list[str]:
+    """Return the reasons why HAD last refused to start, or an empty list if none are stored."""
     try:
         return (state_dir / FILE).read_text(errors="replace").splitlines()
     except OSError:

@@ -1,10 +1,11 @@
-"""A reload: reads the configuration again, in a thread, and applies what may change at run time.
+"""Reads the configuration again for a reload, and decides which changes a running daemon can use.
 
-1. Nothing is read on the event loop, so that a file server that hangs delays no Alive.
-2. One reload runs at a time. All requests during a reload share the next one, so that a storm
-   of signals causes two reloads.
-3. All or nothing. If something cannot be used (a mistake in the file, an expired certificate, a
-   log that cannot be opened), the old configuration stays in force and the reason is reported.
+1. The files are read in a thread, so that a file server that hangs delays no heartbeat.
+2. One reload runs at a time. All requests that arrive during a reload share the next reload. So a
+   storm of signals causes only two reloads.
+3. A reload is applied completely or not at all. If something cannot be used, the old configuration
+   stays in force, and the reason is reported. Examples are a mistake in the file, an expired
+   certificate, and a log that cannot be opened.
 4. A reload never moves the leader and never touches the scheduler, even if it fails.
 """
 
@@ -25,16 +26,19 @@ from hadelect.supervisor.packets import Body
 
 # --- Which changes a reload may apply ---
 #
-# A change that would move the leader or touch the scheduler waits for a restart, or for
-# `hadelect member`, and is reported. If a change would make members refuse each other, the whole
-# file is refused.
+# A change that would move the leader or touch the scheduler is reported, and waits for a restart or
+# for `hadelect member`. If a change would make the members refuse each other, the whole file is
+# refused.
 
 _TLS = ("HAD_TLS_CERT", "HAD_TLS_KEY", "HAD_TLS_CA")
 
 
 @frozen_struct
 class Difference:
-    """One variable whose text in force has changed. Everybody may read it."""
+    """A Difference describes one variable whose value a reload has found to be changed.
+
+    It may be shown to anybody, because the values of private variables are masked.
+    """
 
     name: str
     old: str
@@ -47,6 +51,7 @@ class Difference:
 
 
 def outcome(change: Change) -> str:
+    """Return the words that tell an operator what a reload did with a change, such as "applied"."""
     match change:
         case Change.LIVE:
             return "applied"
@@ -60,6 +65,11 @@ def outcome(change: Change) -> str:
 
 
 def remedy(change: Change) -> str:
+    """Return the end of the sentence that tells an operator how to put this kind of
+    change in force.
+
+    The text continues the words from `outcome`. It is "" for a change that is applied at once.
+    """
     match change:
         case Change.LIVE:
             return ""
@@ -81,7 +91,9 @@ def remedy(change: Change) -> str:
 
 
 def differences(old: Config, new: Config) -> tuple[Difference, ...]:
-    """All variables that differ, in the order of the schema."""
+    """Return the variables whose values differ between two configurations,
+    in the schema's order.
+    """
     other_controllee = old.controllee.name != new.controllee.name
     changes = {
         row.name.replace("<X>", old.controllee.name): row.change
@@ -109,7 +121,11 @@ def differences(old: Config, new: Config) -> tuple[Difference, ...]:
 
 
 def with_agreed_lists(config: Config, new: Config) -> Config:
-    """`config` with the lists of the file, once the pool has agreed on the same ones."""
+    """Return `config` with the text of the members' lists taken from `new`.
+
+    Call this when the pool has agreed on the lists of `new`, so that the next reload does not
+    report them as changed.
+    """
     lists = {row.name for row in VARIABLES if row.change is Change.MEMBERSHIP}
     after = dict(new.values)
     values = (
@@ -119,7 +135,9 @@ def with_agreed_lists(config: Config, new: Config) -> Config:
 
 
 def reloaded(old: Config, new: Config) -> Config:
-    """The new configuration, but with every old value that cannot change while the member runs."""
+    """Return the new configuration, but with the old value of each variable that a running daemon
+    cannot change.
+    """
     applied = (Change.LIVE, Change.NEXT_START)
     kept = {item.name for item in differences(old, new) if item.change not in applied}
     program = new.controllee if _starts_program(old, new) else old.controllee
@@ -159,8 +177,10 @@ def reloaded(old: Config, new: Config) -> Config:
 
 
 def _starts_program(old: Config, new: Config) -> bool:
-    """Whether we start the scheduler ourselves, before and after. Else a change of its program
-    needs a supervisor of the other kind.
+    """Return whether hadelect itself starts the scheduler under both configurations.
+
+    If another service manager starts the scheduler under either one, a changed command line of the
+    scheduler needs a restart of HAD.
     """
     return old.controllee.external is None and new.controllee.external is None
 
@@ -185,32 +205,46 @@ def _replication(old: Config, new: Config) -> ReplicationSpec | None:
 
 # --- Reading and applying ---
 
-PATIENCE_SECONDS = 10.0  # For reading; after that a warning says that it hangs.
-PAUSE_SECONDS = 0.1  # Between two reloads, so that parsing does not keep a CPU core busy.
+# If reading takes longer, the reload is reported as refused. It is still applied when the reading
+# ends.
+PATIENCE_SECONDS = 10.0
+PAUSE_SECONDS = 0.1  # This pause between two reloads keeps the parser from using a whole CPU core.
 
 
 @frozen_struct
 class Found:
-    """Everything that a reload needs: read, checked and opened."""
+    """A Found holds the new configuration of a reload, with its certificate and its opened log.
 
-    config: Config  # As the files say.
-    merged: Config  # The values that apply while the member runs.
+    Everything in it has been checked, so it can be applied without reading any file.
+    """
+
+    config: Config  # `config` is the configuration as the files have it.
+    # `merged` is `config` with the old values of the variables that need a restart or the pool's
+    # agreement.
+    merged: Config
     differences: tuple[Difference, ...]
     pair: KeyPair | None
     log: log.Sink
-    program: Body | None = None  # What the next start of the scheduler runs, if that has changed.
+    # `program` is the scheduler's command line, environment and user for its next start. It is None
+    # if these have not changed.
+    program: Body | None = None
 
 
 @frozen_struct
 class Outcome:
+    """An Outcome is the result of a reload: the changed variables, or why it was refused."""
+
     differences: tuple[Difference, ...] = ()
-    # Not empty = the reload was refused, the old configuration stays.
+    # If `problems` is not empty, the reload was refused, and the old configuration stays in force.
     problems: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
     operator: str = ""
 
     def with_agreed_lists(self) -> "Outcome":
-        """The same, where the pool has agreed on the lists of the file."""
+        """Return this outcome with the changes of the members' lists marked as applied.
+
+        Call this when the pool has already agreed on the lists that the file has.
+        """
         differences = tuple(
             replace(item, change=Change.LIVE) if item.change is Change.MEMBERSHIP else item
             for item in self.differences
@@ -219,7 +253,7 @@ class Outcome:
 
     @property
     def text(self) -> str:
-        """One line for log and history."""
+        """Return one line that describes the reload, for the log and the history."""
         by = f" ({printable(self.operator[:100])})" if self.operator else ""
         if self.problems:
             why = "; ".join((*self.problems, *self.warnings))
@@ -228,12 +262,12 @@ class Outcome:
 
 
 class Reloadable(Protocol):
-    """The member, as a reload uses it."""
+    """A Reloadable is the part of a daemon to which a Reloader passes the results of a reload."""
 
     @property
     def config(self) -> Config: ...
     @property
-    def alone(self) -> bool: ...  # The list in force has no other member.
+    def alone(self) -> bool: ...  # `alone` is true if the pool has no other member.
     def reloading(self) -> None: ...
     def adopt(self, found: Found, outcome: Outcome) -> Outcome: ...
     def refuse_reload(self, outcome: Outcome) -> None: ...
@@ -241,19 +275,27 @@ class Reloadable(Protocol):
 
 
 class Reloader:
-    """Must be created inside a running loop."""
+    """A Reloader runs the reloads of one daemon, one at a time."""
 
     def __init__(self, member: Reloadable, read: Callable[[], Config]) -> None:
-        """`read` runs in a thread of its own; it may raise ConfigError."""
+        """Create a reloader for `member`.
+
+        `read` loads the configuration. It runs in a thread of its own, and may raise ConfigError.
+        """
         self._member = member
         self._read = read
         self._running: asyncio.Task[Outcome] | None = None
         self._next: asyncio.Task[Outcome] | None = None
 
     async def reload(self, operator: str) -> Outcome:
+        """Reload the configuration and return the result. Cancelling this call stops no reload."""
         return await asyncio.shield(self.ask(operator))
 
     def ask(self, operator: str) -> "asyncio.Task[Outcome]":
+        """Request a reload, and return the task that will carry it out.
+
+        All requests that arrive during a reload get the same task, which runs after that reload.
+        """
         loop = asyncio.get_running_loop()
         if self._next is not None:
             return self._next
@@ -290,7 +332,10 @@ class Reloader:
 
 
 def read_all(read: Callable[[], Config], old: Config, *, alone: bool) -> Found:
-    """Read and check the new configuration, in a thread of its own. Raises ConfigError."""
+    """Read and check the new configuration, its certificate and its log. Raises ConfigError.
+
+    `alone` says that the pool has no other member. This function may block, so call it in a thread.
+    """
     new = read()
     changes = differences(old, new)
     never = [str(item) for item in changes if item.change is Change.NEVER]
@@ -327,7 +372,11 @@ def read_all(read: Callable[[], Config], old: Config, *, alone: bool) -> Found:
 
 
 async def off_the_loop(work: Callable[[], Found]) -> Found:
-    """Read in a thread. Only ConfigError is raised: no reload ends a daemon, not even by a bug."""
+    """Run `work`, which reads the configuration, in a thread, and return its result.
+
+    Every exception is turned into a ConfigError, so that not even a bug in a reload makes the
+    daemon exit.
+    """
     try:
         return await in_a_daemon_thread("reload", work)
     except ConfigError:

@@ -1,16 +1,18 @@
 """HAD's connection to the replication daemon on the same host: one stream over a Unix socket.
 
-1. Either side may restart alone. Unanswered requests are sent again. Each stream begins with
-   what the daemon must know about the leadership.
-2. If nothing was heard from the daemon for SILENT_SECONDS (it sends something every second), it
-   counts as not answering. Its copy keeps its version, but is not ready. Its lag stops being 0
-   after OVERDUE_SECONDS already.
-3. Every command ends: done, failed, or unknown because the daemon is silent.
-4. The daemon's messages are checked like those of a stranger. Invalid ones end the stream, not
-   this process.
-5. The daemon copies to the members that the pool has agreed on, wherever they say that their
-   own daemons listen. REPLICATION_LIST counts for members that have not said it yet.
-6. If no daemon answers when the leader leaves, a stand-in is started (stand_in.py).
+1. Either side may restart alone. Unanswered requests are sent again. Each stream begins with what
+   the replication daemon must know about the leadership.
+2. The replication daemon sends a message every second. After OVERDUE_SECONDS without a message,
+   this member's copy is reported as not ready, and with a lag above 0. The copy keeps its version.
+   After SILENT_SECONDS, the daemon is reported as not answering.
+3. Every request gets an outcome: done, failed, or unknown because the daemon is silent.
+4. The daemon's messages are checked like those from the network. An invalid message ends the
+   stream, but not this process.
+5. The daemon copies to the head nodes that the pool has agreed on. Each head node announces the
+   address of its own replication daemon. Until it has done so,
+   its address in REPLICATION_LIST is used.
+6. If no replication daemon answers when the leader leaves,
+   a temporary one is started (stand_in.py).
 """
 
 import asyncio
@@ -58,53 +60,70 @@ FOLLOW = "/hadelect.v1.Local/Follow"
 PROTOCOL = 1
 OVERDUE_SECONDS = 1.2
 SILENT_SECONDS = 3.0
-COMPARE_SECONDS = 5.0  # A planned stop waits so long at most; daemons of 0.2.0 never answer.
-STAND_IN_SECONDS = 15.0  # It waits so much longer for a stand-in. The scheduler serves meanwhile.
-LONGEST_BACKOFF = 1.0  # Seconds between two attempts to connect.
+# A planned stop waits at most this long for the comparison of the files. Replication daemons of
+# release 0.2.0 never answer that request.
+COMPARE_SECONDS = 5.0
+# A planned stop waits this much longer for a temporary replication daemon. The scheduler serves
+# users meanwhile.
+STAND_IN_SECONDS = 15.0
+LONGEST_BACKOFF = 1.0  # At most so many seconds pass between two attempts to connect.
 
 
 class Unanswered(Exception):
-    """The daemon did not answer."""
+    """A stream to the replication daemon has failed before the daemon sent any message."""
 
 
 class Counting(Protocol):
-    """Takes the daemon's own counts for display (metrics.py)."""
+    """A Counting takes the replication daemon's counters, and shows them in HAD's metrics."""
 
     def count(self, counts: pb.Counts) -> None: ...
 
 
 @frozen_struct
 class ClientDeps:
-    """Dependencies of the client."""
+    """A ClientDeps holds the settings and the parts of a member that ReplicationClient needs."""
 
-    rules: Callable[[], Rules]  # Those in force.
+    rules: Callable[[], Rules]  # `rules` returns the rules in force.
     socket: Path
     flush_seconds: float
-    state: Callable[[], State]  # The member's present state.
-    listed: Mapping[Name, str]  # The daemons' addresses by REPLICATION_LIST, this member's too.
+    state: Callable[[], State]  # `state` returns the core's present state.
+    # `listed` maps each head node, including this one, to its address in REPLICATION_LIST.
+    listed: Mapping[Name, str]
     stand_in: StandIn | None = None
 
 
 class ReplicationClient(Observer):
-    """Passes commands to the daemon, and observes the driver. `keep` runs it."""
+    """A ReplicationClient passes the core's requests to the replication daemon on this host.
+
+    It also tells that daemon of each change of the leadership, and passes the daemon's reports to
+    the core. Run `keep` as a task to maintain the connection.
+    """
 
     def __init__(self, deps: ClientDeps, hear: Callable[[Event], None], counting: Counting) -> None:
         self._deps = deps
         self._hear = hear
         self._counting = counting
-        self._reported = UNKNOWN_YET  # The daemon's last report.
-        self._replica = UNKNOWN_YET  # What the core was told last.
-        self._outbox: asyncio.Queue[pb.FromHad] | None = None  # Of the present stream, if any.
-        self._update: pb.Told | None = None  # The last LeaderUpdate on this stream.
-        self._daemons: pb.Daemons | None = None  # The last Daemons on this stream.
+        # _reported is the daemon's last report about this member's copy.
+        self._reported = UNKNOWN_YET
+        # _replica is what the core was last told about this member's copy.
+        self._replica = UNKNOWN_YET
+        # _outbox holds the messages for the present stream. It is None if there is no stream.
+        self._outbox: asyncio.Queue[pb.FromHad] | None = None
+        # _update and _daemons are the last messages of their kinds on this stream. They are sent
+        # again only when they change.
+        self._update: pb.Told | None = None
+        self._daemons: pb.Daemons | None = None
         self._addresses = dict(deps.listed)
-        self._answers = False  # The daemon has answered on this stream.
+        self._answers = False  # _answers is true if the daemon has answered on this stream.
         self._asked: dict[int, Run] = {}
         self._limits: dict[int, asyncio.TimerHandle] = {}
 
-    # --- for the driver ------------------------------------------------------------------------
+    # --- For the driver ---
 
     def run(self, effect: Run) -> None:
+        """Send a request of the core to the replication daemon, now or when a stream
+        is next opened.
+        """
         self._asked[effect.id] = effect
         loop = asyncio.get_running_loop()
         if self._outbox is not None:
@@ -132,7 +151,11 @@ class ReplicationClient(Observer):
         self._follow_leaving(new)
 
     def _follow_leaving(self, state: State) -> None:
-        """Get a daemon for the last copy. Stop the scheduler at once if the lease runs out."""
+        """Get a replication daemon for the last copy while this member leaves its leadership.
+
+        If the lease is running out, stop waiting for the comparison of the files, so that the
+        scheduler can be stopped at once.
+        """
         needed = planned_stop.needs_daemon(state)
         if self._deps.stand_in is not None:
             self._deps.stand_in.follow(needed=needed, answers=self._answers)
@@ -142,6 +165,9 @@ class ReplicationClient(Observer):
                     self._end(run.id, Outcome.UNKNOWN, "the lease is running out")
 
     def _tell(self, state: State) -> None:
+        """Tell the replication daemon of changes in the list of head nodes and
+        in the leadership.
+        """
         daemons = self._all_daemons()
         if daemons != self._daemons:
             self._daemons = daemons
@@ -160,11 +186,15 @@ class ReplicationClient(Observer):
         return pb.Daemons(daemons=daemons)
 
     def _address(self, name: Name) -> str:
-        """Of a member that nobody has heard or listed: most pools use one port on all hosts."""
+        """Return the address of the replication daemon of the head node `name`.
+
+        If that head node has announced no address and is not in REPLICATION_LIST, assume this
+        member's own port. Most pools use the same port on all hosts.
+        """
         host, port = name.rpartition(":")[0], self._deps.listed[self._deps.rules().me]
         return self._addresses.get(name) or f"{host}:{port.rpartition(':')[2]}"
 
-    # --- commands ------------------------------------------------------------------------------
+    # --- Requests ---
 
     def _request_for(self, run: Run) -> pb.FromHad:
         if run.action is ActionKind.FLUSH_STATE:
@@ -180,12 +210,18 @@ class ReplicationClient(Observer):
         return self._envelope(prepare=message)
 
     def _too_late(self, number: int) -> None:
+        """Cancel the last copy of a planned move, and report it as failed for lack of time."""
         self._send(self._envelope(cancel=pb.Cancel(id=number)))
         limit = f"not done in {self._deps.flush_seconds:g} s (REPLICATION_FLUSH_TIMEOUT)"
         self._end(number, Outcome.FAILED, limit)
 
     def _uncompared(self, number: int) -> None:
-        """A stand-in gets more time: if it misses the scheduler's end, it must save a copy."""
+        """Give up on a comparison of the files that the replication daemon has not
+        finished in time.
+
+        A temporary replication daemon gets STAND_IN_SECONDS more. If it missed the scheduler's
+        exit, it would have to save a copy.
+        """
         give_up = partial(self._end, number, Outcome.UNKNOWN, "not done in time")
         if self._deps.stand_in is not None and self._deps.stand_in.is_coming:
             self._limits[number] = asyncio.get_running_loop().call_later(STAND_IN_SECONDS, give_up)
@@ -193,10 +229,11 @@ class ReplicationClient(Observer):
             give_up()
 
     def _look_again(self, number: int) -> None:
-        """End a command as unknown if the daemon does not answer now.
+        """End the request `number` with an unknown outcome if the replication daemon
+        does not answer.
 
-        A daemon that answers may take its time; a silent one may have come back by now. A
-        stand-in that is starting is waited for.
+        A daemon that answers may take as long as it needs. If a temporary daemon is starting, check
+        again later.
         """
         if self._answers or number not in self._asked:
             return
@@ -216,15 +253,18 @@ class ReplicationClient(Observer):
             limit.cancel()
         return self._asked.pop(number, None)
 
-    # --- the stream ----------------------------------------------------------------------------
+    # --- The stream ---
 
     async def keep(self) -> None:
-        """Connect again and again, until cancelled."""
+        """Connect to the replication daemon again and again, until the task is cancelled."""
         while True:
             await redial(self._connect_once, (Unanswered,), backoff(LONGEST_BACKOFF))
 
     async def _connect_once(self) -> None:
-        """Open one stream, use it until its end. Raises Unanswered if the daemon did not answer."""
+        """Open one stream to the replication daemon, and use it until it ends.
+
+        Raises Unanswered if the stream fails before the daemon has sent a message.
+        """
         task = asyncio.current_task()
         # gRPC swallows a cancel that comes during a call.
         if task is not None and task.cancelling():
@@ -246,7 +286,10 @@ class ReplicationClient(Observer):
                 self._lost()
 
     async def _listen(self, call: Any) -> None:
-        """Read until the daemon ends the stream. Raises TimeoutError if it is silent too long."""
+        """Handle the replication daemon's messages until it ends the stream.
+
+        Raises TimeoutError if the daemon is silent for SILENT_SECONDS.
+        """
         loop = asyncio.get_running_loop()
         while True:
             overdue = loop.call_later(OVERDUE_SECONDS, self._overdue)
@@ -261,7 +304,7 @@ class ReplicationClient(Observer):
             self._answers = True
 
     def _begin(self) -> None:
-        """Begin a stream: the members, the leadership, then all unanswered commands."""
+        """Queue a new stream's first messages: head nodes, leadership, and unanswered requests."""
         self._outbox, self._update, self._daemons = asyncio.Queue(), None, None
         self._tell(self._deps.state())
         for run in self._asked.values():
@@ -282,7 +325,7 @@ class ReplicationClient(Observer):
         return pb.FromHad(pool=pool, member=rules.me, protocol=PROTOCOL, **message)
 
     def _take(self, message: pb.ToHad) -> None:
-        """Handle one message. Raises ProtocolError."""
+        """Handle one message of the replication daemon. Raises ProtocolError if it is invalid."""
         if message.HasField("replica"):
             self._reported = take_replica(message.replica)
         self._changed(self._reported)  # Any message renews the last report.
@@ -300,7 +343,7 @@ class ReplicationClient(Observer):
                     ReplicationLogged(words(message.said.because, "said"), message.said.warning)
                 )
             case _:
-                pass  # The report, or a message of a later version.
+                pass  # This is the report, or a message of a later release.
 
     def _changed(self, replica: Replica, *, silent: bool = False) -> None:
         if replica != self._replica:
@@ -308,7 +351,10 @@ class ReplicationClient(Observer):
             self._hear(ReplicaChanged(replica, silent))
 
     def _lost(self) -> None:
-        """The stream has ended. The next one, if it comes soon, gets its unanswered commands."""
+        """Handle the end of the stream: tell the core that the replication daemon does not answer.
+
+        Unanswered requests are sent again if the next stream is opened soon.
+        """
         loop = asyncio.get_running_loop()
         if self._answers:
             for number in self._asked:
@@ -321,9 +367,13 @@ class ReplicationClient(Observer):
         self._changed(self._doubted(OVERDUE_SECONDS), silent=True)
 
     def _doubted(self, silent_seconds: float) -> Replica:
-        """What still holds of the last report after that silence."""
+        """Return the replication daemon's last report, corrected for `silent_seconds` without news.
+
+        The copy is then not ready, and a lag of 0 becomes the length of the silence.
+        """
         last = self._reported
-        if last.version is not None and not last.lag_ms:  # That may have ended in its silence.
+        # The copy may have fallen behind during the silence.
+        if last.version is not None and not last.lag_ms:
             last = replace(last, lag_ms=Millis(round(silent_seconds * 1000)))
         return replace(last, ready=False, fetched_percent=None)
 
@@ -335,7 +385,9 @@ class ReplicationClient(Observer):
 
 
 def parsed(data: bytes) -> pb.ToHad:
-    """Raises ProtocolError."""
+    """Parse a message from the replication daemon. Raises ProtocolError if it is
+    no such message.
+    """
     try:
         return pb.ToHad.FromString(data)
     except DecodeError:
@@ -343,7 +395,7 @@ def parsed(data: bytes) -> pb.ToHad:
 
 
 def put_leader_update(update: LeaderUpdate) -> pb.Told:
-    """Turn it into protobuf."""
+    """Turn the core's news about the leadership into the message for the replication daemon."""
     return pb.Told(
         leader=update.leader or "",
         term=update.term,
@@ -362,7 +414,9 @@ def put_leader_update(update: LeaderUpdate) -> pb.Told:
 def client_of(
     config: Config, driver: Driver, counting: Counting, stand_in: StandIn | None
 ) -> ReplicationClient | None:
-    """None = no state is replicated to this member."""
+    """Return a client of the local replication daemon, or None if this
+    member replicates nothing.
+    """
     spec = config.replication
     if spec is None:
         return None

@@ -1,8 +1,9 @@
-"""HAD_SERVICE_ADDRESS: the leader has it from before its scheduler starts until after its end.
+"""Gives the leader the service address, from before its scheduler starts until after it has exited.
 
-The address gets a lifetime that ends before the leader's authority, and a thread renews it. So the
-kernel removes it in time even if all of hadelect is killed or frozen. Lifetimes are whole seconds,
-and the kernel ends them late: by less than LATE_MS, and long ones by more. With a lease of 3 s:
+The leader's authority is the time until which it may lead. The address gets a lifetime that ends
+before this authority, and a thread renews the lifetime. So the kernel removes the address in time
+even if all of hadelect is killed or frozen. Lifetimes are whole seconds, and the kernel ends them
+late: short ones by less than LATE_MS, and long ones by more. With a lease of 3 s:
 
     0.00 s  a heartbeat is acknowledged: authority until 3.0; lifetime 2 s
     0.50 s  the next one: authority until 3.5; lifetime 2 s
@@ -44,33 +45,49 @@ from hadelect.supervisor import netlink
 
 LATE_MS = 600
 RENEW_SECONDS = 0.2
-READ_PLACE_MS = 1000  # The leader reads its device anew this often, and before each announcement.
-ANNOUNCE_AFTER_MS = (0, 1000, 2000, 5000)  # Linux ignores a change within a second of the last.
-LOOK_SECONDS = 5.0  # Between two looks at the device, and two questions to the neighbours.
+# The leader reads its network device again this often, and before each announcement.
+READ_PLACE_MS = 1000
+# The address is announced several times, because Linux ignores a change within a second of the last
+# one.
+ANNOUNCE_AFTER_MS = (0, 1000, 2000, 5000)
+# The network device and the other machines on the network are checked this often.
+LOOK_SECONDS = 5.0
 WAIT_HEARTBEATS = 0.5  # The event loop waits this long for the address to be added or removed.
 STUCK_MS = 2000  # If the kernel keeps the thread waiting for longer, the status says so.
 
 
 def lifetime(left_ms: int, lease_ms: int) -> int:
-    """Whole seconds that end within `left_ms` of authority; 0 = there is no such lifetime."""
+    """Return the lifetime, in whole seconds, that the service address gets in the kernel.
+
+    The lifetime ends within `left_ms`, the time for which the leader may still lead. Return 0 if no
+    lifetime is short enough. With a lease below SHORTEST_LEASE, return at least 1 while any
+    time is left.
+    """
     least = 1 if lease_ms < SHORTEST_LEASE * 1000 and left_ms > 0 else 0
     seconds = (left_ms - max(LATE_MS, left_ms // 4)) // 1000
     return min(max(least, seconds), netlink.LONGEST_SECONDS)
 
 
 class KernelAddress:
-    """The address in the kernel during one leadership. Only the holder's thread calls this."""
+    """A KernelAddress adds, renews and announces the service address during one leadership.
+
+    Its methods may block, so only the thread of AddressHolder calls them.
+    """
 
     def __init__(self, address: ServiceAddress) -> None:
         self._address = address
-        self._read_at = 0  # When the place is read next.
+        self._read_at = 0  # _read_at is when the network device is next read again.
         self._expires_at = 0
         self._announce_at: list[int] = []
         self.place: Place | None = None
-        self.trouble = ""  # Why the last renewal or announcement failed.
+        self.trouble = ""  # `trouble` says why the last renewal or announcement failed, or is "".
 
     def renew(self, authority: tuple[int, int], owner: str) -> None:
-        """Add the address or extend its lifetime. `owner` is the member that it belongs to."""
+        """Add the service address, or extend its lifetime. A failure is stored in `trouble`.
+
+        `authority` holds the time until which the leader may lead, and the lease, in milliseconds.
+        `owner` names the other member that uses the address as its own, or is "".
+        """
         try:
             self._renew(authority, owner)
         except OSError as error:
@@ -85,7 +102,11 @@ class KernelAddress:
         self._announce_at = [now + after for after in ANNOUNCE_AFTER_MS]
 
     def announce_if_due(self) -> None:
-        """Call this right after `renew`, which reads the device if an announcement is due."""
+        """Tell the machines on the network that the service address is here, if that is due.
+
+        Call this right after `renew`, which reads the network device again if an
+        announcement is due.
+        """
         place = self.place
         if place is None or self.trouble or not self._is_announcement_due():
             return
@@ -131,6 +152,10 @@ class KernelAddress:
             self.place = None
 
     def _extend(self, place: Place, authority: tuple[int, int]) -> None:
+        """Give the address a new lifetime in the kernel, unless its present lifetime is better.
+
+        Raises OSError.
+        """
         if place.is_fixed:  # A renewal would give the machine's own address a lifetime.
             return
         (until, lease_ms), now = authority, boottime_ms()
@@ -140,7 +165,7 @@ class KernelAddress:
         if not seconds or now + 1000 * seconds < self._expires_at <= until - LATE_MS:
             return  # The present lifetime is the better one.
         netlink.add(self._address.packed, place.prefix, place.device.index, seconds)
-        if now >= self._expires_at:  # It is new here, or has lapsed.
+        if now >= self._expires_at:  # The address is new here, or its lifetime has run out.
             self.plan_announcements()
         self._expires_at = now + 1000 * seconds
 
@@ -157,25 +182,33 @@ def _name_or_empty(owner: str | NoOwner) -> str:
 
 
 class AddressHolder:
-    """Holds the address in the kernel. The event loop gives orders, and one thread carries out the
-    newest order. So a removal that the kernel delays cannot overtake the next leadership.
+    """An AddressHolder adds and removes the service address in a thread of its own.
+
+    The event loop gives orders, and the thread always carries out the newest order. So a removal
+    that the kernel delays cannot take the address away from the next leadership.
     """
 
     def __init__(self, address: ServiceAddress, owner: Callable[[], str | NoOwner]) -> None:
-        """`owner` returns the other member whose own address it is, or a NoOwner."""
+        """Create the holder. `owner` returns the other member that uses the address as its own."""
         self._address = address
         self._owner = owner
         self._changed = threading.Condition()  # Nobody calls the kernel while holding its lock.
-        self._wanted: KernelAddress | None = None  # None means that the address shall be gone.
-        self._ordered = self._done = 0  # The numbers of the newest order, and of the last one done.
+        self._wanted: KernelAddress | None = None  # _wanted is None if the address must be removed.
+        # _ordered is the number of the newest order. _done is the number of the last order that the
+        # thread has carried out.
+        self._ordered = self._done = 0
         self._has_thread = False
-        self._no_thread = ""  # Why the thread could not be started.
+        self._no_thread = ""  # _no_thread says why the thread could not be started, or is "".
         self._wants_announcement = False
-        self._busy_since: int | None = None  # When the thread began the order that it carries out.
-        self.authority = (0, 0)  # Until when, and the lease; milliseconds.
+        # _busy_since is when the thread began its present order. It is None while the thread waits.
+        self._busy_since: int | None = None
+        # `authority` holds the time until which this member may lead, and the lease, in
+        # milliseconds.
+        self.authority = (0, 0)
 
     @property
     def is_taken(self) -> bool:
+        """Return whether this member wants the service address. The kernel may not have it yet."""
         return self._wanted is not None
 
     @property
@@ -184,23 +217,27 @@ class AddressHolder:
 
     @property
     def trouble(self) -> str:
-        """Why the address is not there although it is taken; "" = it is there."""
+        """Return why this member lacks the service address although it wants it, or else ""."""
         since = self._busy_since
         if self._wanted and since is not None and boottime_ms() - since > STUCK_MS:
             return in_words(self._address, OSError("the kernel does not answer: see `dmesg`"))
         return (self._no_thread or self._wanted.trouble) if self._wanted else ""
 
     def take(self, wait_seconds: float) -> None:
+        """Have the thread add the service address, and wait at most `wait_seconds` for that."""
         self._order(KernelAddress(self._address), wait_seconds)
 
     def release(self, wait_seconds: float) -> None:
+        """Have the thread remove the service address, and wait at most `wait_seconds` for that."""
         self._order(None, wait_seconds)
 
     def announce(self) -> None:
         self._wants_announcement = True
 
     def wake(self) -> None:
-        """Repeat the present order, and start the thread if that has failed before."""
+        """Have the thread carry out the present order again. Start the thread if it
+        does not run.
+        """
         self._order(self._wanted, 0)
 
     def _order(self, wanted: KernelAddress | None, wait_seconds: float) -> None:
@@ -221,7 +258,10 @@ class AddressHolder:
         return self._has_thread
 
     def _work(self) -> None:
-        """This is the thread. It ends when it has removed the address and has no new order."""
+        """Carry out orders and renew the address, as the main function of the holder's thread.
+
+        The thread ends when it has removed the address and has no new order.
+        """
         while True:
             with self._changed:
                 wanted, number = self._wanted, self._ordered
@@ -241,7 +281,8 @@ class AddressHolder:
 
     def _carry_out(self, wanted: KernelAddress | None) -> None:
         if wanted is None:
-            with contextlib.suppress(OSError):  # Then its lifetime ends it.
+            # After an error, the address goes away when its lifetime ends.
+            with contextlib.suppress(OSError):
                 netlink.remove(self._address.packed)
             return
         if self._wants_announcement:
@@ -253,23 +294,34 @@ class AddressHolder:
 
 @frozen_struct
 class AddressCheck:
-    """What one look at this machine and its neighbours has found."""
+    """An AddressCheck is the result of one check of the service address,
+    here and on the network.
+    """
 
-    trouble: str = ""  # Why this machine cannot have the address.
-    is_fixed: bool = False  # This machine has it as a fixed address.
-    rivals: tuple[str, ...] = ()  # The cards that answer for it, if more than one machine has it.
+    trouble: str = ""  # `trouble` says why this machine cannot have the address, or is "".
+    is_fixed: bool = False  # `is_fixed` is true if this machine has the address as a fixed address.
+    # `rivals` holds the network cards that answer for the address, if several machines have it.
+    rivals: tuple[str, ...] = ()
 
 
 @frozen_struct
 class AddressKeeperDeps:
+    """An AddressKeeperDeps holds the parts of a member that AddressKeeper needs."""
+
     driver: Driver
-    unready: Callable[[str], None]  # Gets why this member cannot take the address; "" = it can.
-    hand_over: Callable[[str, str], Awaitable[bool]]  # To whom, and why.
+    # `unready` gets the reason why this member cannot take the address, or "" if it can.
+    unready: Callable[[str], None]
+    # `hand_over` gets a successor's name and a reason. It returns whether the core has agreed.
+    hand_over: Callable[[str, str], Awaitable[bool]]
     warn: Callable[[str], None]
 
 
 class AddressKeeper(Observer):
-    """Follows the leadership, and looks for other machines that have the address."""
+    """An AddressKeeper gives this member the service address for as long as it leads.
+
+    It also checks regularly whether this member could take the address, and whether several
+    machines have it.
+    """
 
     def __init__(self, config: Config, deps: AddressKeeperDeps) -> None:
         assert config.service_address is not None
@@ -277,21 +329,32 @@ class AddressKeeper(Observer):
         self._deps = deps
         self._voters = VoterAddresses(lambda: deps.driver.rules.voters, replication_hosts(config))
         self._holder = AddressHolder(address, self._other_owner)
-        self._view: object = None  # The term and the members in reach, while it leads.
+        # _view holds the term and the reachable members while this member leads. The address is
+        # announced again when they change.
+        self._view: object = None
         self._last_check = AddressCheck()
         self._conflict = ""
 
     @property
     def trouble(self) -> str:
-        """Why the leader lacks the address. A standby's trouble is in its row of the status."""
+        """Return why this member lacks the service address although it leads, or else "".
+
+        A standby's problem with the address is reported as the reason why it is not ready.
+        """
         return self._holder.trouble or (self._last_check.trouble if self._holder.is_taken else "")
 
     @property
     def warnings(self) -> list[str]:
+        """Return the warnings about the service address for `status`. Some may be empty strings."""
         return [self.trouble, self._fixed_warning() if self._belongs_here() else "", self._conflict]
 
     def decided(self, event: Event, decision: Decision) -> None:
-        """This comes before the effects: before a start, and before a Resign is sent."""
+        """Take the service address when a leadership begins, and release it after
+        the scheduler's end.
+
+        This runs before the core's effects. So it comes before the scheduler is started, and before
+        the other members are told of a resignation.
+        """
         state, holder, rules = decision.state, self._holder, self._deps.driver.rules
         wait_seconds = WAIT_HEARTBEATS * rules.heartbeat_ms / 1000
         if state.leading is None or state.leading.closed:
@@ -306,11 +369,14 @@ class AddressKeeper(Observer):
         if not holder.is_taken:
             holder.take(wait_seconds)
             self._tell_readiness()
-        elif view != self._view:  # A split may have healed.
+        elif view != self._view:  # A network split may have healed.
             holder.announce()
 
     async def keep(self) -> None:
-        """Until cancelled."""
+        """Check the service address every LOOK_SECONDS, until the task is cancelled.
+
+        A leader that has a problem with the address in two checks in a row tries to hand over.
+        """
         self._holder.wake()  # A standby removes the address that an earlier run may have left.
         had_trouble = False
         while True:
@@ -327,7 +393,10 @@ class AddressKeeper(Observer):
             await asyncio.sleep(LOOK_SECONDS)
 
     def _other_owner(self) -> str | NoOwner:
-        """Return the other voter whose own address it is. Any thread may call this."""
+        """Return the other member that uses the service address as its own, or else a NoOwner.
+
+        Any thread may call this.
+        """
         known = self._voters.known
         if known is None:
             return NoOwner.NOT_KNOWN_YET
@@ -338,9 +407,10 @@ class AddressKeeper(Observer):
         return (self._voters.known or {}).get(name or "", frozenset())
 
     def _belongs_here(self) -> bool:
-        """Return whether the address is in the right place on this machine.
+        """Return whether the service address belongs on this machine at present.
 
-        If it is this member's own address, no other member takes it, so this one should lead.
+        It belongs on the leader. It also belongs here if it is this member's own address. No other
+        member takes the address then, so this member should lead.
         """
         own = self._addresses_of(self._deps.driver.rules.me)
         return self._holder.is_taken or self._address.interface.ip in own
@@ -375,7 +445,8 @@ class AddressKeeper(Observer):
     def _on_checked(self, check: AddressCheck) -> None:
         before, warned = self._last_check, self.warnings
         self._last_check, had_conflict, self._conflict = check, bool(self._conflict), ""
-        # A move makes two answer for a moment: only the same ones twice are a conflict.
+        # During a move, two machines answer for a moment. So there is a conflict only if the same
+        # cards answer in two checks in a row.
         if check.rivals and check.rivals == before.rivals:
             self._conflict = (
                 f"more than one machine answers for HAD_SERVICE_ADDRESS {self._address.interface}"
@@ -389,7 +460,7 @@ class AddressKeeper(Observer):
         self._tell_readiness()
 
     async def _make_way(self, trouble: str) -> None:
-        """A leader without the address hands over, but only to a member that can take it."""
+        """Hand over to a ready head node, because this leader cannot have the service address."""
         driver = self._deps.driver
         for name in _ready_head_nodes(driver.rules, driver.state) if driver.state.leading else ():
             if await self._deps.hand_over(name, trouble):
@@ -399,12 +470,12 @@ class AddressKeeper(Observer):
 def rivals_for(
     address: ServiceAddress, place: Place, leader: frozenset[Ip] | None
 ) -> tuple[str, ...]:
-    """Return the cards that answer for the address, if more than one machine has it.
+    """Return the network cards that answer for the service address, if several machines have it.
 
     `leader` holds the leader's own addresses. It is None if this machine has the service address.
-    Linux answers ARP for each of its addresses on each of its cards. So a standby knows the
-    leader's cards by their answers for the leader's own address. If it knows no such address, it
-    cannot tell two cards from two machines, and leaves the warning to the leader.
+    Linux answers ARP for each of its addresses on each of its cards. So a standby recognises the
+    leader's cards by their answers for the leader's own address. If the standby knows no such
+    address, it cannot tell two cards from two machines, and leaves the warning to the leader.
     """
     cards = tuple(neighbours.who_has(address.packed, place.device))
     if leader is None:

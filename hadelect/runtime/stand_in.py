@@ -1,13 +1,18 @@
-"""Runs a replication daemon for the last copy, if none answers when the leader leaves.
+"""Runs a stand-in, which is a temporary replication daemon, for the last copy of a
+leader that leaves.
 
-Without this stand-in, a restart of both units could lose the scheduler's last writes: systemd may
-stop the replication daemon first, and starts the new one only after HAD has stopped.
+A stand-in is started only if no replication daemon answers. Without it, a restart of both units
+could lose the scheduler's last writes. systemd may stop the replication daemon first, and starts
+the new one only after HAD has stopped.
 
 1. The stand-in is an ordinary replication daemon, of HAD's own build and with HAD's options. HAD
-   finds it at the usual socket. replication/daemon/turns.py keeps it apart from the real daemon.
-2. It stays for some seconds after the leadership, because the successor may still fetch from it.
-3. It never outlives HAD. HAD ends it at a clean stop, and the kernel kills it at any other end.
-4. A thread starts it and waits for it, so that no heartbeat waits for a slow disk.
+   finds it at the usual socket. replication/daemon/turns.py keeps it from running together with the
+   real daemon.
+2. The stand-in stays for some seconds after the leadership has ended, because the successor may
+   still fetch from it.
+3. The stand-in never outlives HAD. HAD stops it at a clean stop, and the kernel kills it if HAD
+   exits in any other way.
+4. A thread starts the stand-in and waits for it, so that no heartbeat waits for a slow disk.
 """
 
 import asyncio
@@ -23,42 +28,53 @@ from hadelect.runtime.threads import in_a_daemon_thread
 from hadelect.supervisor.linux import describe_exit
 from hadelect.supervisor.spec import NOT_FOR_CONTROLLEES
 
-# The pid of the HAD that has started this stand-in. The name must stay: after `git pull`, a running
-# HAD starts the code of a later release.
+# This environment variable gives a stand-in the pid of the HAD that has started it. The name must
+# not change, because after `git pull` a running HAD starts the code of a later release.
 HAD_PID = "HADELECT_STAND_IN_FOR"
-ATTEMPTS = 3  # So many stand-ins in a row may end without having answered.
+ATTEMPTS = 3  # So many stand-ins in a row may exit without having answered.
 LINGER_SECONDS = 5.0
-STOP_SECONDS = 2.0  # Then a stand-in that was asked to end is killed.
+STOP_SECONDS = 2.0  # A stand-in that was asked to exit is killed after this time.
 
 
 def command_for(arguments: Arguments, member: str) -> tuple[str, ...]:
-    """Return the command that starts the stand-in of a HAD with these arguments."""
+    """Return the command line of a temporary replication daemon for a HAD with these arguments."""
     path = ("--config", str(arguments.config)) if arguments.config else ()
     sets = [word for setting in arguments.sets for word in ("--set", setting)]
     return (sys.executable, "-P", "-m", "hadelect.replication", "--member", member, *path, *sets)
 
 
 class StandIn:
-    """Must be created inside a running loop."""
+    """A StandIn starts and stops a temporary replication daemon for the leader's last copy.
+
+    Create it inside a running event loop.
+    """
 
     def __init__(self, command: Sequence[str], note: Callable[[str], None]) -> None:
         self._command = command
         self._note = note
         self._loop = asyncio.get_running_loop()
-        self._needed = False  # The leader leaves, and its last copy is not over.
-        self._answers = False  # Some replication daemon answers HAD.
+        # _needed is true while the leader is leaving and its last copy is not finished.
+        self._needed = False
+        self._answers = False  # _answers is true while some replication daemon answers HAD.
         self._attempts_left = ATTEMPTS
-        self._run: asyncio.Future[int] | None = None  # Of the stand-in that starts or runs now.
+        # _run gets the exit code of the stand-in that is starting or running. It is None if there
+        # is no stand-in.
+        self._run: asyncio.Future[int] | None = None
         self._process: subprocess.Popen[bytes] | None = None
         self._dismissal: asyncio.TimerHandle | None = None
 
     @property
     def is_coming(self) -> bool:
-        """Whether it is worth waiting for: a stand-in has been started, and has not ended."""
+        """Return whether a temporary replication daemon is starting or running."""
         return self._run is not None
 
     def follow(self, *, needed: bool, answers: bool) -> None:
-        """Start or dismiss the stand-in. Call this whenever one of the two may have changed."""
+        """Start or stop the temporary replication daemon. Call this whenever an
+        argument may change.
+
+        `needed` says that the leader is leaving and must still copy the last writes. `answers` says
+        that some replication daemon answers HAD.
+        """
         if answers or not needed:
             self._attempts_left = ATTEMPTS
         if needed != self._needed:
@@ -69,7 +85,7 @@ class StandIn:
         self._start_if_missing()
 
     async def close(self) -> None:
-        """End the stand-in, and wait briefly for its end."""
+        """Stop the temporary replication daemon, and wait at most STOP_SECONDS for its exit."""
         self.follow(needed=False, answers=self._answers)
         self._end()
         if self._run is not None:
@@ -83,12 +99,16 @@ class StandIn:
             self._run.add_done_callback(self._ended)
 
     def _start_and_wait(self) -> int:
-        """Return its exit code. The thread must stay: the kernel kills the stand-in at its end."""
+        """Start the temporary replication daemon, wait for its exit, and return its exit code.
+
+        The calling thread must live that long, because the kernel kills the daemon when
+        the thread ends.
+        """
         hidden = set(NOT_FOR_CONTROLLEES) - {"JOURNAL_STREAM"}  # It logs to HAD's journal.
         environment = {name: value for name, value in os.environ.items() if name not in hidden}
         environment[HAD_PID] = str(os.getpid())
         process = subprocess.Popen(self._command, stdin=subprocess.DEVNULL, env=environment)
-        with contextlib.suppress(RuntimeError):  # The loop is closed: HAD ends.
+        with contextlib.suppress(RuntimeError):  # The loop is closed if HAD is exiting.
             self._loop.call_soon_threadsafe(self._started, process)
         return process.wait()
 
@@ -111,6 +131,6 @@ class StandIn:
         else:
             how = describe_exit(code << 8 if code >= 0 else -code)
             self._note(f"the stand-in for the replication daemon has ended: {how}")
-            if code == CONFIGURATION:  # The next one would fail in the same way.
+            if code == CONFIGURATION:  # The next stand-in would fail in the same way.
                 self._attempts_left = 0
         self._start_if_missing()

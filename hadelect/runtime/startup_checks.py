@@ -1,8 +1,10 @@
-"""Everything that can refuse the start, before the member runs. All checks run, and all problems
-are reported together. The checks are those of `check config` (config_checks.py); this file adds
-what only opening can find, such as a port that is in use.
+"""Checks and opens everything that HAD needs before it runs, and parses the daemon's command line.
 
-Nothing here waits for a peer. If the start is refused, everything opened here is closed again.
+All checks run, and all problems are reported together. The checks are those of `hadelect check
+config` (config_checks.py). This file adds the problems that only opening can find, such as a port
+that is in use.
+
+Nothing here waits for a peer. If the start is refused, everything that was opened is closed again.
 """
 
 import contextlib
@@ -50,8 +52,11 @@ class LogError(Exception):
 
 
 class Attempts:
-    """Runs every attempt, even after one has failed. Collects errors of `kinds`, which an operator
-    must put right.
+    """An Attempts runs steps of a daemon's start, and collects their errors instead
+    of raising them.
+
+    So an operator learns of all problems at once. Only errors of the classes in
+    `kinds` are collected.
     """
 
     def __init__(self, *kinds: type[Exception]) -> None:
@@ -59,6 +64,7 @@ class Attempts:
         self.failed: list[Exception] = []
 
     def __call__(self, make: Callable[[], Made]) -> Made | None:
+        """Return the result of `make`. If it raises one of the collected errors, return None."""
         try:
             return make()
         except self._kinds as error:
@@ -66,19 +72,27 @@ class Attempts:
             return None
 
     def refusal(self) -> ConfigError:
-        problems = dict.fromkeys(map(str, self.failed))  # A check and an attempt may find the same.
+        """Return one ConfigError that lists all collected errors, each of them once."""
+        # A check and an attempt may find the same problem.
+        problems = dict.fromkeys(map(str, self.failed))
         return ConfigError(problems, passing=all(map(is_passing, self.failed)))
 
 
 def is_passing(error: Exception) -> bool:
-    """Whether the next start may succeed although nobody repairs anything on this host."""
+    """Return whether an error at the start is temporary, so that a later start may succeed.
+
+    Examples are a full disk, a port that is in use, and a certificate that is not valid yet.
+    """
     cause = error.__cause__
-    early = getattr(cause, "verify_code", 0) == NOT_YET  # Or our own clock has not been set yet.
+    # A certificate seems not yet valid if this machine's clock has not been set yet.
+    early = getattr(cause, "verify_code", 0) == NOT_YET
     return early or (isinstance(cause, OSError) and cause.errno in PASSING)
 
 
 @frozen_struct
 class Prepared:
+    """A Prepared holds the checked configuration of a member, and its opened files and sockets."""
+
     config: Config
     rules: Rules
     membership: Membership
@@ -121,7 +135,10 @@ def prepare(config: Config) -> Prepared:
 
 
 def _log_refusal(refusal: ConfigError, config: Config, log: Log | None) -> ConfigError:
-    """Also into HAD_LOG, if that is a file. The caller writes it to stderr."""
+    """Write the reasons for a refused start to HAD_LOG, if that is a file, and return `refusal`.
+
+    The caller writes the reasons to stderr.
+    """
     if log is not None and config.log.path is not None:
         text = f"does not start: {'; '.join(refusal.problems)}"
         log.warning(text)
@@ -144,14 +161,14 @@ def _history(config: Config) -> History:
 
 
 def log_of(config: Config) -> Log:
-    """Raises LogError."""
+    """Open the log that the configuration names. Raises LogError if it cannot be opened."""
     try:
         return Log(config.log, config.me.name)
     except OSError as error:
         raise LogError(unusable_log(config.log, error)) from error
 
 
-# --- The command line; the CLI has checked it already ---
+# --- The command line, which the `hadelect` command has checked already ---
 
 
 class UsageError(Exception):
@@ -160,6 +177,8 @@ class UsageError(Exception):
 
 @frozen_struct
 class Arguments:
+    """An Arguments holds the options on a daemon's command line."""
+
     port: int | None = None
     config: Path | None = None
     sets: tuple[str, ...] = ()
@@ -167,10 +186,10 @@ class Arguments:
 
 
 def parse(argv: list[str]) -> Arguments:
-    """Raises UsageError.
+    """Parse a daemon's command line. Raises UsageError if an option is unknown or invalid.
 
-    The supervisor of an older release passes --reset-membership at every start of a daemon. It is
-    ignored here: the first start has done it already.
+    The option --reset-membership is ignored. The supervisor of an older release passes it at every
+    start of a daemon, but the first start has done the reset already.
     """
     try:
         options, rest = getopt.getopt(

@@ -1,4 +1,17 @@
-"""The memory of a member, on its own disk: its record, and the voters' list in force."""
+"""Stores a member's record and the voters' list in force, in a file on the member's own disk.
+
+The record is what a member must remember over a restart, such as its term,
+its vote and its promise.
+
+1. If the file is missing, this is a new member. If the file is damaged, the start is refused. The
+   file is never reset silently.
+2. The voters' list in force is on disk. The configuration only proposes a list.
+3. Once the member runs, only the writer's thread touches the disk, in the order of the requests. If
+   several records are waiting, only the newest is written, because it has everything that the older
+   ones had.
+4. A record that was restored from a backup is not trusted, because it may lack a later promise.
+   LastWrite knows which record is the newest.
+"""
 
 import contextlib
 import fcntl
@@ -18,49 +31,43 @@ from hadelect.supervisor import double_slot_file
 from hadelect.supervisor.double_slot_file import Slot
 from hadelect.supervisor.linux import boot_id
 
-LAST_SECONDS = 5.0  # For a writer thread that has nothing to write.
+LAST_SECONDS = 5.0  # This is long enough to close a store whose thread has nothing to write.
 
-
-# --- The file of the record ---
-#
-# 1. If the file is missing, this is a new member. If the file is damaged, the start is refused.
-#    The file is never reset silently.
-# 2. The voters' list in force is on disk; the configuration only proposes a list.
-# 3. Once the member runs, only the writer's thread touches the disk, in the order of the
-#    requests. Of several records that wait, only the newest is written: it holds all that the
-#    older ones held.
-# 4. A restored copy does not count as memory. LastWrite knows which record is the newest.
 
 IN_MEMORY = "/dev/shm"  # noqa: S108 - LastWrite trusts only a file of its own user.
-PREFIX = "hadelect-record-"  # Of the names of LastWrite's files.
-SUM = 65  # Bytes: SHA-256 in hexadecimal, and the end of the line.
-# Called in the writer's thread with the record's serial and why the write failed, or "".
+PREFIX = "hadelect-record-"  # The names of LastWrite's files begin with this.
+SUM = 65  # A checksum has so many bytes: SHA-256 in hexadecimal, and a newline.
+# A Written is called in the writer's thread. It gets the record's serial number, and why the write
+# failed or "".
 Written = Callable[[int, str], None]
 
 
 class StoreError(Exception):
-    """The state directory cannot be used; one line with the path and the remedy."""
+    """The state directory cannot be used. The message is one line with the path and the remedy."""
 
 
 class LastWrite:
-    """Knows which record is the newest of this boot. This is kept in memory, so neither a backup
-    nor a reboot brings back an old answer.
+    """A LastWrite knows which record this member has last written since the machine booted.
 
-    There are two checksums: of the last record that was reported as written, and of the record
-    whose write has begun. A record on disk that matches neither is an older copy, or from another
-    boot. So the checksums are stored before each write to the disk, and again before that write is
-    reported. If they are missing, no record counts as the newest.
+    It keeps that knowledge in memory, so neither a backup nor a reboot can bring back
+    an old answer.
 
-    They are in /dev/shm, because that place is the same however hadelect is started: systemd may
-    show a read-only /run, a container often has /run on its disk, and an ordinary user cannot write
-    there.
+    It stores two checksums: that of the last record that was reported as written, and that of the
+    record whose write has begun. A record on disk that matches neither is an older copy, or is from
+    another boot. So the checksums are stored before each write to the disk, and again before that
+    write is reported. If the checksums are missing, no record is taken for the newest.
+
+    The checksums are in /dev/shm, because that place is the same however hadelect is started. /run
+    would not do: systemd may show it read-only, a container often has it on its disk, and an
+    ordinary user cannot write there.
     """
 
     def __init__(self, directory: Path, member_key: str = "") -> None:
-        """`whose`: a name for the member in its network and mode.
+        """Open or create this member's file of checksums in /dev/shm.
 
-        With this name the record stays the newest even if HAD_STATE_DIR moves, and a record from
-        mode none does not count as memory in mode majority.
+        `member_key` identifies the member by its network namespace, its name and its mode. With
+        this key, the record is still recognised as the newest after HAD_STATE_DIR has moved. And a
+        record from mode none is not trusted in mode majority.
         """
         self.path = self.path_for(directory, member_key)
         self._fd = -1
@@ -81,27 +88,34 @@ class LastWrite:
 
     @staticmethod
     def path_for(directory: Path, member_key: str = "") -> Path:
-        """The name comes from `whose` or the path, not from the record's file: so a copy of that
-        file is recognised.
+        """Return the path in /dev/shm of the file with the checksums of this member's last record.
+
+        The name is made from `member_key`, or from `directory` if there is no key. It does not
+        depend on the record's file, so that a restored copy of that file is recognised as old.
         """
         name = hashlib.sha256(os.fsencode(member_key or os.path.realpath(directory))).hexdigest()
         return Path(IN_MEMORY, PREFIX + name[:16])
 
     def is_newest(self, slot: Slot) -> bool:
+        """Return whether `slot` has the record that was last written since the machine booted."""
         return _sum(slot) in (self._told, self._begun)
 
     def forget(self) -> None:
-        """Forget both records: this process has started without them. Raises OSError."""
+        """Erase both checksums, because this process has started from another record.
+        Raises OSError.
+        """
         self._told = self._begun = b""
         self._put()
 
     def begin(self, slot: Slot) -> None:
-        """Call this before `slot` is written to the disk. Raises OSError."""
+        """Store the checksum of the record in `slot` before it is written to disk.
+        Raises OSError.
+        """
         self._begun = _sum(slot)
         self._put()
 
     def finish(self, slot: Slot) -> None:
-        """Call this when `slot` is on disk, before anybody is told. Raises OSError."""
+        """Note that the record in `slot` is on disk, before the core is told so. Raises OSError."""
         self._told = self._begun = _sum(slot)
         self._put()
 
@@ -116,7 +130,7 @@ class LastWrite:
             fd = os.open(self.path, flags)
             if os.fstat(fd).st_uid == os.geteuid():
                 return fd
-            os.close(fd)  # Another user's: anybody may write to /dev/shm.
+            os.close(fd)  # The file belongs to another user. Anybody may write to /dev/shm.
         self.path.unlink(missing_ok=True)
         return os.open(self.path, flags | os.O_CREAT | os.O_EXCL, 0o600)
 
@@ -126,23 +140,33 @@ class LastWrite:
 
 
 class Store:
-    """The open file of one state directory. No other daemon can open it at the same time.
+    """A Store is the open file with a member's record, and the thread that writes this file.
 
-    `found`: the content at the start.
-    `current`: `found` is the newest record of this boot, neither a restored copy nor from before a
-    reboot. After the first write, the record counts as current. So if `found` was not current, the
-    first record written must itself contain every caution that follows from this.
+    No other daemon can open the file at the same time.
+
+    `found` is the content of the file at the start. `current` says that `found` is the newest
+    record of this boot, and not a restored copy or a record from before a reboot. After the first
+    write, the record on disk is taken to be current. So if `found` was not current, the first
+    record that is written must itself contain all precautions that follow from this.
     """
 
     def __init__(
         self, directory: Path, proposed: Voters, member_key: str = "", *, reset_voters: bool = False
     ) -> None:
-        """`whose`: see LastWrite. Raises StoreError."""
+        """Open or create the record's file in `directory`, and read it. Raises StoreError.
+
+        `proposed` is the voters' list in the configuration. A new member uses that list, and with
+        `reset_voters` it replaces the stored list.
+        `member_key` identifies the member for LastWrite.
+        """
         self.path = directory / FILE
-        self.warnings: tuple[str, ...] = ()  # Found at the start.
+        # `warnings` holds the problems that were found at the start.
+        self.warnings: tuple[str, ...] = ()
         self._boot_id = _boot_id()
         self._fd = -1
-        self._old_fd = -1  # The replaced file: still locked, for a process that has just opened it.
+        # _old_fd is the file that _overwrite_in_place has replaced. It stays locked, because
+        # another process may just have opened it.
+        self._old_fd = -1
         self._pending: queue.SimpleQueue[tuple[Record, Written] | None] = queue.SimpleQueue()
         self._busy_since: float | None = None
         self._thread = threading.Thread(target=self._write_all, name="store", daemon=True)
@@ -157,15 +181,19 @@ class Store:
         self._thread.start()
 
     def _begin(self, proposed: Voters, voters: Voters | None) -> None:
-        """Read the file, and put `voters` in force if given. Raises OSError, StoreError."""
+        """Read the record's file, and choose the voters' list in force. Write a changed list back.
+
+        `voters`, if it is given, replaces the stored list. Raises OSError or StoreError.
+        """
         try:
             self.found = self._read()
             self._overwrite_in_place()
             record = self.found.record
             self.voters = voters or _voters_in_force(self.found, proposed)
             if voters and record:
-                # The list of the file holds again. If it is another one, the old pool may still
-                # run: this member must listen for it, like one that has lost its record.
+                # The list in the configuration is in force again. If it differs from the stored
+                # list, the old pool may still run. This member must then listen for that pool
+                # first, like a member that has lost its record.
                 started_without_record = (
                     record.started_without_record or voters != self.found.voters
                 )
@@ -173,7 +201,7 @@ class Store:
                     record, config=None, started_without_record=started_without_record, mode=""
                 )
             if (self.voters, record) != (self.found.voters, self.found.record):
-                # An old record does not become current.
+                # Rewriting an old record must not make it current.
                 boot = self._boot_id if self.current else ""
                 self._write(Memory(self.voters, boot, record))
         except (OSError, StoreError):
@@ -187,22 +215,25 @@ class Store:
                 os.close(fd)
 
     def persist(self, record: Record, written: Written) -> None:
-        """Queue a record. `written` is called in the writer's thread, in order of the requests."""
+        """Queue a record to be written to disk.
+
+        After the write, `written` is called in the writer's thread, in the order of the requests.
+        """
         self._pending.put((record, written))
 
     def busy_for(self) -> float:
-        """Seconds since the running write began; 0 = no write is running."""
+        """Return how many seconds the present write to disk has taken so far, or 0 if none runs."""
         since = self._busy_since
         return 0.0 if since is None else time.monotonic() - since
 
     def close(self, timeout: float) -> None:
-        """Write what is queued, for at most `timeout` seconds, and close the file."""
+        """Write the queued records, and close the file. Wait at most `timeout` seconds for that."""
         self._pending.put(None)
         self._thread.join(timeout)
         if not self._thread.is_alive():
             self._release()
 
-    # --- the file ------------------------------------------------------------------------------
+    # --- The file ---
 
     def _open(self, proposed: Voters) -> int:
         if not self.path.exists():
@@ -218,7 +249,11 @@ class Store:
         return fd
 
     def _overwrite_in_place(self) -> None:
-        """Replace a file that an earlier release made on btrfs. Raises OSError."""
+        """Make sure that the record's file can be overwritten on a full disk. Raises OSError.
+
+        A file that an earlier release made on btrfs is copied at every write, so it is replaced
+        here. If that fails, a warning is added.
+        """
         fd, because = double_slot_file.in_place(str(self.path), self._fd)
         if fd != self._fd:
             self._old_fd, self._fd = self._fd, fd
@@ -258,7 +293,7 @@ class Store:
             )
         return content
 
-    # --- the writer's thread -------------------------------------------------------------------
+    # --- The writer's thread ---
 
     def _write(self, memory: Memory) -> None:
         slot = Slot(self._sequence + 1, self._content(memory))
@@ -281,7 +316,7 @@ class Store:
                 written(record.serial, failed)
 
     def _take(self) -> list[tuple[Record, Written]] | None:
-        """Take all records that wait, at least one. None = the end: nothing more is written."""
+        """Wait for a queued record, and return all queued records. Return None after `close`."""
         first = self._pending.get()
         if first is None:
             return None
@@ -289,7 +324,7 @@ class Store:
         while not self._pending.empty():
             item = self._pending.get()
             if item is None:
-                self._pending.put(None)  # Ends the next round.
+                self._pending.put(None)  # This makes the next call return None.
                 break
             batch.append(item)
         return batch
@@ -297,7 +332,11 @@ class Store:
 
 @frozen_struct
 class Preview:
-    """What a Store would find. `current` is also true for a copy from this same boot."""
+    """A Preview holds what a Store would find in the record's file, without having opened a Store.
+
+    Unlike in a Store, `current` is also true for a restored copy that was written since
+    the last boot.
+    """
 
     found: Memory
     voters: Voters
@@ -305,7 +344,10 @@ class Preview:
 
 
 def preview(directory: Path, proposed: Voters) -> Preview:
-    """Read the record without a lock and without a change. Raises StoreError."""
+    """Read the member's record and voters' list without locking or changing the file.
+
+    Raises StoreError if the file is damaged or cannot be read.
+    """
     path, boot = directory / FILE, _boot_id()
     try:
         with path.open("rb") as file:
@@ -318,14 +360,21 @@ def preview(directory: Path, proposed: Voters) -> Preview:
 
 
 def _voters_in_force(found: Memory, proposed: Voters) -> Voters:
-    """Before the first leadership nobody relies on the list, so a corrected file counts."""
+    """Return the stored voters' list, or the `proposed` one if the member never voted or
+    saw a leader.
+
+    Before the first election, nobody relies on the stored list. So a corrected file takes effect.
+    """
     record = found.record
     is_new = record is None or not (record.config or record.term or record.led)
     return proposed if is_new else found.voters
 
 
 def _decoded(path: Path, slot: Slot | None) -> Memory:
-    """Raises StoreError."""
+    """Decode the record and the voters' list in `slot`, which was read from the file `path`.
+
+    Raises StoreError if there is no slot, if it is damaged, or if a newer release has written it.
+    """
     if slot is None:
         raise _damaged(path, "no whole record is in it")
     try:
@@ -351,7 +400,7 @@ def _unusable(directory: Path, error: OSError) -> StoreError:
 
 
 def _boot_id() -> str:
-    """Raises StoreError."""
+    """Return the kernel's id of the present boot. Raises StoreError if it cannot be read."""
     try:
         return boot_id()
     except OSError as error:
@@ -363,7 +412,11 @@ def _boot_id() -> str:
 
 @contextlib.contextmanager
 def _locked(directory: Path) -> Iterator[None]:
-    """Let only one process at a time open, make or replace the file. Raises OSError, StoreError."""
+    """Lock the state directory, so that only one process opens,
+    creates or replaces the record's file.
+
+    Raises StoreError if another process has the lock, or OSError.
+    """
     fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         with contextlib.suppress(OSError):  # Some file systems cannot lock directories.
@@ -388,7 +441,7 @@ def _sum(slot: Slot) -> bytes:
 
 
 def _is_in_memory(directory: str) -> bool:
-    """Whether `directory` is on a tmpfs. Raises OSError."""
+    """Return whether `directory` is on a tmpfs. Raises OSError."""
     device = Path(directory).stat().st_dev
     number = f"{os.major(device)}:{os.minor(device)}"
     table = Path("/proc/self/mountinfo").read_text(encoding="utf-8", errors="replace")
@@ -397,7 +450,7 @@ def _is_in_memory(directory: str) -> bool:
 
 
 def _remove_orphans() -> None:
-    """Remove files of LastWrite whose state directory no longer exists."""
+    """Remove the checksum files in /dev/shm whose state directory no longer exists."""
     for path in Path(IN_MEMORY).glob(f"{PREFIX}*"):
         with contextlib.suppress(OSError):
             directory = os.fsdecode(path.read_bytes()[2 * SUM :])

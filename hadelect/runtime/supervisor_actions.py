@@ -1,15 +1,12 @@
-"""The administrator's commands (hooks, probe, fence command), run by the supervisor.
+"""Has the supervisor run the administrator's commands: the hooks, the probe and the fence command.
 
-1. This process never forks. The end of a command becomes one ActionFinished.
-2. Unknown does not count as failed. A command is unknown if it could not be run, if somebody else
-   killed it, if its time ran out while this machine slept, or if the supervisor does not report
-   it.
-
-| exit of a probe | means |
-|---|---|
-| 0 | well |
-| 3 (UNKNOWN of monitoring plug-ins), 126, 127 (a shell could not run it) | unknown |
-| any other, or the time limit | failed |
+1. The daemon does not fork for these commands. The end of each command becomes one ActionFinished.
+2. An unknown outcome is not a failure. The outcome is unknown if the command could not be run, if
+   somebody else killed it, if its time ran out while this machine slept, or if the supervisor does
+   not report its end.
+3. Exit code 0 means success. The exit codes 3 (UNKNOWN of monitoring plug-ins), 126 and 127 (a
+   shell could not run the command) mean an unknown outcome. Any other exit code is a failure, and
+   so is reaching the time limit.
 """
 
 import asyncio
@@ -25,12 +22,20 @@ from hadelect.runtime.telemetry.log import OnOutput
 from hadelect.schedulers.table import with_built_in_probe
 from hadelect.supervisor.packets import Body, number, prose, text
 
-ANSWER_SECONDS = 5.0  # After a command's time limit, for the supervisor to report its end.
-READ_FIRST_SECONDS = 0.1  # This process may be the one that was asleep.
+# After a command's time limit, the supervisor has this long to report the command's end.
+ANSWER_SECONDS = 5.0
+# The daemon then reads its socket for this long, because the daemon itself may have been asleep.
+READ_FIRST_SECONDS = 0.1
 UNKNOWN_EXITS = (3, 126, 127)
 
 
 class Actions:
+    """An Actions object asks the supervisor to run hooks, probes and the fence command.
+
+    It reports the end of each command to the core exactly once, even if the supervisor is
+    silent or gone.
+    """
+
     def __init__(
         self,
         send: Callable[[Body], None],
@@ -41,10 +46,10 @@ class Actions:
         self._on_event = on_event
         self._on_output = on_output
         self._specs: dict[ActionKind, ActionSpec] = {}
-        self._environment: dict[str, str] = {}  # For all commands.
+        self._environment: dict[str, str] = {}  # All commands get _environment.
         self._probe_environment: list[list[str]] = []
-        self._user: Body | None = None  # Runs the probe.
-        self.probed_pid = 0  # The scheduler's.
+        self._user: Body | None = None  # The probe runs as _user, the scheduler's user.
+        self.probed_pid = 0  # probed_pid is the scheduler's pid, which the probe gets.
         self._running: dict[int, tuple[Run, asyncio.TimerHandle]] = {}
         self._is_lost = False
 
@@ -60,12 +65,14 @@ class Actions:
         self._user = user_of(controllee) if runs else None
 
     def adjust(self, config: Config) -> None:
-        """Apply a reload. Running commands end as they began."""
+        """Use the hooks and the probe of a reloaded configuration.
+        Running commands are unaffected.
+        """
         actions = with_built_in_probe(config).actions
         self._specs = {ActionKind(name): spec for name, spec in actions}
 
     def probe_as(self, program: Body) -> None:
-        """A start runs this program: the probe gets its environment and user."""
+        """Run later probes with the environment and the user of the scheduler in `program`."""
         self._probe_environment, self._user = program["environment"], program["user"]  # type: ignore[assignment]
 
     def run(self, effect: Run) -> None:
@@ -93,7 +100,10 @@ class Actions:
         self._send({"do": "cancel", "id": effect.id})
 
     def hear(self, body: Body) -> None:
-        """Handle the supervisor's report that a command has ended. Raises JunkError."""
+        """Handle the supervisor's report that a command has exited: log its output, tell the core.
+
+        Raises JunkError if the report is invalid.
+        """
         action, because = number(body, "id"), prose(body, "because")
         if action not in self._running:
             return
@@ -107,7 +117,7 @@ class Actions:
         )
 
     def lose(self) -> None:
-        """The supervisor is gone, and with it every command that it ran."""
+        """Report all running commands with an unknown outcome, because the supervisor is gone."""
         self._is_lost = True
         for action in tuple(self._running):
             self._end_as_unknown(action, "the supervisor is gone")
@@ -125,16 +135,23 @@ class Actions:
         return [list(pair) for pair in variables.items()]
 
     def _arm(self, run: Run, seconds: float, act: Callable[[int], Any]) -> None:
+        """Note `run` as running, and call `act` with its id after `seconds` unless
+        it ends before.
+        """
         timer = asyncio.get_running_loop().call_later(seconds, act, run.id)
         self._running[run.id] = (run, timer)
 
     def _on_overdue(self, action: int) -> None:
+        """Wait a last moment for the supervisor's report of a command, which is overdue."""
         run, _ = self._running[action]
         because = "the supervisor does not say how it ended"
         self._arm(run, READ_FIRST_SECONDS, lambda number: self._end_as_unknown(number, because))
 
     def _nothing_to_do(self, action: int) -> None:
-        """A reload removed the hook while it waited: it must neither veto nor delay a stop."""
+        """Report a hook as done that a reload has removed while it waited to be run.
+
+        A removed hook must neither prevent a start nor delay a stop.
+        """
         if self._running.pop(action, None):
             self._on_event(ActionFinished(action, Outcome.DONE, "no command is configured"))
 
@@ -145,6 +162,11 @@ class Actions:
 
 
 def outcome_of(end: str, code: int) -> Outcome:
+    """Return whether a command has succeeded, has failed, or has an unknown outcome.
+
+    `end` is the supervisor's word for how the command ended, such as "exit" or "limit" (the time
+    limit). After "exit", `code` is the exit code.
+    """
     if end == "exit" and code == 0:
         return Outcome.DONE
     if end == "limit" or (end == "exit" and code not in UNKNOWN_EXITS):

@@ -1,14 +1,20 @@
-"""The daemon's side of the connection to its supervisor: sends commands, receives events, and
-checks that supervisor and init do their work in time.
+"""The daemon's connection to its supervisor: it sends commands, and turns the answers into events.
 
-1. The daemon does not rely on supervisor or init being awake. It kills the tree itself, through
-   its own fence, in three cases: `extended` does not acknowledge a start or extend in time (any
-   other message may be older); the deadline passes without a report that the tree has ended; the
-   supervisor is gone. It reports STOPPED only when the tree is gone.
-2. Before such a STOPPED the daemon sends `stop` to the supervisor. If the supervisor wakes up, it
-   then ignores a `start` that still waits in front of that `stop`
-   (supervisor.drop_cancelled_starts).
-3. Only the supervisor can reveal the secret of a term.
+The init is the supervisor's helper process that guards the scheduler's process tree. A fence is a
+means to find and kill all processes of that tree, such as a PID namespace or a cgroup.
+
+1. The daemon does not rely on the supervisor or the init being awake. It has a fence of its own,
+   and kills the process tree itself in three cases:
+   - No `extended` message acknowledges a `start` or an `extend` in time. No other message will do,
+     because it may be older.
+   - The deadline passes without a report that the process tree is gone.
+   - The supervisor is gone.
+2. The daemon reports STOPPED to the core only when the process tree is gone.
+3. Before the daemon kills the process tree, it sends `stop` to the supervisor. A supervisor that
+   wakes up later then ignores a `start` that is queued before this `stop` (`drop_cancelled_starts`
+   in supervisor/supervisor.py).
+4. Only the supervisor can reveal the secret of a term, which proves to the other members that the
+   scheduler of that term is dead.
 """
 
 import asyncio
@@ -46,22 +52,29 @@ if TYPE_CHECKING:
     from hadelect.supervisor.fence import Fence
     from hadelect.supervisor.spec import External
 
-LINES_SHOWN = 3  # Of the scheduler's stderr.
-LATE_MS = 20  # If woken later than this, give the others the same time to wake.
-SECRET_WAIT_S = 0.02  # After our own kill, how long to wait for the supervisor's secret.
+LINES_SHOWN = 3  # The reason for the scheduler's exit quotes so many lines of its stderr.
+# If the daemon wakes up later than this, it gives the supervisor the same time to wake up.
+LATE_MS = 20
+# After the daemon has killed the scheduler, it waits this long for the supervisor to reveal the
+# term's secret.
+SECRET_WAIT_S = 0.02
 _RUNNING, _STOPPED = ControlleeState.RUNNING, ControlleeState.STOPPED
 _STOP_FAILED = ControlleeState.STOP_FAILED
 
 
 class AsyncClock:
-    """A clock for `KillLoop`, on the event loop."""
+    """An AsyncClock gives a `KillLoop` the timers of the asyncio event loop."""
 
     def after(self, length_ms: int, act: Callable[[], None]) -> asyncio.TimerHandle:
         return asyncio.get_running_loop().call_later(length_ms / 1000, act)
 
 
 def socket_of(fd: int) -> socket.socket:
-    """Return the socket of `fd`. No child may inherit it: the supervisor takes its end for ours."""
+    """Return a non-blocking socket for the descriptor `fd`, which no child process will inherit.
+
+    The supervisor takes the closing of this socket for the daemon's exit, so no child may
+    keep it open.
+    """
     sock = socket.socket(fileno=fd)
     sock.setblocking(False)
     os.set_inheritable(fd, False)
@@ -69,6 +82,7 @@ def socket_of(fd: int) -> socket.socket:
 
 
 def shut(sock: socket.socket) -> None:
+    """Shut the socket down in both directions, so that the readers at both ends see its end."""
     try:
         sock.shutdown(socket.SHUT_RDWR)
     except OSError:
@@ -76,7 +90,11 @@ def shut(sock: socket.socket) -> None:
 
 
 def fence_around(packet: Packet, external: "External | None") -> "Fence | None":
-    """The daemon's own fence around what the new init will start; None if there is no init."""
+    """Return an object with which the daemon itself can kill the scheduler's process tree.
+
+    `packet` is the supervisor's announcement of the init process that will start the scheduler.
+    Return None if the packet announces no init process.
+    """
     if not packet.fds:
         return None
     kind, cgroup = text(packet.body, "fence"), text(packet.body, "cgroup")
@@ -85,6 +103,11 @@ def fence_around(packet: Packet, external: "External | None") -> "Fence | None":
 
 
 class SupervisorClient:
+    """A SupervisorClient starts and stops the scheduler through the supervisor.
+
+    If the supervisor does not answer in time or is gone, the client kills the scheduler itself.
+    """
+
     def __init__(
         self,
         fd: int,
@@ -93,11 +116,14 @@ class SupervisorClient:
         on_lost: Callable[[], None],
         on_error: Callable[[str], None],
     ) -> None:
-        """Must be created inside a running loop. `fd` comes from HADELECT_SUPERVISOR_FD.
+        """Begin to read the supervisor's socket `fd`. Call this inside a running event loop.
 
-        `on_output(stream, line)`: a line of the scheduler (stdout, stderr) or of the supervisor.
-        `on_lost()`: the supervisor is gone, or its tree is unknown to us; the daemon must end.
-        `on_error(text)`: an operator must put something right; the daemon must end with 78.
+        - `on_event` gets the events for the core.
+        - `on_output(stream, line)` gets each line of output from the scheduler,
+          a hook or the supervisor.
+        - `on_lost` is called if the supervisor is gone, or if the client must kill a process tree
+          that it does not know. The daemon must then exit.
+        - `on_error` gets a problem that an operator must repair. The daemon must then exit with 78.
         """
         self._on_event = on_event
         self._on_output = on_output
@@ -107,35 +133,52 @@ class SupervisorClient:
         self._loop = asyncio.get_running_loop()
         self._loop.add_reader(fd, self._on_readable)
         self._pidfd = -1
-        self._external: External | None = None  # Set if another manager runs the scheduler.
+        # _external is set if another service manager runs the scheduler.
+        self._external: External | None = None
         self._fence: Fence | None = None
-        self._ending: KillLoop | None = None  # Set while the daemon itself kills the tree.
-        self._term = Term(0)  # Term of the tree that may run; 0 = none.
-        self._terms_of_tree: set[int] = set()  # All terms of this tree so far.
+        # _ending is set while the daemon itself is killing the process tree.
+        self._ending: KillLoop | None = None
+        # _term is the term of the process tree that may be running. It is 0 if none can be running.
+        self._term = Term(0)
+        # _terms_of_tree holds all terms that this process tree has had, because a message from the
+        # supervisor may still name an earlier one.
+        self._terms_of_tree: set[int] = set()
         self._acks = AckTracker()
         self._watch: asyncio.TimerHandle | None = None
         self._woke_late = False
         self._secret_wait: asyncio.TimerHandle | None = None
-        # The daemon had to kill the tree; the supervisor has been silent since.
+        # _in_doubt is true from a kill by the daemon that the supervisor did not confirm in time,
+        # until the supervisor answers a `stop`.
         self._in_doubt = False
         self._is_lost = False
-        self._refusal = ""  # The last refusal of `extend`: logged once, not at every heartbeat.
-        self._program: Body | None = None  # What the next start runs, if a reload has changed it.
-        self._hash = ""  # Of the secret of the next term that we lead.
+        # _refusal is the last refusal of `extend`. It is logged once, and not at every heartbeat.
+        self._refusal = ""
+        # _program is what the next start runs, if a reload has changed that.
+        self._program: Body | None = None
+        self._hash = ""  # _hash is the hash of the secret of the next term that this member leads.
         self._outputs: list[OutputReader] = []
-        self._was_ended = False  # By our order: then its last words explain nothing.
-        self._stderr: deque[str] = deque(maxlen=LINES_SHOWN)  # The last lines of this run.
+        # _was_ended is true if the daemon has asked for the scheduler's exit. The scheduler's
+        # stderr then explains nothing.
+        self._was_ended = False
+        # _stderr holds the last lines that the scheduler has written to stderr since its start.
+        self._stderr: deque[str] = deque(maxlen=LINES_SHOWN)
         self.actions = Actions(self._send, on_event, on_output)
-        self.fence_kind = ""  # namespace, cgroup, subreaper, none (a witness); "" = not ready.
+        # fence_kind is "namespace", "cgroup" or "subreaper", or "none" on a witness. It is "" until
+        # the supervisor is ready.
+        self.fence_kind = ""
         self.init_pid = 0
-        self.prelude: tuple[str, ...] = ()  # The next start runs this command first.
-        self.has_exited_cleanly = False  # The last run has ended by itself, with exit code 0.
+        # `prelude` is a command that the next start runs before the scheduler.
+        self.prelude: tuple[str, ...] = ()
+        # has_exited_cleanly is true if the scheduler's last run has exited by itself, with exit
+        # code 0.
+        self.has_exited_cleanly = False
 
-    # --- commands ---
+    # --- Commands to the supervisor ---
 
     def configure(self, config: Config) -> None:
-        """Send the configuration. The answer is SupervisorReady, OrphanStillRunning or on_error.
+        """Send the configuration to the supervisor.
 
+        The answer is the event SupervisorReady or OrphanStillRunning, or a call of `on_error`.
         Raises ValueError, with the remedy, if the scheduler's user does not exist.
         """
         self._acks.patience_ms, self._acks.slack_ms = patience_ms(config), slack_ms(config)
@@ -145,8 +188,9 @@ class SupervisorClient:
         self.actions.configure(config)
 
     def adjust(self, config: Config, program: Body | None = None) -> None:
-        """Apply a reload; the scheduler and running commands go on. The next start runs `program`,
-        or what was configured before.
+        """Send a reloaded configuration to the supervisor. The scheduler and running hooks go on.
+
+        The next start of the scheduler runs `program`. If that is None, it runs the same as before.
         """
         self._acks.patience_ms, self._acks.slack_ms = patience_ms(config), slack_ms(config)
         self._send(adjust_body(config, program))
@@ -154,7 +198,9 @@ class SupervisorClient:
         self._program = program or self._program
 
     def set_peers(self, addresses: Iterable[tuple[str, int]]) -> None:
-        """Tell the supervisor the addresses of all peers, for its death notices."""
+        """Send the peers' addresses to the supervisor, which tells the peers if
+        this daemon dies.
+        """
         self._send({"do": "peers", "peers": [list(address) for address in addresses]})
 
     def start(self, effect: Start) -> None:
@@ -172,30 +218,36 @@ class SupervisorClient:
         self._send({"do": "start", "term": effect.term, "deadline": effect.deadline, **prelude})
 
     def extend(self, effect: Extend) -> None:
+        """Move the deadline at which the scheduler is killed, and expect an acknowledgement."""
         if self._ending:
-            return  # The daemon is killing the tree.
+            return  # The daemon is killing the process tree.
         if effect.term == self._term:
             self._expect(effect.deadline)
         self._send({"do": "extend", "term": effect.term, "deadline": effect.deadline})
 
     def stop(self, effect: EndLeadership) -> None:
+        """Ask the supervisor to stop the scheduler for good, because the leadership ends."""
         if effect.kill and effect.term == self._term:
             self._expect(self._acks.deadline)
         self._send(stop_body(effect.term, effect.because, kill=effect.kill))
 
     def change_term(self, effect: ChangeTerm) -> None:
+        """Tell the supervisor that the running scheduler goes on under a higher term."""
         if effect.term == self._term:
             self._term = effect.to
             self._terms_of_tree.add(effect.to)
         self._send({"do": "retitle", "term": effect.term, "to": effect.to})
 
     def end(self, effect: EndRun) -> None:
+        """Ask the supervisor to stop the scheduler, while this member remains the leader."""
         self._was_ended = True
         self._send({"do": "end", "term": effect.term})
 
     def close(self) -> None:
-        """Stop listening. The descriptor stays open until this process has ended, because the
-        supervisor takes its end for the end of this process.
+        """Stop reading from the supervisor, and stop watching its answers.
+
+        The socket stays open until this process exits, because the supervisor takes the closing of
+        the socket for the daemon's exit.
         """
         self._is_lost = True
         self._loop.remove_reader(self._sock.fileno())
@@ -205,19 +257,22 @@ class SupervisorClient:
             output.close()
 
     def _send(self, body: packets.Body) -> None:
-        """Send, or close the socket if the supervisor is gone or has not read for minutes. The
-        reader then notices the end.
+        """Send a command to the supervisor.
+
+        If the supervisor is gone or has not read for minutes, shut the socket down instead. The
+        reader of the socket then notices the loss.
         """
         if not self._is_lost and not packets.send(self._sock, body):
             shut(self._sock)
 
-    # --- the watch for missing answers ---
+    # --- Watching for missing answers ---
 
     def _expect(self, deadline: int) -> None:
         self._acks.expect(deadline)
         self._arm()
 
     def _arm(self) -> None:
+        """Set the timer to the time at which the supervisor's next answer is due."""
         self._stop_watching()
         self._woke_late = False
         if self._term and not self._ending and not self._is_lost:
@@ -230,8 +285,11 @@ class SupervisorClient:
             self._watch = None
 
     def _on_due(self) -> None:
-        """An answer is overdue. Read first: this process may have been asleep, or the whole
-        machine. In that case supervisor and init have not run yet either.
+        """Kill the scheduler if an answer of the supervisor is really overdue.
+
+        The socket is read first, because this process may have been asleep. If the whole machine
+        was asleep, the supervisor has not run yet either, so it gets LATE_MS more to
+        acknowledge a command.
         """
         self._watch = None
         self._on_readable()
@@ -249,10 +307,13 @@ class SupervisorClient:
             self._kill(f"no answer of the supervisor for {self._acks.patience_ms} ms")
 
     def _kill(self, because: str) -> None:
-        """Kill the tree through the daemon's own fence, and ask the supervisor to do the same."""
+        """Kill the scheduler's process tree from this process, and ask the supervisor to
+        kill it too.
+        """
         self._send(stop_body(self._term, because, kill=True))
         self._stop_watching()
-        if self._fence is None:  # What may run is unknown: we end now, the tree at its deadline.
+        if self._fence is None:  # What may run is unknown, so the daemon cannot kill it.
+            # The daemon exits now, and the process tree is killed at its deadline.
             self._is_lost = True
             self._loop.remove_reader(self._sock.fileno())
             self._on_lost()
@@ -266,13 +327,22 @@ class SupervisorClient:
         self._ending.check()
 
     def _on_killed(self, because: str) -> None:
+        """Go on after the daemon has killed the scheduler: wait briefly for
+        the supervisor's answer.
+
+        If the supervisor is gone, report the scheduler as stopped at once.
+        """
         if self._is_lost:
             self._finish_lost(because)
         else:
             self._secret_wait = self._loop.call_later(SECRET_WAIT_S, self._on_no_secret, because)
 
     def _on_no_secret(self, because: str) -> None:
-        """The daemon has verified that the tree is dead; the supervisor did not answer in time."""
+        """Report the scheduler as stopped, although the supervisor has not confirmed that in time.
+
+        The daemon itself has verified that the process tree is dead. The core is also told that the
+        supervisor does not answer.
+        """
         if self._is_lost or not self._term:
             return
         self._in_doubt = True
@@ -285,22 +355,25 @@ class SupervisorClient:
             self._on_event(ControlleeChanged(self._term, _STOP_FAILED, because=stuck))
 
     def _report_stopped(self, stopped: ControlleeChanged) -> None:
-        """Nothing is left of the tree: report it as stopped."""
+        """Forget the scheduler's process tree, which is gone, and pass `stopped` to the core."""
         self._term = Term(0)
         if self._pidfd >= 0 and has_ended(self._pidfd):
-            self._fence = None  # The next tree's `init` message brings a new fence.
+            self._fence = None  # The next `init` message brings a new fence.
         self._acks.clear()
         self._stop_watching()
         if self._ending:
             self._ending.cancel()
             self._ending = None
-        if self._secret_wait:  # It was about this tree, not about the next one.
+        if self._secret_wait:  # This wait must not fire for the next process tree.
             self._secret_wait.cancel()
         self._on_event(stopped)
 
-    # --- the supervisor is gone ---
+    # --- The loss of the supervisor ---
 
     def _lost(self) -> None:
+        """Handle the loss of the supervisor: report its commands as ended,
+        and kill the scheduler.
+        """
         self._is_lost = True
         self._loop.remove_reader(self._sock.fileno())
         self.actions.lose()
@@ -315,7 +388,7 @@ class SupervisorClient:
             )
         self._on_lost()
 
-    # --- messages from the supervisor ---
+    # --- Messages from the supervisor ---
 
     def _on_readable(self) -> None:
         while not self._is_lost:
@@ -329,7 +402,9 @@ class SupervisorClient:
                 return
             except JunkError as error:
                 self._on_output("supervisor", f"said what we do not understand: {error}")
-                shut(self._sock)  # The lost message may have announced the init of a running tree.
+                # The lost message may have announced the init of a running scheduler, so the
+                # connection cannot be trusted.
+                shut(self._sock)
 
     def _hear(self, packet: Packet) -> None:
         body = packet.body
@@ -356,9 +431,13 @@ class SupervisorClient:
                 self._on_error(prose(body, "because"))
 
     def _hear_init(self, packet: Packet) -> None:
-        """A new init waits. From now on we hold our own fence around what that init will start."""
+        """Handle the supervisor's message that a new init process is ready to start the scheduler.
+
+        From now on, the daemon itself can kill whatever this init process starts.
+        """
         if self._ending:
-            self._ending.check()  # Check the previous tree a last time, through its pidfd.
+            # Check the previous process tree a last time, while its pidfd is open.
+            self._ending.check()
             self._ending.cancel()
         if self._pidfd >= 0:
             os.close(self._pidfd)
@@ -394,7 +473,7 @@ class SupervisorClient:
             self._hash = over.next_secret_hash
             if term in self._terms_of_tree:
                 self._report_stopped(over)
-            else:  # A repeated answer about an earlier term; another one may run by now.
+            else:  # This is a repeated answer about an earlier term. Another term may run by now.
                 self._on_event(over)
             if self._in_doubt:
                 self._in_doubt = False
@@ -418,6 +497,6 @@ class SupervisorClient:
             if term == self._term:
                 self._acks.clear()
         elif what == "stop" and not self._term and term:
-            # The tree has stopped already. Its secret was sent then, or is lost.
+            # The scheduler has stopped already. The term's secret was sent then, or is lost.
             over = ControlleeChanged(Term(term), _STOPPED, because=because, asked=True)
             self._on_event(replace(over, next_secret_hash=self._hash))

@@ -1,4 +1,6 @@
-"""Commands to the supervisor, and how its answers are read."""
+"""Builds the daemon's commands to the supervisor, and turns the supervisor's
+answers into events.
+"""
 
 import os
 import pwd
@@ -12,15 +14,19 @@ from hadelect.schedulers.table import default_environment
 from hadelect.supervisor.packets import Body, number, prose, text, truth
 from hadelect.supervisor.spec import ConfigurationError, Spec
 
-CHARACTERS_SHOWN = 150  # Characters of each line of the scheduler's stderr.
+CHARACTERS_SHOWN = 150  # Each line of the scheduler's stderr is cut to this length.
 
 
 def stop_body(term: int, because: str, *, kill: bool) -> Body:
+    """Build the command that stops the scheduler of `term` for good, at once if `kill` is set."""
     return {"do": "stop", "term": term, "kill": kill, "because": because}
 
 
 def ordered_stop_event(body: Body) -> ControlleeChanged:
-    """The supervisor's answer to our stop. Raises JunkError."""
+    """Turn the supervisor's answer to a `stop` command into an event for the core.
+
+    Raises JunkError if the answer is invalid.
+    """
     return ControlleeChanged(
         Term(number(body, "term")),
         ControlleeState.STOPPED,
@@ -32,7 +38,11 @@ def ordered_stop_event(body: Body) -> ControlleeChanged:
 
 
 def exit_event(term: Term, body: Body) -> ControlleeChanged:
-    """The scheduler ended without our order. Raises JunkError."""
+    """Turn the supervisor's report that the scheduler has exited into an event for the core.
+
+    This is for an exit that no `stop` command has caused. Raises JunkError if the
+    report is invalid.
+    """
     return ControlleeChanged(
         term,
         ControlleeState.STOPPED,
@@ -43,22 +53,28 @@ def exit_event(term: Term, body: Body) -> ControlleeChanged:
 
 
 def with_stderr(because: str, lines: Iterable[str]) -> str:
-    """Why the scheduler ended, with its last words; they may hold any characters."""
+    """Return `because`, the reason for the scheduler's exit, with its last lines of stderr added.
+
+    The lines are shortened and made printable, because they may contain any characters.
+    """
     text = " / ".join(printable(line)[:CHARACTERS_SHOWN] for line in lines)
     return f"{because}; stderr: {text}" if text else because
 
 
 def failed_stop_event(body: Body) -> ControlleeChanged:
-    """Raises JunkError."""
+    """Turn the supervisor's report that it cannot stop the scheduler into an event for the core.
+
+    Raises JunkError if the report is invalid.
+    """
     term, because = Term(number(body, "term")), prose(body, "because")
     return ControlleeChanged(term, ControlleeState.STOP_FAILED, because=because)
 
 
 def program_body(config: Config) -> Body:
-    """What a start runs.
+    """Return the scheduler's command line, environment and user, as the supervisor needs them.
 
-    Raises ValueError, with the remedy, if the scheduler's user does not exist. The user is looked
-    up here: a directory service may hang, and the supervisor must not.
+    Raises ValueError, with the remedy, if the user does not exist. The daemon looks the user up,
+    because a directory service may hang, and the supervisor must never hang.
     """
     controllee = config.controllee
     argv = () if config.witness else controllee.argv
@@ -71,9 +87,11 @@ def program_body(config: Config) -> Body:
 
 
 def next_program(config: Config) -> Body | None:
-    """What the next start runs after a reload. None: nothing of ours (a witness, another manager).
+    """Return the command line, environment and user for the scheduler's first start after a reload.
 
-    Raises ValueError, with the remedy, if its user does not exist or we may not start it as that.
+    Return None on a witness, and if another service manager starts the scheduler. Raises
+    ValueError, with the remedy, if the user does not exist, or if hadelect may not switch
+    to that user.
     """
     if config.witness or config.controllee.external:
         return None
@@ -85,7 +103,10 @@ def next_program(config: Config) -> Body | None:
 
 
 def configure_body(config: Config) -> Body:
-    """Build the configuration for the supervisor. Raises ValueError as `program_body`."""
+    """Build the command that gives the supervisor its configuration.
+
+    Raises ValueError, with the remedy, if the scheduler's user does not exist.
+    """
     controllee = config.controllee
     return {
         "do": "configure",
@@ -104,7 +125,10 @@ def configure_body(config: Config) -> Body:
 
 
 def adjust_body(config: Config, program: Body | None) -> Body:
-    """The part of the configuration that a reload may change while the scheduler runs."""
+    """Build the command that gives the supervisor the settings that a reload may change.
+
+    `program` is what the next start of the scheduler runs, or None if that has not changed.
+    """
     return {"do": "adjust", **_stop_settings(config.controllee), **(program or {})}
 
 
@@ -117,6 +141,10 @@ def _stop_settings(controllee: ControlleeSpec) -> Body:
 
 
 def _external(controllee: ControlleeSpec) -> Body | None:
+    """Return the commands and time limits for a scheduler that another service manager runs.
+
+    Return None if hadelect runs the scheduler itself.
+    """
     external = controllee.external
     if external is None:
         return None
@@ -133,6 +161,10 @@ def _external(controllee: ControlleeSpec) -> Body | None:
 
 
 def user_of(controllee: ControlleeSpec) -> Body:
+    """Look up the scheduler's user, and return its name, home, uid, gid and groups.
+
+    Raises ValueError, with the remedy, if the user does not exist.
+    """
     try:
         found = pwd.getpwnam(controllee.user)
     except KeyError:

@@ -1,4 +1,4 @@
-"""Work that may take a moment, outside the event loop."""
+"""Runs work that may block in a thread, so that the event loop does not wait for it."""
 
 import asyncio
 import contextlib
@@ -10,11 +10,11 @@ T = TypeVar("T")
 
 
 class NoThreadError(OSError):
-    """There are too many processes to start a thread."""
+    """A thread could not be started, because there are too many processes."""
 
 
 async def in_a_thread(work: Callable[[], None]) -> None:
-    """Run `work` in a thread, or here if there are too many processes to start one."""
+    """Run `work` in a thread and wait for it. If no thread can be started, call it directly."""
     try:
         await asyncio.to_thread(work)
     except RuntimeError:
@@ -22,9 +22,10 @@ async def in_a_thread(work: Callable[[], None]) -> None:
 
 
 def in_a_daemon_thread(name: str, work: Callable[[], T]) -> "asyncio.Future[T]":
-    """Run `work` in a thread that the end of this process does not wait for: a disk may hang.
+    """Run `work` in a daemon thread, and return a future for its result or its exception.
 
-    The future gets its error, too, or NoThreadError.
+    The future gets NoThreadError if no thread can be started. The exit of this process does not
+    wait for the thread, because the thread may hang on a disk.
     """
     loop = asyncio.get_running_loop()
     future: asyncio.Future[T] = loop.create_future()

@@ -1,4 +1,7 @@
-"""The own addresses of the voters in force. No look-up of a name blocks the event loop."""
+"""Looks up the IP addresses of the pool's members, without ever blocking the event loop.
+
+service_address.py uses them to check that the service address is not a member's own address.
+"""
 
 import asyncio
 import contextlib
@@ -12,7 +15,10 @@ from hadelect.runtime.net.transport import AGAIN_SECONDS, Lookup, Resolver, Unre
 
 
 class VoterAddresses:
-    """A name keeps its last known addresses while the name server does not answer."""
+    """A VoterAddresses holds the IP addresses of each voting member of the pool.
+
+    A host name keeps its last known addresses while the name server does not answer.
+    """
 
     def __init__(
         self,
@@ -20,12 +26,18 @@ class VoterAddresses:
         replication_hosts: Mapping[str, str],
         look: Lookup = lookup,
     ) -> None:
-        """`replication_hosts` holds each member's host in REPLICATION_LIST."""
+        """Create the table of addresses, which `refresh` fills.
+
+        `voters` returns the members' names. `replication_hosts` maps a member to its
+        host in REPLICATION_LIST.
+        """
         self._voters = voters
         self._replication_hosts = replication_hosts
         self._resolver = Resolver(look)
-        self._found: dict[str, frozenset[Ip]] = {}  # By the name of the host.
-        self._due_at: dict[str, int] = {}  # When a name that has answered is looked up again.
+        # _found maps a host name to its last known addresses.
+        self._found: dict[str, frozenset[Ip]] = {}
+        # _due_at says when a host name that has resolved is looked up again.
+        self._due_at: dict[str, int] = {}
         # `known` holds the addresses of each voter, and any thread may read it. It is None until
         # the first look-up has ended, which takes RESOLVE_SECONDS at most. A pool of one does not
         # wait for that look-up, because its member leads at once.
@@ -34,7 +46,7 @@ class VoterAddresses:
             self._publish()
 
     async def refresh(self) -> None:
-        """Look up the names that are new, that have not answered, or whose answer is old."""
+        """Look up each host name that is new, that has not resolved yet, or whose answer is old."""
         due = [name for name in self._names() if self._due_at.get(name, 0) <= boottime_ms()]
         await asyncio.gather(*map(self._ask, due))
         self._publish()

@@ -1,1 +1,1 @@
-"""What operators ask of a member: status, commands, HTTP and the web page."""
+"""The parts of a member that serve operators: the status, the commands, HTTP and the web page."""

@@ -1,8 +1,11 @@
-"""Operators' commands: carried out here, or forwarded to the right member.
+"""Carries out operators' commands on this member, or forwards them to the right member.
 
-1. A command is forwarded only once. A member that gets one from another member obeys or
-   refuses; it forwards nothing.
-2. Every command is answered in limited time, with what was done or why not.
+1. A command is forwarded only once. A member that gets a command from another member carries it out
+   or refuses it.
+2. Every command is answered in limited time. The answer says what was done, or why it was not done.
+
+A hold is a `hadelect pause` or a `hadelect disable`. The holder is the head node on which the
+scheduler then stays.
 """
 
 import asyncio
@@ -64,26 +67,28 @@ from hadelect.runtime.reload import Outcome
 from hadelect.runtime.service.watch import CHECK_SECONDS, ServiceWatch
 
 OPERATE = "/hadelect.v1.Election/Operate"
-FORWARD_SLACK = 1.0  # Seconds that a forwarded command may take longer than a local one.
-LONGEST_NAME = 100  # Characters of an operator.
+FORWARD_SLACK = 1.0  # A forwarded command may take so many seconds longer than a local command.
+LONGEST_NAME = 100  # An operator's name is cut to this length.
 MAX_WAIT = 3600.0
-RESTART_SECONDS = 5.0  # How long a planned move waits for a restarting replication daemon.
+RESTART_SECONDS = 5.0  # A planned move waits this long for a replication daemon that restarts.
 LEASE = "HAD_LEASE_DURATION"
 AGREE_SECONDS = 2.0
-REPORT_SECONDS = 6.0  # Standbys report to each other only three times per lease.
-HOLD_SECONDS = 1.0  # How often the holder looks whether the time of its hold is over.
+# This is long, because standbys report to each other only three times per lease.
+REPORT_SECONDS = 6.0
+HOLD_SECONDS = 1.0  # The holder checks this often whether the time limit of its hold has passed.
 
 
 @frozen_struct
 class CommandDeps:
-    """Dependencies of the operators' commands."""
+    """A CommandDeps holds the parts of a member that operators' commands need."""
 
     driver: Driver
     wire: Wire
     book: AddressBook
     tls: Credentials | None
     status: Callable[[], StatusReply]
-    patience: Callable[[], float]  # Seconds for a handover when the operator names none.
+    # `patience` returns the seconds that a command may take if the operator sets no limit.
+    patience: Callable[[], float]
     reload: Callable[[str], Awaitable[Outcome]]
     drill: Callable[[DrillRequest], Awaitable[CommandReply]]
     restorer: Restorer
@@ -93,9 +98,10 @@ class CommandDeps:
     async def channel(
         self, name: Name, seconds: float, longest: int = MAX_BYTES
     ) -> grpc.aio.Channel:
-        """A new connection to a member. Raises Unresolvable.
+        """Open a new gRPC channel to the member `name`.
 
-        `seconds`: for finding its address. `longest`: bytes of an answer.
+        `seconds` limits the look-up of its address. `longest` is the size of the largest accepted
+        answer, in bytes. Raises Unresolvable if the address cannot be found.
         """
         rules = self.driver.rules
         endpoint = self.book.endpoint(name) or await self.book.refresh(name, seconds)
@@ -105,11 +111,16 @@ class CommandDeps:
 
 @frozen_struct
 class Leases:
-    file: Millis  # As it is used: a lease that is too long is shortened.
+    """A Leases holds the lease in this member's file, and the lease that the pool uses."""
+
+    # `file` is the lease as this member would use it: a lease that is too long is shortened.
+    file: Millis
     pool: Millis
 
 
 class Commands:
+    """A Commands object carries out operators' commands, or forwards them to the right member."""
+
     def __init__(self, deps: CommandDeps) -> None:
         self._deps = deps
         self._driver = deps.driver
@@ -121,7 +132,7 @@ class Commands:
 
     @property
     def _leader(self) -> Name | None:
-        """This member if it leads, or the leader that it hears."""
+        """Return the leader's name, or None if this member neither leads nor hears a leader."""
         state = self._driver.state
         return state.leader if leads_or_follows(state, self._driver.now) else None
 
@@ -129,13 +140,16 @@ class Commands:
         return self._deps.status()
 
     def explain(self, member: str) -> ExplainReply | None:
-        """Explain this member or a peer; None if `member` is not in the pool."""
+        """Return the reply to `hadelect explain` for `member`, or None if it is not in the pool.
+
+        An empty name means this member.
+        """
         name = Name(member or self.me)
         if name not in self._rules.voters and name != self.me:
             return None
         return explain_reply(self._rules, self._driver.state, name, self._driver.now)
 
-    # --- asked by an operator ------------------------------------------------------------------
+    # --- Commands from an operator ---
 
     async def handover(self, request: HandoverRequest) -> CommandReply:
         if self._leader == self.me:
@@ -171,9 +185,13 @@ class Commands:
         return await self._forward_to_leader(forwarded, self._deps.patience())
 
     async def hold(self, request: HoldRequest) -> CommandReply:
+        """Begin or end a pause or a disable, or forward that command to the member that
+        must do so.
+        """
         if request.lost or self._leader == self.me:
             return await self._hold(request)
-        to = self._leader or Name(request.holder)  # Without a leader, that member begins it.
+        # If there is no leader, the requested holder begins the hold.
+        to = self._leader or Name(request.holder)
         if not to or not self._rules.is_voter:
             lost = held_in_words(self._rules, self._driver.state, self._driver.now)
             return self._reply(False, lost or self._no_leader())
@@ -209,10 +227,12 @@ class Commands:
             return self._reply(False, stranger(member))
         return await self._forward(Name(member), request, wait or self._deps.patience())
 
-    # --- asked by another member ---------------------------------------------------------------
+    # --- Commands from another member ---
 
     async def operate(self, request: OperateRequest, context: Any) -> CommandReply:
-        """Serve the Operate call of the Election service."""
+        """Carry out a command that another member has forwarded (the
+        gRPC call Election.Operate).
+        """
         refusal = self._refusal_of_caller(request, context)
         if refusal:
             await context.abort(grpc.StatusCode.PERMISSION_DENIED, refusal)
@@ -244,7 +264,7 @@ class Commands:
                 return self._reply(False, f"{self.me} cannot do this; upgrade it, or ask another")
 
     def _refusal_of_caller(self, request: OperateRequest, context: Any) -> str:
-        """Why this caller may not forward commands; "" = it may."""
+        """Return why this caller may not forward commands to this member, or "" if it may."""
         if not transport.caller(context):
             return "members come by TCP"
         if request.protocol != PROTOCOL or request.pool != self._rules.identity.pool:
@@ -257,7 +277,7 @@ class Commands:
         host = self._deps.book.host(Name(request.sender))
         return "" if admits(names, host) else f"its certificate is not for {host}"
 
-    # --- carried out here ----------------------------------------------------------------------
+    # --- Carrying a command out on this member ---
 
     async def _hand_over(self, request: HandoverRequest) -> CommandReply:
         warning = handover_warning(self._rules, self._driver.state, Name(request.to) or None)
@@ -266,6 +286,9 @@ class Commands:
         return reply
 
     async def _move(self, request: HandoverRequest) -> CommandReply:
+        """Hand the scheduler over to another head node, and reply when the next term
+        has a leader.
+        """
         if refusal := self._deps.restorer.unfinished:
             return self._reply(False, refusal)
         because = _reason_for_history(request.reason, request.operator, "handover")
@@ -299,15 +322,20 @@ class Commands:
         return self._reply(False, f"{failed}: {text}; `{HADELECT} status` says why", late=True)
 
     async def _wait_for_replication_daemons(self, to: Name | None, wait: float) -> None:
-        """Before a planned move, wait for a replication daemon that has just been restarted.
-        Otherwise the move would be refused.
+        """Wait a few seconds for a replication daemon that a planned move to `to` needs.
+
+        The daemon may just have been restarted, and the move would be refused without it.
         """
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(min(RESTART_SECONDS, wait / 2)):
                 await self._driver.until(lambda state: not lacks_daemon(self._rules, state, to))
 
     async def _objection_to_successor(self, named: Name | None, override: str) -> str:
-        """Have the successor look now whether it could serve. Its report may be a minute old."""
+        """Ask the successor now whether it could serve users. Return why it could not, or "".
+
+        The successor's last report may be a minute old. `named` is the successor that the operator
+        chose, if any. The returned text advises `override` as the way to move anyway.
+        """
         state, service = self._driver.state, self._deps.service
         to = named or successor(self._rules, state)
         if service is None or state.leading is None or to is None:
@@ -345,7 +373,11 @@ class Commands:
         return self._answered(answer)
 
     async def _retry(self, request: RetryRequest) -> CommandReply:
-        """What was repaired may be the configuration: it is read first."""
+        """Carry out `hadelect retry`: reload the configuration, and then pass the command
+        to the core.
+
+        The reload comes first, because the operator may have repaired the configuration.
+        """
         because = _reason_for_history(request.reason, request.operator, "no reason given")
         operator = request.operator[:LONGEST_NAME]
         read = await self._deps.reload(operator)
@@ -357,7 +389,11 @@ class Commands:
         return self._answered(answer)
 
     async def _restart(self, request: RestartRequest) -> CommandReply:
-        """Reply when the scheduler runs again, or when this member gives up its place."""
+        """Restart the scheduler on this member.
+
+        Reply when the scheduler runs again, when this member stops leading, or when the time limit
+        has passed.
+        """
         if refusal := self._deps.restorer.unfinished:
             return self._reply(False, refusal)
         because = _reason_for_history(request.reason, request.operator, "no reason given")
@@ -411,17 +447,27 @@ class Commands:
         return self._answered(answer)
 
     def _dry_run_of_force(self, asked: ForcePool) -> CommandReply:
+        """Reply whether the pool could be forced to go on without the lost members.
+        Change nothing.
+        """
         state = replace(self._driver.state, now=self._driver.now)
         if refusal := force_refusal(self._rules, state, asked):
             return self._reply(False, refusal)
         return self._reply(True, f"would go on without {' '.join(asked.lost)}")
 
     async def _hold(self, request: HoldRequest) -> CommandReply:
+        """Begin or end a pause or a disable on this member.
+
+        While a restore is unfinished, refuse to end it, unless the operator names a lost holder.
+        """
         if not (request.begin or request.lost) and (refusal := self._deps.restorer.unfinished):
             return self._reply(False, refusal)
         return await self._hold_now(request)
 
     async def _hold_now(self, request: HoldRequest) -> CommandReply:
+        """Begin or end a pause or a disable here, even while a restore of the
+        state is unfinished.
+        """
         because = _reason_for_history(request.reason, request.operator, "no reason given")
         patience, now = self._deps.patience(), int(time.time())
         wanted = None
@@ -442,7 +488,8 @@ class Commands:
             return self._late(patience)
         if not answer.ok or lost or request.dry_run:
             return self._answered(answer)
-        await self._wait_until_all_know(AGREE_SECONDS)  # So that they may lead at once.
+        # After the end of a hold, a member can lead only once it knows of that end.
+        await self._wait_until_all_know(AGREE_SECONDS)
         silent = self._unreached_members()
         words = f"; not reached, so it does not know yet: {' '.join(silent)}" if silent else ""
         done = held(wanted) if wanted else "others may lead again"
@@ -454,7 +501,9 @@ class Commands:
                 await self._driver.until(self._all_know)
 
     def _all_know(self, state: State) -> bool:
-        """Whether all that are there have said that they know the configuration that we have."""
+        """Return whether all reachable peers report the same agreed configuration
+        as this member.
+        """
         config, there = state.record.config, reached(self._rules, state, self._driver.now)
         peer_states = [peer.peer_state for peer in state.peers if peer.name in there]
         return config is not None and all(one and one.config == config.id for one in peer_states)
@@ -465,7 +514,10 @@ class Commands:
         return [name for name in self._rules.others if name not in there]
 
     async def end_hold_in_time(self) -> None:
-        """The holder ends a hold that was to last so long. What is refused is asked again."""
+        """End a pause or a disable when its time limit has passed, if this member leads under it.
+
+        This runs until the task is cancelled. If the core refuses, it is asked again.
+        """
         while True:
             await asyncio.sleep(HOLD_SECONDS)
             hold = self._rules.hold
@@ -477,7 +529,11 @@ class Commands:
         return Leases(self._driver.own.lease_ms, self._rules.lease_ms)
 
     async def agree_on_lease(self, reply: ReloadReply, before: Leases) -> None:
-        """Say what a reload means for the lease of the pool. Only a changed file proposes one."""
+        """Add to the `reply` of a reload whether the pool uses the lease in this member's file.
+
+        `before` holds the leases before the reload. Only if the reload has changed the file's
+        lease, the member proposes that lease, and this call waits briefly for the pool to agree.
+        """
         if not reply.ok or self._driver.state.record.config is None:
             return
         wanted = self._driver.own.lease_ms
@@ -499,7 +555,9 @@ class Commands:
         )
 
     async def _wait_for_lease(self, lease: ReloadedVariable, wanted: Millis) -> None:
-        """A changed lease holds once the pool has agreed on it: say whether it has."""
+        """Wait briefly for the pool to agree on the lease `wanted`,
+        and write the result to `lease`.
+        """
 
         def is_agreed(state: State) -> bool:
             config = state.record.config
@@ -520,7 +578,7 @@ class Commands:
         others = sum(one is not None and one.config == config.id for one in peer_states)
         lease.remedy = f"agreed by {others + 1} of {len(config.now.voters)}"
 
-    # --- forwarding ----------------------------------------------------------------------------
+    # --- Forwarding and replies ---
 
     async def _forward_to_leader(self, request: OperateRequest, wait: float) -> CommandReply:
         if (leader := self._leader) is None:
@@ -528,6 +586,9 @@ class Commands:
         return await self._forward(leader, request, wait)
 
     async def _forward(self, to: Name, request: OperateRequest, wait: float) -> CommandReply:
+        """Send a command to the member `to`, and return its reply, or a reply that says
+        why none came.
+        """
         wire, rules = self._deps.wire, self._rules
         request.pool, request.sender = rules.identity.pool, self.me
         request.protocol, request.identity_digest = PROTOCOL, wire.digest
@@ -555,6 +616,9 @@ class Commands:
         return self._reply(answer.ok, answer.text, late=answer.unknown)
 
     def _late(self, waited: float) -> CommandReply:
+        """Return the reply for a command that has not finished after `waited` seconds,
+        and goes on.
+        """
         return self._reply(
             False, f"not over after {waited:g} s, it goes on: see `status`", late=True
         )
@@ -568,19 +632,24 @@ class Commands:
 
 
 def _may_have_arrived(error: grpc.aio.AioRpcError | Unresolvable) -> bool:
-    """Whether the other member may have begun a command whose call has failed."""
+    """Return whether the other member may have begun a forwarded command although
+    the call failed.
+    """
     if isinstance(error, Unresolvable) or error.code() is grpc.StatusCode.PERMISSION_DENIED:
         return False
     return not (error.details() or "").startswith("failed to connect")
 
 
 def _reason_for_history(why: str, operator: str, otherwise: str) -> str:
-    """The reason for the history: shortened and printable."""
+    """Return an operator's reason for a command, with the operator's name, for the history.
+
+    Use `otherwise` if `why` is empty. The text is shortened and made printable.
+    """
     text = shortened(why or otherwise, LONGEST_REASON)
     words = f"{text} ({operator[:100]})" if operator else text
     return printable(words)
 
 
 def _is_restart_over(state: State) -> bool:
-    """Whether a restart that an operator asked for is over, well or not."""
+    """Return whether an operator's restart of the scheduler has ended, successfully or not."""
     return state.leading is None or state.leaving is not None or not state.leading.restarting

@@ -1,9 +1,10 @@
-"""The Control service: anybody may read; commands come only through the Unix socket.
+"""HAD's gRPC service for operators: anybody may read, but commands must come through
+the Unix socket.
 
-1. Over TCP no command is accepted; the refusal names the remedy.
-2. A command for another member is forwarded to it, once.
-3. A history reply takes memory until the caller has read it. So only few are sent over TCP at
-   a time.
+1. No command is accepted over TCP. The refusal says where to type the command.
+2. A command for another member is forwarded to that member, once (commands.py).
+3. A reply with the history takes memory until the caller has read it. So only a few such replies
+   are sent over TCP at a time.
 """
 
 import asyncio
@@ -45,10 +46,13 @@ from hadelect.runtime.reload import PATIENCE_SECONDS, Outcome, outcome, remedy
 from hadelect.runtime.telemetry.history import Busy, HistoryReader
 
 RELOAD_SECONDS = PATIENCE_SECONDS + 1
-HISTORIES, OF_ONE_ADDRESS = 16, 4  # Replies on their way over TCP: in all, to one address.
+# At most so many history replies are being sent over TCP at a time: in all, and to one address.
+HISTORIES, OF_ONE_ADDRESS = 16, 4
 
 
 class ControlService(ControlServicer):
+    """A ControlService answers the gRPC calls that the `hadelect` command makes to a member."""
+
     def __init__(
         self,
         commands: Commands,
@@ -60,7 +64,8 @@ class ControlService(ControlServicer):
         self._commands = commands
         self._watchers = watchers
         self._archive = archive
-        self._histories = Counter[str]()  # History replies on their way, by address.
+        # _histories counts the history replies that are being sent, by the caller's address.
+        self._histories = Counter[str]()
 
     async def Status(self, request: StatusRequest, context: Any) -> StatusReply:  # noqa: N802
         return self._commands.status()
@@ -84,7 +89,7 @@ class ControlService(ControlServicer):
         if reply is None:
             words = stranger(request.member[:255] or self._commands.me)
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, words)
-            raise AssertionError  # Not reached: abort raises.
+            raise AssertionError  # This is not reached, because abort raises.
         return reply
 
     async def History(self, request: HistoryRequest, context: Any) -> HistoryReply:  # noqa: N802
@@ -94,7 +99,7 @@ class ControlService(ControlServicer):
         except (Busy, OSError) as error:
             code = grpc.StatusCode.RESOURCE_EXHAUSTED
             await context.abort(code, f"the history cannot be read now: {error}")
-            raise AssertionError from error  # Not reached: abort raises.
+            raise AssertionError from error  # This is not reached, because abort raises.
         return HistoryReply(
             member=self._commands.me,
             lines=found.lines,
@@ -106,7 +111,11 @@ class ControlService(ControlServicer):
         )
 
     def _count_history(self, context: Any) -> None:
-        """Count this reply until it has arrived or the caller is gone. Raises Busy."""
+        """Count one more history reply as being sent, until the call in `context` has ended.
+
+        Raises Busy if too many replies are being sent over TCP. Calls through the Unix socket are
+        not counted.
+        """
         if is_local(context):
             return
         address = transport.caller(context)
@@ -174,6 +183,7 @@ class ControlService(ControlServicer):
         return reply
 
     async def _require_socket(self, context: Any) -> None:
+        """Abort the call with PERMISSION_DENIED unless it came through the Unix socket."""
         if not is_local(context):
             await context.abort(
                 grpc.StatusCode.PERMISSION_DENIED,
@@ -183,11 +193,12 @@ class ControlService(ControlServicer):
 
 
 def is_local(context: Any) -> bool:
-    """Whether the caller came through the Unix socket."""
+    """Return whether a gRPC call came through the Unix socket."""
     return str(context.peer()).startswith("unix:")
 
 
 def reply_of(reload: Outcome) -> ReloadReply:
+    """Turn the result of a reload into the gRPC reply for `hadelect reload`."""
     variables = [
         ReloadedVariable(
             name=item.name,

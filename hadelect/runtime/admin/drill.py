@@ -1,10 +1,12 @@
-"""A member's part in `hadelect drill`. The command leads the drill (cli/drill.py).
+"""A member's part in `hadelect drill`. The command itself directs the drill (cli/drill.py).
 
-The command renews a short lease on every member. While that lasts, the primary does not ask for its
-place. If it runs out, the command has died: the member that led at first takes the scheduler back.
-Nothing of this is on disk, except the results.
+The command joins every member to the drill for a short time, and keeps renewing that time. While
+the primary takes part, it does not ask to get the scheduler back. If the time runs out, the command
+has died. The head node that led before the drill then takes the scheduler back. Nothing of this is
+stored on disk, except the results.
 
-A reply that is `late` gives no verdict: the trial has ended, but through no fault of this member.
+A reply with `late` set means that the member has neither passed nor failed. Its test has ended
+early, but through no fault of this member.
 """
 
 import asyncio
@@ -24,32 +26,43 @@ from hadelect.runtime.admin.drill_copy import save_copy
 from hadelect.runtime.admin.drill_results import DrillResults
 from hadelect.runtime.driver import Driver, Observer
 
-LONGEST_SECONDS = 3600.0  # Of a lease, and of a wait.
-RETURN_SECONDS = 120.0  # So long the first leader tries to get the scheduler back.
+LONGEST_SECONDS = 3600.0  # No step may ask for a longer time than this.
+# After an interrupted drill, the head node that led before tries this long to get the scheduler
+# back.
+RETURN_SECONDS = 120.0
 RETRY_SECONDS = 1.0
 
 
 @frozen_struct
 class DrillDeps:
+    """A DrillDeps holds the parts of a member that its side of a drill needs."""
+
     driver: Driver
     config: Callable[[], Config]
     drill_results: DrillResults
     unready: Callable[[str], None]
-    address_trouble: Callable[[], str]  # Why the leader lacks HAD_SERVICE_ADDRESS.
+    # `address_trouble` returns why the leader lacks the service address, or "".
+    address_trouble: Callable[[], str]
     hand_over: Callable[[HandoverRequest], Awaitable[CommandReply]]
 
 
 class Drill(Observer):
-    """Must be created inside a running loop."""
+    """A Drill carries out on this member the steps that `hadelect drill` asks for.
+
+    It also observes the scheduler, to tell whether this member passes the drill.
+    """
 
     def __init__(self, deps: DrillDeps) -> None:
         self._deps = deps
         self._driver = deps.driver
-        self._drill = ""  # The id of the one under way.
-        self._last = ""  # Of the one before: a late renewal must not begin it again.
+        self._drill = ""  # _drill is the id of the running drill, or "" if none runs.
+        # _last is the id of the previous drill. A late renewal must not begin that drill again.
+        self._last = ""
         self._expiry: asyncio.Task[None] | None = None
-        self._ended = ""  # How the scheduler has ended by itself during this drill.
-        self._left = ""  # The trouble of its own for which this member has last resigned.
+        # _ended says how the scheduler has exited by itself during this drill, if it has.
+        self._ended = ""
+        # _left is the fault of this member because of which it has last resigned, if any.
+        self._left = ""
 
     def decided(self, event: Event, decision: Decision) -> None:
         if isinstance(event, ControlleeChanged) and event.state is ControlleeState.STOPPED:
@@ -65,6 +78,7 @@ class Drill(Observer):
             self._expiry.cancel()
 
     async def step(self, request: DrillRequest) -> CommandReply:
+        """Carry out one step of a drill, and return the reply for the `hadelect drill` command."""
         if self._drill not in {"", request.id}:
             return CommandReply(ok=False, text="another drill is under way")
         if request.id == self._last and request.step != DrillRequest.LEAVE:
@@ -94,9 +108,13 @@ class Drill(Observer):
     def _of_members(self, times: Mapping[str, int]) -> dict[str, int]:
         return {name: at for name, at in times.items() if name in self._driver.rules.voters}
 
-    # --- The lease ---
+    # --- Joining and leaving a drill ---
 
     def _join(self, drill: str, home: str, seconds: float) -> None:
+        """Take part in the drill with the id `drill` for the next `seconds`.
+
+        `home` is the head node that led before the drill.
+        """
         self.close()
         if drill != self._drill:
             self._drill, self._ended, self._left = drill, "", ""
@@ -105,6 +123,11 @@ class Drill(Observer):
         self._expiry = asyncio.get_running_loop().create_task(self._expire(home, seconds))
 
     async def _expire(self, home: str, seconds: float) -> None:
+        """Leave the drill after `seconds`, unless a renewal cancels this task before.
+
+        If this member is `home`, the leader before the drill, it then tries to get
+        the scheduler back.
+        """
         await asyncio.sleep(seconds)
         self._leave()
         until = time.monotonic() + RETURN_SECONDS
@@ -119,7 +142,7 @@ class Drill(Observer):
         self._drill, self._last = "", self._drill or self._last
         self._deps.unready("")
 
-    # --- The verdict on this member ---
+    # --- Whether this member passes ---
 
     def _runs(self, state: State) -> bool:
         return state.controllee.state is ControlleeState.RUNNING
@@ -129,7 +152,7 @@ class Drill(Observer):
         return self._runs(state) and (not has_probe or _passes(state))
 
     def _failure(self, state: State) -> str:
-        """Why the scheduler is of no use here; "" = nothing says so yet."""
+        """Return why this member fails the drill, or "" if no failure has been seen yet."""
         rules = self._driver.rules
         name = rules.identity.controllee
         if state.leading is None or state.leaving:
@@ -137,12 +160,16 @@ class Drill(Observer):
             return state.fitness.controllee or unfit or self._left
         if self._ended:
             return f"{name} ended: {self._ended}"
-        check = state.check  # A probe may tell nothing while the scheduler loads its state.
+        # While the scheduler loads its state, the probe's outcome may be unknown. That is no
+        # failure yet.
+        check = state.check
         counts = check.failures or check.passed or state.now >= check.grace_until
         return (check.because if counts else "") or self._deps.address_trouble()
 
     def _interruption(self, state: State) -> str:
-        """Return why the trial cannot go on, such as a colleague's command, or "" if it can."""
+        """Return why this member's test cannot go on, such as another operator's pause,
+        or else "".
+        """
         if hold := self._driver.rules.hold:
             return held(hold)
         if state.leaving:
@@ -150,6 +177,7 @@ class Drill(Observer):
         return "" if state.leading else "it does not lead"
 
     def _early_end(self, state: State) -> CommandReply | None:
+        """Return the reply for a test that has failed or was interrupted, or None if it goes on."""
         failure = self._failure(state)
         text = failure or self._interruption(state)
         return CommandReply(ok=False, text=text, late=not failure) if text else None
@@ -170,7 +198,7 @@ class Drill(Observer):
         return CommandReply(ok=True) if reply is None else reply
 
     async def _watch(self, is_done: Callable[[State], bool], seconds: float) -> State:
-        """The state when it is done, when the trial ends early, or when the time is over."""
+        """Wait until `is_done` is true, the test ends early or `seconds` pass. Return the state."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 return await self._driver.until(

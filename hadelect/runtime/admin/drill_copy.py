@@ -1,4 +1,4 @@
-"""The copy of the scheduler's state that the leader saves before a drill."""
+"""Saves a copy of the scheduler's state on the leader before a drill begins."""
 
 import shutil
 import subprocess
@@ -13,12 +13,19 @@ from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.runtime.net.transport import reason
 from hadelect.runtime.threads import in_a_daemon_thread
 
-ARCHIVE = "drill.tar"  # In HAD_STATE_DIR, of a state that is not replicated.
-RESERVE = 16 << 20  # Bytes that stay free: the votes are on the same disk.
-FILES_CHANGED = 1  # An exit code of GNU tar; the archive is whole.
+ARCHIVE = "drill.tar"  # This file in HAD_STATE_DIR is the copy of a state that is not replicated.
+# So many bytes must stay free, because the member stores its votes on the same disk.
+RESERVE = 16 << 20
+# GNU tar exits with this code if files changed while it read them. The archive is still complete.
+FILES_CHANGED = 1
 
 
 async def save_copy(config: Config, operator: str, seconds: float) -> CommandReply:
+    """Save a copy of the scheduler's state before a drill, and return the reply for the operator.
+
+    If the state is replicated, the replication daemon saves the copy. Otherwise the copy is a tar
+    archive in HAD_STATE_DIR.
+    """
     if config.replication is not None:
         return await _save_version(config.replication_socket, operator, seconds)
     if not config.state_files:
@@ -42,10 +49,14 @@ async def _save_version(socket: Path, operator: str, seconds: float) -> CommandR
 
 
 def _archive(roots: tuple[Path, ...], archive: Path, seconds: float) -> None:
-    """The archive of the drill before stays, too: that drill may have damaged the state."""
+    """Write the files below `roots` into the tar file `archive`. Raises OSError or TimeoutExpired.
+
+    The previous drill's archive is kept too, because that drill may have damaged the state.
+    """
     paths = [str(root.resolve(strict=True)) for root in roots]
     sizes = _output(["du", "-scB1", "--apparent-size", *paths], seconds).splitlines()
-    needed = int(sizes[-1].split()[0]) * 2 + RESERVE  # Twice: tar pads each file.
+    # The size is doubled, because tar pads each file.
+    needed = int(sizes[-1].split()[0]) * 2 + RESERVE
     if needed > shutil.disk_usage(archive.parent).free:
         raise OSError(f"{needed >> 20} MB must be free in {archive.parent}")
     new = archive.with_suffix(".new")
@@ -60,6 +71,7 @@ def _archive(roots: tuple[Path, ...], archive: Path, seconds: float) -> None:
 
 
 def _output(command: list[str], seconds: float) -> str:
+    """Run `du` or `tar`, and return its output. Raises OSError if it fails, or TimeoutExpired."""
     done = subprocess.run(
         command,
         stdin=subprocess.DEVNULL,

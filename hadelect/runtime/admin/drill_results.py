@@ -1,6 +1,7 @@
-"""When each member last passed `hadelect drill`, or failed it. Every member keeps those of all.
+"""Stores when each head node last passed or failed `hadelect drill`.
 
-It is only a record for people: a file that cannot be read counts as "never".
+Every member stores the results of all head nodes. The results only inform people. If the file
+cannot be read, no head node is shown as drilled.
 """
 
 import contextlib
@@ -12,19 +13,26 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.runtime.admin.status import stamp_of
 from hadelect.runtime.threads import in_a_daemon_thread
 
-FILE = "drill.json"  # In HAD_STATE_DIR.
+FILE = "drill.json"  # This file is in HAD_STATE_DIR.
 FORMAT = 1
-LATEST = 253_402_300_799  # The end of the year 9999.
+LATEST = 253_402_300_799  # This is the end of the year 9999, in seconds since 1970.
 
 
 class DrillResults:
+    """A DrillResults holds when each head node last passed a drill, and when it last failed one."""
+
     def __init__(self, state_dir: Path) -> None:
-        """This reads the file."""
+        """Read the stored results of earlier drills from `state_dir`."""
         self._path = state_dir / FILE
-        self.passed, self.failed = _read(self._path)  # By member; seconds since 1970.
+        # Both map a member's name to a time in seconds since 1970. A member that passes a drill is
+        # removed from `failed`.
+        self.passed, self.failed = _read(self._path)
 
     def warnings(self, members: Iterable[str]) -> list[str]:
-        """Any thread may ask."""
+        """Return a warning for each of `members` that has failed its last drill.
+
+        Any thread may call this.
+        """
         failed = self.failed
         return [
             f"{name} failed its last drill ({stamp_of(failed[name])}): repair it, then"
@@ -34,7 +42,10 @@ class DrillResults:
         ]
 
     async def add(self, passed: Mapping[str, int], failed: Mapping[str, int]) -> str:
-        """Returns why they could not be written; "" = they are."""
+        """Store the times at which members have passed or failed a drill.
+
+        Return why the file could not be written, or "" after a success.
+        """
         if not (passed or failed):
             return ""
         self.passed = self.passed | _valid(passed)

@@ -1,13 +1,13 @@
-"""`hadelect state restore` on the leader, whichever member it was typed on.
+"""Carries out `hadelect state restore` on the leader, wherever the command was typed.
 
 1. The replication daemon fetches and verifies the copy. A failure up to here changes nothing.
 2. The restore is noted on disk (unfinished_restore.py), so no scheduler starts on this member.
 3. The pool is paused, so no scheduler starts on another member.
 4. The scheduler is stopped, and the replication daemon replaces its files.
-5. The pause ends, which starts the scheduler. An operator's own pause stays.
+5. The pause ends, which starts the scheduler. If an operator had paused the pool, that pause stays.
 
-After a failure the note and the pause stay, and the same command goes through all steps again.
-The steps go on if the operator's command is interrupted.
+After a failure, the note and the pause stay, and the same command goes through all steps again. The
+steps go on even if the operator's command is interrupted.
 """
 
 import asyncio
@@ -36,7 +36,8 @@ from hadelect.runtime.driver import Driver
 from hadelect.runtime.net.transport import reason
 from hadelect.runtime.threads import in_a_daemon_thread
 
-DAEMON_SECONDS = 900.0  # For each call to the replication daemon, which copies a whole state.
+# This is the time limit of each call to the replication daemon, which may copy a whole state.
+DAEMON_SECONDS = 900.0
 WATCH_SECONDS = 1.0
 PAUSE_REASON = "for a restore of the state, which must be finished first"
 
@@ -45,18 +46,22 @@ ChangeHold = Callable[[HoldRequest], Awaitable[CommandReply]]
 
 @frozen_struct
 class Outcome:
+    """An Outcome is the result of `hadelect state restore`, with the text for the operator."""
+
     ok: bool
     text: str
-    late: bool = False  # It was not refused: a part of it is done.
+    late: bool = False  # `late` is true if the command has failed after a part of it was done.
     needs_consent: bool = False
 
 
 @frozen_struct
 class Order:
-    """One command of an operator."""
+    """An Order holds one `hadelect state restore` command, and the function that
+    pauses the pool.
+    """
 
     request: RestoreStateRequest
-    because: str  # Its reason and its operator, for the history.
+    because: str  # `because` is the reason and the operator's name, for the history.
     change_hold: ChangeHold
 
     @property
@@ -65,16 +70,20 @@ class Order:
 
 
 class StepFailed(Exception):
-    """The message says why, for the operator."""
+    """A step of a restore has failed. The message tells the operator why."""
 
 
 def is_unknown_call(error: BaseException | None) -> bool:
-    """Whether a call failed as it does at a daemon of a release that does not have it."""
+    """Return whether a gRPC call has failed in the way it does at a daemon too old to
+    know the call.
+    """
     unknown = (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.CANCELLED)
     return isinstance(error, grpc.aio.AioRpcError) and error.code() in unknown
 
 
 class Restorer:
+    """A Restorer runs the steps of `hadelect state restore`, and tracks an unfinished restore."""
+
     def __init__(
         self,
         driver: Driver,
@@ -82,7 +91,11 @@ class Restorer:
         unready: Callable[[str], None],
         patience: Callable[[], float],
     ) -> None:
-        """`unready` puts a text into `status`. `patience` gives the seconds for a stop or start."""
+        """Create the restorer, and read the note of an unfinished restore from the disk.
+
+        `unready` gets the reason why this member is not ready, or "". `patience` returns how many
+        seconds a stop or a start of the scheduler may take.
+        """
         self._driver = driver
         self._config = config
         self._unready = unready
@@ -92,7 +105,7 @@ class Restorer:
 
     @property
     def unfinished(self) -> str:
-        """Why no operator may start or move the scheduler now; empty if one may."""
+        """Return why an unfinished restore forbids starting or moving the scheduler, or else ""."""
         if self._noted is None:
             return ""
         return "a restore of the state is under way" if self._is_busy else self._noted.advice
@@ -106,6 +119,11 @@ class Restorer:
         return self._driver.rules.identity.controllee
 
     async def obey(self, request: RestoreStateRequest, because: str, hold: ChangeHold) -> Outcome:
+        """Restore the state, or cancel an unfinished restore, and return the result.
+
+        `because` is the operator's reason, for the history. `hold` pauses or resumes the pool. The
+        work goes on even if this call is cancelled.
+        """
         if self._config.replication is None:
             return Outcome(False, "this pool does not replicate its state, so it has no copies")
         if self._driver.state.leading is None:
@@ -155,7 +173,7 @@ class Restorer:
         state = self._driver.state
         return state.controllee.state is not ControlleeState.STOPPED and state.gate.run is None
 
-    # --- The steps; each raises StepFailed ---
+    # --- The steps, each of which may raise StepFailed ---
 
     async def _fetch(self, request: RestoreStateRequest, *, dry_run: bool) -> FetchCopyReply:
         wanted = FetchCopyRequest(name=request.name, member=request.member, dry_run=dry_run)
@@ -165,10 +183,11 @@ class Restorer:
         return copy
 
     async def _keep_others_out(self, order: Order) -> UnfinishedRestore:
-        """Note the restore, and pause the pool without the members that do not answer.
+        """Note the restore on disk, and pause the pool so that no other head node takes over.
 
-        Those are too few to elect a leader. In mode none one member is enough for that, so there
-        the restore goes on without a pause if a member is silent.
+        The pause does not wait for members that do not answer, because they are too few to elect a
+        leader. In mode none, a single member could elect itself. So in that mode the restore goes
+        on without a pause if a member does not answer.
         """
         rules, before = self._driver.rules, self._noted
         there = reached(rules, self._driver.state, self._driver.now)
@@ -193,7 +212,7 @@ class Restorer:
         return noted
 
     async def _stop(self, order: Order) -> None:
-        """Return when the scheduler has ended with all its processes, and HAD_POST_STOP is over."""
+        """Stop the scheduler, and wait until its processes are gone and HAD_POST_STOP has run."""
         late = f"{self._scheduler} has not ended"
         await self._wait(may_stop, late)
         await self._order_restart(order, stop_only=True)
@@ -202,7 +221,10 @@ class Restorer:
         )
 
     async def _go_on(self, order: Order, noted: UnfinishedRestore, done: str) -> Outcome:
-        """Let the scheduler start again, unless an operator has paused the pool."""
+        """Mark the restore as finished, and start the scheduler unless an operator paused the pool.
+
+        `done` says what the restore did. It begins the text for the operator.
+        """
         await self._note(None)
         rules = self._driver.rules
         if rules.paused and not noted.has_paused:
@@ -235,6 +257,12 @@ class Restorer:
             raise StepFailed(answer.text)
 
     async def _wait(self, condition: Callable[[State], bool], late: str) -> None:
+        """Wait until the core's state meets `condition`.
+
+        Raises StepFailed if this member stops leading, or with the text `late` if the
+        time limit passes.
+        """
+
         def has_left(state: State) -> bool:
             return state.leading is None or state.leaving is not None
 
@@ -262,6 +290,10 @@ class Restorer:
     # --- The note on disk ---
 
     async def _note(self, restore: UnfinishedRestore | None) -> None:
+        """Store the note of an unfinished restore, or remove it if `restore` is None.
+
+        Raises StepFailed if the disk cannot be written.
+        """
         home = self._config.state_dir
 
         def store() -> None:
@@ -278,7 +310,7 @@ class Restorer:
         self._unready(self.unfinished)
 
     async def watch(self) -> None:
-        """Show an unfinished restore in `status` for as long as it matters. Never returns."""
+        """Report an unfinished restore in `status` while it lasts, until the task is cancelled."""
         while True:
             self._unready(self.unfinished)
             await asyncio.sleep(WATCH_SECONDS)
@@ -287,8 +319,10 @@ class Restorer:
                     await self._drop_outdated_note()
 
     async def _drop_outdated_note(self) -> None:
-        """The replication daemon may have restored without us, or the pool has gone on under
-        another leader, whose state will replace the files here.
+        """Forget the note of an unfinished restore if that restore cannot matter any more.
+
+        This is so if another head node leads, because its state will replace the files here. It is
+        also so if the replication daemon has finished the restore and has removed the note.
         """
         home, state, before = self._config.state_dir, self._driver.state, self._running
         if state.leading is None and leader_lives(state, self._driver.now):

@@ -1,7 +1,8 @@
-"""The file `state.restoring` in HAD_STATE_DIR, which says that a restore has begun on this member.
+"""Reads and writes the file `state.restoring`, which says that a restore has begun on this member.
 
-The leader's HAD writes it before it stops the scheduler. The replication daemon removes it when the
-files are restored. While it exists, the supervisor starts no scheduler here, even after a reboot.
+The file is in HAD_STATE_DIR. The leader's HAD writes it before it stops the scheduler. The
+replication daemon removes it when the state is restored. While the file exists, the supervisor
+starts no scheduler here, even after a reboot.
 """
 
 import json
@@ -15,14 +16,18 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.supervisor.state_lock import restoring_path
 
 FORMAT = 1
-LONGEST_NAME = 300  # Characters of the name or path of a copy, and of a member.
+# The name or path of a copy, and the name of a member, have at most so many characters.
+LONGEST_NAME = 300
 
 
 @frozen_struct
 class UnfinishedRestore:
-    name: str = "NAME"  # Of the copy.
-    member: str = ""  # Whose copy the operator chose, if anybody's.
-    has_paused: bool = False  # The restore has paused the pool, so it also ends the pause.
+    """An UnfinishedRestore describes a restore of the state that has begun and is not finished."""
+
+    name: str = "NAME"  # `name` is the name or path of the copy that is being restored.
+    member: str = ""  # `member` is the head node whose copy the operator chose with --from, if any.
+    # `has_paused` is true if the restore has paused the pool. The restore then also ends the pause.
+    has_paused: bool = False
 
     @property
     def advice(self) -> str:
@@ -34,7 +39,7 @@ class UnfinishedRestore:
 
 
 def restore_command(name: str, member: str = "") -> str:
-    """Return the command that restores this copy, ready to be pasted into a shell."""
+    """Return the command that restores the copy `name`, ready to be pasted into a shell."""
     origin = f" --from {shlex.quote(member)}" if member else ""
     return printable(f"{HADELECT} state restore {shlex.quote(name)} --reason WHY{origin}")
 
@@ -44,7 +49,11 @@ def _path(state_dir: Path) -> Path:
 
 
 def read(state_dir: Path) -> UnfinishedRestore | None:
-    """A file that cannot be understood still counts: the supervisor does not read it at all."""
+    """Return the unfinished restore that is noted in `state_dir`, or None if there is none.
+
+    A damaged note gives a restore with default values. The supervisor only checks whether the file
+    exists, so even a damaged note keeps the scheduler from starting.
+    """
     if not os.path.lexists(_path(state_dir)):
         return None
     try:
@@ -56,7 +65,7 @@ def read(state_dir: Path) -> UnfinishedRestore | None:
 
 
 def write(state_dir: Path, restore: UnfinishedRestore) -> None:
-    """Raises OSError."""
+    """Write the note of an unfinished restore to disk, atomically and durably. Raises OSError."""
     stored = {"name": restore.name, "member": restore.member, "has_paused": restore.has_paused}
     new = _path(state_dir).with_suffix(".restoring.new")
     with new.open("w", encoding="ascii") as file:
@@ -68,7 +77,7 @@ def write(state_dir: Path, restore: UnfinishedRestore) -> None:
 
 
 def remove(state_dir: Path) -> None:
-    """Raises OSError."""
+    """Remove the note of an unfinished restore from the disk, if there is one. Raises OSError."""
     if os.path.lexists(_path(state_dir)):
         _path(state_dir).unlink(missing_ok=True)
         _sync(state_dir)

@@ -1,7 +1,11 @@
-"""Watchers get the status at once and after every change, and must never delay an Alive.
+"""Sends the pool's status to watchers, which are the clients of the Control service's Watch call.
+
+A watcher gets the status at once, and again after every change. Watchers must never delay a
+heartbeat:
 
 1. The number of watchers is limited.
-2. One reply is made per change, for all. After every BATCH watchers the loop runs other work.
+2. One reply is built for each change, and all watchers share it. After every BATCH watchers, the
+   event loop runs other work.
 3. A slow watcher misses outdated replies, and delays nobody.
 """
 
@@ -20,11 +24,11 @@ BATCH = 64
 
 
 class TooManyWatchers(Exception):
-    """There is no room for one more."""
+    """A client cannot watch the status, because MOST_WATCHERS clients are watching already."""
 
 
 class Watcher:
-    """One watcher: holds the newest reply it has not read."""
+    """A Watcher holds the newest status that one watching client has not read yet."""
 
     def __init__(self, first: StatusReply) -> None:
         self._news: StatusReply | None = first
@@ -36,6 +40,7 @@ class Watcher:
             self._wanted.set_result(None)
 
     async def next(self) -> StatusReply:
+        """Return the newest unread status. If there is none, wait for one."""
         while self._news is None:
             self._wanted = asyncio.get_running_loop().create_future()
             await self._wanted
@@ -44,7 +49,7 @@ class Watcher:
 
 
 class Watchers(Observer):
-    """All watchers. Tells them when a step has changed something that they can see."""
+    """A Watchers object sends the status to all watching clients whenever it changes visibly."""
 
     def __init__(self, rules: Rules, reply: Callable[[], StatusReply]) -> None:
         self.rules = rules
@@ -58,7 +63,10 @@ class Watchers(Observer):
         return len(self._watching)
 
     def take(self) -> tuple[int, Watcher]:
-        """Raises TooManyWatchers."""
+        """Add a watcher, and return it with the number under which `leave` removes it.
+
+        Raises TooManyWatchers if the limit is reached.
+        """
         if len(self._watching) >= MOST_WATCHERS:
             raise TooManyWatchers(
                 f"{MOST_WATCHERS} watchers are served already; ask another member, or try later"
@@ -88,7 +96,10 @@ class Watchers(Observer):
                     await asyncio.sleep(0)
 
     def _visible(self, state: State) -> object:
-        """Everything whose change is worth a new reply. Times that only pass are left out."""
+        """Return the parts of `state` whose change is worth a new status for the watchers.
+
+        Values that change only because time passes are left out.
+        """
         return (
             state.role,
             state.term,
@@ -104,6 +115,7 @@ class Watchers(Observer):
 
 
 def _shown_of_peer(peer: PeerView) -> object:
+    """Return the facts about a peer whose change is worth a new status for the watchers."""
     peer_state = peer.peer_state
     if peer_state is None:
         return (peer.version, peer.refused_because)
@@ -125,5 +137,8 @@ def _shown_of_peer(peer: PeerView) -> object:
 
 
 def _shown_of_copy(replica: Replica | None) -> object:
-    """Without the lag, which changes all the time."""
+    """Return the facts about a member's copy whose change is worth a new status for the watchers.
+
+    The lag is left out, because it changes all the time.
+    """
     return replica and (replica.version, replica.ready, replica.problem, replica.warnings)

@@ -22,6 +22,8 @@ from hadelect.supervisor.linux import Notifier
 
 @frozen_struct
 class EventReaders:
+    """An EventReaders holds the four places to which a member reports its changes."""
+
     log: Log
     history: History
     metrics: Metrics
@@ -29,17 +31,19 @@ class EventReaders:
 
 
 class EventLog(Observer):
+    """An EventLog passes the core's reports to the log, the history, the metrics and systemd."""
+
     def __init__(self, rules: Rules, readers: EventReaders, took_part: Callable[[], None]) -> None:
-        """`took_part` is called once, when the member leaves PRE."""
+        """Create the observer. `took_part` is called once, when the member leaves role PRE."""
         self.rules = rules
         self._readers = readers
         readers.history.tell(readers.log.warning)
         self._took_part = took_part
 
     def decided(self, event: Event, decision: Decision) -> None:
-        """With HAD_DEBUG = D_FULLDEBUG, log every event and every decision."""
+        """Log the event and the core's decision, if HAD_DEBUG is D_FULLDEBUG."""
         log = self._readers.log
-        if log.debugs:  # Emit is in the log already.
+        if log.debugs:  # Emit effects are left out here, because `emit` logs them.
             done = [line(effect) for effect in decision.effects if type(effect) is not Emit]
             log.debug("; ".join((happening(event), *done)))
 
@@ -55,7 +59,7 @@ class EventLog(Observer):
         self._readers.history.append(entry)
         self._readers.metrics.count_event(effect)
         if effect.was is not effect.role:
-            # systemd takes a second line as a command.
+            # The text must be one line, because systemd would take a second line as a command.
             self._readers.systemd.status(printable(sentence))
 
     def stepped(self, old: State, new: State) -> None:
