@@ -22,7 +22,7 @@ from hadelect.core.vocabulary import ActionKind, Role
 from hadelect.pb.control_pb2 import ReloadReply, ReloadRequest, RestartRequest, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.runtime import reload as reload_module
-from hadelect.runtime.admin import control
+from hadelect.runtime.admin import commands
 from hadelect.runtime.admin.status import status_dict
 from tests.certificates import certify
 from tests.runtime.members import LONG, Running, addresses, config_of, led, pool_of, until
@@ -227,7 +227,7 @@ async def test_hooks_and_probe_are_applied(tmp_path: Path) -> None:
     """
     async with pool_of(tmp_path, 1, written) as (running,):
         await led([running])
-        before, patience = facts(running), running.member._command_timeout()
+        before, patience = facts(running), running.member.in_force.command_timeout()
         hook = ActionSpec("HAD_PRE_STOP", ("/bin/true",), 20.0)
         probe = ActionSpec("NEGOTIATOR_CHECK", ("/bin/true",), 2.0)
         actions = (("HAD_PRE_STOP", hook), ("CHECK", probe))
@@ -249,7 +249,7 @@ async def test_hooks_and_probe_are_applied(tmp_path: Path) -> None:
         )
         assert running.supervisor.adjusted is not None
         assert running.supervisor.adjusted.actions == actions
-        assert running.member._command_timeout() == patience + 3 * 20.0
+        assert running.member.in_force.command_timeout() == patience + 3 * 20.0
         await until(lambda: running.member.driver.state.check.passed)
         own = status_dict(running.member.status())["members"][0]["controllee"]
         assert own["check"] == {"state": "passing", "failures": 0, "because": ""}
@@ -517,8 +517,8 @@ async def test_a_standby_counts_all_that_agreed_on_a_lease(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It knows the new lease before the others have reported that they know it."""
-    monkeypatch.setattr(control, "AGREE_SECONDS", LONG)
-    monkeypatch.setattr(control, "REPORT_SECONDS", LONG)
+    monkeypatch.setattr(commands, "AGREE_SECONDS", LONG)
+    monkeypatch.setattr(commands, "REPORT_SECONDS", LONG)
     async with pool_of(tmp_path, 3, written) as pool:
         leader = await led(pool)
         await until(lambda: all(one.member.driver.state.record.config for one in pool))

@@ -1,10 +1,17 @@
-"""The Control service: watchers of the pool, and operators' commands."""
+"""Carries out operators' commands on this member, or forwards them to the right member.
+
+1. A command is forwarded only once. A member that gets a command from another member carries it out
+   or refuses it.
+2. Every command is answered in limited time. The answer says what was done, or why it was not done.
+
+A hold is a `hadelect pause` or a `hadelect disable`. The holder is the head node on which the
+scheduler then stays.
+"""
 
 import asyncio
 import contextlib
 import time
-from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 import grpc
@@ -19,9 +26,8 @@ from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.membership.pool_config import force_refusal
 from hadelect.core.messages import Facts
 from hadelect.core.queries import reached, unfit_because
-from hadelect.core.replication.versions import Replica
 from hadelect.core.scheduler.start_gate import lacks_daemon, successor
-from hadelect.core.state import PeerView, State
+from hadelect.core.state import State
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import (
     LONGEST_REASON,
@@ -38,182 +44,51 @@ from hadelect.pb.control_pb2 import (
     DrainRequest,
     DrillRequest,
     ExplainReply,
-    ExplainRequest,
     HandoverRequest,
-    HistoryReply,
-    HistoryRequest,
     HoldRequest,
     ReloadedVariable,
     ReloadReply,
-    ReloadRequest,
     RestartRequest,
     RestoreStateRequest,
     RetryRequest,
     SetActivationRequest,
     StatusReply,
-    StatusRequest,
 )
-from hadelect.pb.control_pb2_grpc import ControlServicer
 from hadelect.pb.election_pb2 import ExamineRequest, OperateRequest
 from hadelect.runtime.activation import Activator
 from hadelect.runtime.admin.restore import Restorer
 from hadelect.runtime.admin.status import explain_reply, held_in_words, leads_or_follows
-from hadelect.runtime.driver import Driver, Observer
+from hadelect.runtime.driver import Driver
 from hadelect.runtime.net import transport
 from hadelect.runtime.net.tls import Credentials, admits
 from hadelect.runtime.net.transport import AddressBook, Unresolvable, reason
 from hadelect.runtime.net.wire import MAX_BYTES, PROTOCOL, Wire, put_facts, take_facts
-from hadelect.runtime.reload import PATIENCE_SECONDS, Outcome, outcome, remedy
+from hadelect.runtime.reload import Outcome
 from hadelect.runtime.service.watch import CHECK_SECONDS, ServiceWatch
-from hadelect.runtime.telemetry.history import Busy, HistoryReader
-
-# --- Watchers get the status at once and after every change, and must never delay an Alive ---
-#
-# 1. The number of watchers is limited.
-# 2. One reply is made per change, for all. After every BATCH watchers the loop runs other work.
-# 3. A slow watcher misses outdated replies, and delays nobody.
-
-MOST_WATCHERS = 1024
-BATCH = 64
-
-
-class TooManyWatchers(Exception):
-    """There is no room for one more."""
-
-
-class Watcher:
-    """One watcher: holds the newest reply it has not read."""
-
-    def __init__(self, first: StatusReply) -> None:
-        self._news: StatusReply | None = first
-        self._wanted: asyncio.Future[None] | None = None
-
-    def tell(self, reply: StatusReply) -> None:
-        self._news = reply
-        if self._wanted is not None and not self._wanted.done():
-            self._wanted.set_result(None)
-
-    async def next(self) -> StatusReply:
-        while self._news is None:
-            self._wanted = asyncio.get_running_loop().create_future()
-            await self._wanted
-        news, self._news = self._news, None
-        return news
-
-
-class Watchers(Observer):
-    """All watchers. Tells them when a step has changed something that they can see."""
-
-    def __init__(self, rules: Rules, reply: Callable[[], StatusReply]) -> None:
-        self.rules = rules
-        self._reply = reply
-        self._watching: dict[int, Watcher] = {}
-        self._next = 0
-        self._changed = False
-        self._telling: asyncio.Task[None] | None = None
-
-    def __len__(self) -> int:
-        return len(self._watching)
-
-    def take(self) -> tuple[int, Watcher]:
-        """Raises TooManyWatchers."""
-        if len(self._watching) >= MOST_WATCHERS:
-            raise TooManyWatchers(
-                f"{MOST_WATCHERS} watchers are served already; ask another member, or try later"
-            )
-        self._next += 1
-        watcher = Watcher(self._reply())
-        self._watching[self._next] = watcher
-        return self._next, watcher
-
-    def leave(self, number: int) -> None:
-        self._watching.pop(number, None)
-
-    def stepped(self, old: State, new: State) -> None:
-        if not self._watching or self._visible(old) == self._visible(new):
-            return
-        self._changed = True
-        if self._telling is None or self._telling.done():
-            self._telling = asyncio.get_running_loop().create_task(self._tell_all())
-
-    async def _tell_all(self) -> None:
-        while self._changed:
-            self._changed = False
-            reply = self._reply()
-            for count, watcher in enumerate(list(self._watching.values()), start=1):
-                watcher.tell(reply)
-                if count % BATCH == 0:
-                    await asyncio.sleep(0)
-
-    def _visible(self, state: State) -> object:
-        """Everything whose change is worth a new reply. Times that only pass are left out."""
-        return (
-            state.role,
-            state.term,
-            state.leader,
-            state.controllee,
-            state.record.drained_because if state.record.drained else None,
-            unfit_because(self.rules, state),
-            (state.check.failures, state.check.because),
-            _copy(state.replica),
-            reached(self.rules, state, state.now),
-            tuple(_shown_of(peer) for peer in state.peers),
-        )
-
-
-def _shown_of(peer: PeerView) -> object:
-    peer_state = peer.peer_state
-    if peer_state is None:
-        return (peer.version, peer.refused_because)
-    return (
-        peer.version,
-        peer.refused_because,
-        peer_state.role,
-        peer_state.term,
-        peer_state.leader,
-        peer_state.vote_embargoed,
-        peer_state.fit,
-        peer_state.unfit_because,
-        peer_state.drained,
-        peer_state.unready_because,
-        peer_state.faults,
-        peer_state.controllee,
-        _copy(peer_state.replica),
-    )
-
-
-def _copy(replica: Replica | None) -> object:
-    """Without the lag, which changes all the time."""
-    return replica and (replica.version, replica.ready, replica.problem, replica.warnings)
-
-
-# --- Operators' commands: carried out here, or forwarded to the right member ---
-#
-# 1. A command is forwarded only once. A member that gets one from another member obeys or
-#    refuses; it forwards nothing.
-# 2. Every command is answered in limited time, with what was done or why not.
 
 OPERATE = "/hadelect.v1.Election/Operate"
-FORWARD_SLACK = 1.0  # Seconds that a forwarded command may take longer than a local one.
-LONGEST_NAME = 100  # Characters of an operator.
+FORWARD_SLACK = 1.0  # A forwarded command may take so many seconds longer than a local command.
+LONGEST_NAME = 100  # An operator's name is cut to this length.
 MAX_WAIT = 3600.0
-RESTART_SECONDS = 5.0  # How long a planned move waits for a restarting replication daemon.
+RESTART_SECONDS = 5.0  # A planned move waits this long for a replication daemon that restarts.
 LEASE = "HAD_LEASE_DURATION"
 AGREE_SECONDS = 2.0
-REPORT_SECONDS = 6.0  # Standbys report to each other only three times per lease.
-HOLD_SECONDS = 1.0  # How often the holder looks whether the time of its hold is over.
+# This is long, because standbys report to each other only three times per lease.
+REPORT_SECONDS = 6.0
+HOLD_SECONDS = 1.0  # The holder checks this often whether the time limit of its hold has passed.
 
 
 @frozen_struct
 class CommandDeps:
-    """Dependencies of the operators' commands."""
+    """A CommandDeps holds the parts of a member that operators' commands need."""
 
     driver: Driver
     wire: Wire
     book: AddressBook
     tls: Credentials | None
     status: Callable[[], StatusReply]
-    patience: Callable[[], float]  # Seconds for a handover when the operator names none.
+    # `patience` returns the seconds that a command may take if the operator sets no limit.
+    patience: Callable[[], float]
     reload: Callable[[str], Awaitable[Outcome]]
     drill: Callable[[DrillRequest], Awaitable[CommandReply]]
     restorer: Restorer
@@ -223,9 +98,10 @@ class CommandDeps:
     async def channel(
         self, name: Name, seconds: float, longest: int = MAX_BYTES
     ) -> grpc.aio.Channel:
-        """A new connection to a member. Raises Unresolvable.
+        """Open a new gRPC channel to the member `name`.
 
-        `seconds`: for finding its address. `longest`: bytes of an answer.
+        `seconds` limits the look-up of its address. `longest` is the size of the largest accepted
+        answer, in bytes. Raises Unresolvable if the address cannot be found.
         """
         rules = self.driver.rules
         endpoint = self.book.endpoint(name) or await self.book.refresh(name, seconds)
@@ -235,11 +111,16 @@ class CommandDeps:
 
 @frozen_struct
 class Leases:
-    file: Millis  # As it is used: a lease that is too long is shortened.
+    """A Leases holds the lease in this member's file, and the lease that the pool uses."""
+
+    # `file` is the lease as this member would use it: a lease that is too long is shortened.
+    file: Millis
     pool: Millis
 
 
 class Commands:
+    """A Commands object carries out operators' commands, or forwards them to the right member."""
+
     def __init__(self, deps: CommandDeps) -> None:
         self._deps = deps
         self._driver = deps.driver
@@ -251,7 +132,7 @@ class Commands:
 
     @property
     def _leader(self) -> Name | None:
-        """This member if it leads, or the leader that it hears."""
+        """Return the leader's name, or None if this member neither leads nor hears a leader."""
         state = self._driver.state
         return state.leader if leads_or_follows(state, self._driver.now) else None
 
@@ -259,18 +140,23 @@ class Commands:
         return self._deps.status()
 
     def explain(self, member: str) -> ExplainReply | None:
-        """Explain this member or a peer; None if `member` is not in the pool."""
+        """Return the reply to `hadelect explain` for `member`, or None if it is not in the pool.
+
+        An empty name means this member.
+        """
         name = Name(member or self.me)
         if name not in self._rules.voters and name != self.me:
             return None
         return explain_reply(self._rules, self._driver.state, name, self._driver.now)
 
-    # --- asked by an operator ------------------------------------------------------------------
+    # --- Commands from an operator ---
 
     async def handover(self, request: HandoverRequest) -> CommandReply:
         if self._leader == self.me:
             return await self._hand_over(request)
-        return await self._forward_to_leader(OperateRequest(handover=request), self._wait(request))
+        return await self._forward_to_leader(
+            OperateRequest(handover=request), self._time_limit(request)
+        )
 
     async def drain(self, request: DrainRequest) -> CommandReply:
         if request.member in ("", self.me):
@@ -288,7 +174,9 @@ class Commands:
             return await self._restart(request)
         if not to or not self._leader:
             return self._reply(False, "there is no leader, so no scheduler runs; see `status`")
-        return await self._forward_to(to, OperateRequest(restart=request), self._wait(request))
+        return await self._forward_to(
+            to, OperateRequest(restart=request), self._time_limit(request)
+        )
 
     async def change_members(self, request: ChangeMembersRequest) -> CommandReply:
         if request.lost or self._leader == self.me:
@@ -297,9 +185,13 @@ class Commands:
         return await self._forward_to_leader(forwarded, self._deps.patience())
 
     async def hold(self, request: HoldRequest) -> CommandReply:
+        """Begin or end a pause or a disable, or forward that command to the member that
+        must do so.
+        """
         if request.lost or self._leader == self.me:
             return await self._hold(request)
-        to = self._leader or Name(request.holder)  # Without a leader, that member begins it.
+        # If there is no leader, the requested holder begins the hold.
+        to = self._leader or Name(request.holder)
         if not to or not self._rules.is_voter:
             lost = held_in_words(self._rules, self._driver.state, self._driver.now)
             return self._reply(False, lost or self._no_leader())
@@ -335,11 +227,13 @@ class Commands:
             return self._reply(False, stranger(member))
         return await self._forward(Name(member), request, wait or self._deps.patience())
 
-    # --- asked by another member ---------------------------------------------------------------
+    # --- Commands from another member ---
 
     async def operate(self, request: OperateRequest, context: Any) -> CommandReply:
-        """Serve the Operate call of the Election service."""
-        refusal = self._stranger(request, context)
+        """Carry out a command that another member has forwarded (the
+        gRPC call Election.Operate).
+        """
+        refusal = self._refusal_of_caller(request, context)
         if refusal:
             await context.abort(grpc.StatusCode.PERMISSION_DENIED, refusal)
         match request.WhichOneof("command"):
@@ -369,8 +263,8 @@ class Commands:
             case _:
                 return self._reply(False, f"{self.me} cannot do this; upgrade it, or ask another")
 
-    def _stranger(self, request: OperateRequest, context: Any) -> str:
-        """Why this caller may not forward commands; "" = it may."""
+    def _refusal_of_caller(self, request: OperateRequest, context: Any) -> str:
+        """Return why this caller may not forward commands to this member, or "" if it may."""
         if not transport.caller(context):
             return "members come by TCP"
         if request.protocol != PROTOCOL or request.pool != self._rules.identity.pool:
@@ -383,7 +277,7 @@ class Commands:
         host = self._deps.book.host(Name(request.sender))
         return "" if admits(names, host) else f"its certificate is not for {host}"
 
-    # --- carried out here ----------------------------------------------------------------------
+    # --- Carrying a command out on this member ---
 
     async def _hand_over(self, request: HandoverRequest) -> CommandReply:
         warning = handover_warning(self._rules, self._driver.state, Name(request.to) or None)
@@ -392,10 +286,13 @@ class Commands:
         return reply
 
     async def _move(self, request: HandoverRequest) -> CommandReply:
+        """Hand the scheduler over to another head node, and reply when the next term
+        has a leader.
+        """
         if refusal := self._deps.restorer.unfinished:
             return self._reply(False, refusal)
-        because = _because(request.reason, request.operator, "handover")
-        wait, to = self._wait(request), Name(request.to) if request.to else None
+        because = _reason_for_history(request.reason, request.operator, "handover")
+        wait, to = self._time_limit(request), Name(request.to) if request.to else None
 
         def event(number: int) -> Handover:
             options = (request.force, request.dry_run, request.even_if_not_ready)
@@ -405,9 +302,9 @@ class Commands:
         try:
             async with asyncio.timeout(wait):
                 if not request.force:
-                    await self._daemons(to, wait)
+                    await self._wait_for_replication_daemons(to, wait)
                 if not request.even_if_not_ready and (
-                    harm := await self._harm_at(to, EVEN_IF_NOT_READY)
+                    harm := await self._objection_to_successor(to, EVEN_IF_NOT_READY)
                 ):
                     return CommandReply(text=harm, leader=self.me, successor_is_unable=True)
                 answer = await self._driver.ask(event, request.operator[:LONGEST_NAME])
@@ -424,16 +321,21 @@ class Commands:
         )
         return self._reply(False, f"{failed}: {text}; `{HADELECT} status` says why", late=True)
 
-    async def _daemons(self, to: Name | None, wait: float) -> None:
-        """Before a planned move, wait for a replication daemon that has just been restarted.
-        Otherwise the move would be refused.
+    async def _wait_for_replication_daemons(self, to: Name | None, wait: float) -> None:
+        """Wait a few seconds for a replication daemon that a planned move to `to` needs.
+
+        The daemon may just have been restarted, and the move would be refused without it.
         """
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(min(RESTART_SECONDS, wait / 2)):
                 await self._driver.until(lambda state: not lacks_daemon(self._rules, state, to))
 
-    async def _harm_at(self, named: Name | None, override: str) -> str:
-        """Have the successor look now whether it could serve. Its report may be a minute old."""
+    async def _objection_to_successor(self, named: Name | None, override: str) -> str:
+        """Ask the successor now whether it could serve users. Return why it could not, or "".
+
+        The successor's last report may be a minute old. `named` is the successor that the operator
+        chose, if any. The returned text advises `override` as the way to move anyway.
+        """
         state, service = self._driver.state, self._deps.service
         to = named or successor(self._rules, state)
         if service is None or state.leading is None or to is None:
@@ -453,7 +355,7 @@ class Commands:
     async def _drain(self, request: DrainRequest) -> CommandReply:
         if not request.undrain and (refusal := self._deps.restorer.unfinished):
             return self._reply(False, refusal)
-        because = _because(request.reason, request.operator, "no reason given")
+        because = _reason_for_history(request.reason, request.operator, "no reason given")
 
         def event(number: int) -> Drain:
             return Drain(number, not request.undrain, because, request.force)
@@ -462,8 +364,8 @@ class Commands:
         try:
             async with asyncio.timeout(patience):
                 if not (request.undrain or request.force):
-                    await self._daemons(None, patience)
-                    if harm := await self._harm_at(None, "drain --force"):
+                    await self._wait_for_replication_daemons(None, patience)
+                    if harm := await self._objection_to_successor(None, "drain --force"):
                         return self._reply(False, harm)
                 answer = await self._driver.ask(event, request.operator[:LONGEST_NAME])
         except TimeoutError:
@@ -471,8 +373,12 @@ class Commands:
         return self._answered(answer)
 
     async def _retry(self, request: RetryRequest) -> CommandReply:
-        """What was repaired may be the configuration: it is read first."""
-        because = _because(request.reason, request.operator, "no reason given")
+        """Carry out `hadelect retry`: reload the configuration, and then pass the command
+        to the core.
+
+        The reload comes first, because the operator may have repaired the configuration.
+        """
+        because = _reason_for_history(request.reason, request.operator, "no reason given")
         operator = request.operator[:LONGEST_NAME]
         read = await self._deps.reload(operator)
         if read.problems:
@@ -483,17 +389,21 @@ class Commands:
         return self._answered(answer)
 
     async def _restart(self, request: RestartRequest) -> CommandReply:
-        """Reply when the scheduler runs again, or when this member gives up its place."""
+        """Restart the scheduler on this member.
+
+        Reply when the scheduler runs again, when this member stops leading, or when the time limit
+        has passed.
+        """
         if refusal := self._deps.restorer.unfinished:
             return self._reply(False, refusal)
-        because = _because(request.reason, request.operator, "no reason given")
-        operator, wait = request.operator[:LONGEST_NAME], self._wait(request)
+        because = _reason_for_history(request.reason, request.operator, "no reason given")
+        operator, wait = request.operator[:LONGEST_NAME], self._time_limit(request)
         try:
             async with asyncio.timeout(wait):
                 answer = await self._driver.ask(lambda number: Restart(number, because), operator)
                 if not answer.ok:
                     return self._answered(answer)
-                state = await self._driver.until(restarted)
+                state = await self._driver.until(_is_restart_over)
         except TimeoutError:
             return self._late(wait)
         name = self._rules.identity.controllee
@@ -503,17 +413,17 @@ class Commands:
         return self._reply(True, f"{name} runs again on {self.me}, pid {state.controllee.pid}")
 
     async def _restore_state(self, request: RestoreStateRequest) -> CommandReply:
-        because = _because(request.reason, request.operator, "no reason given")
+        because = _reason_for_history(request.reason, request.operator, "no reason given")
         done = await self._deps.restorer.obey(request, because, self._hold_now)
         reply = self._reply(done.ok, done.text, late=done.late)
         reply.needs_consent = done.needs_consent
         return reply
 
     async def _change_members(self, request: ChangeMembersRequest) -> CommandReply:
-        because = _because(request.reason, request.operator, "no reason given")
+        because = _reason_for_history(request.reason, request.operator, "no reason given")
         patience, lost = self._deps.patience(), tuple(map(Name, request.lost))
         if lost and request.dry_run:
-            return self._try_force(ForcePool(0, lost, because))
+            return self._dry_run_of_force(ForcePool(0, lost, because))
 
         def event(number: int) -> ChangePool | ForcePool:
             if lost:
@@ -536,19 +446,29 @@ class Commands:
             return self._late(patience)
         return self._answered(answer)
 
-    def _try_force(self, asked: ForcePool) -> CommandReply:
+    def _dry_run_of_force(self, asked: ForcePool) -> CommandReply:
+        """Reply whether the pool could be forced to go on without the lost members.
+        Change nothing.
+        """
         state = replace(self._driver.state, now=self._driver.now)
         if refusal := force_refusal(self._rules, state, asked):
             return self._reply(False, refusal)
         return self._reply(True, f"would go on without {' '.join(asked.lost)}")
 
     async def _hold(self, request: HoldRequest) -> CommandReply:
+        """Begin or end a pause or a disable on this member.
+
+        While a restore is unfinished, refuse to end it, unless the operator names a lost holder.
+        """
         if not (request.begin or request.lost) and (refusal := self._deps.restorer.unfinished):
             return self._reply(False, refusal)
         return await self._hold_now(request)
 
     async def _hold_now(self, request: HoldRequest) -> CommandReply:
-        because = _because(request.reason, request.operator, "no reason given")
+        """Begin or end a pause or a disable here, even while a restore of the
+        state is unfinished.
+        """
+        because = _reason_for_history(request.reason, request.operator, "no reason given")
         patience, now = self._deps.patience(), int(time.time())
         wanted = None
         if request.begin:
@@ -568,8 +488,9 @@ class Commands:
             return self._late(patience)
         if not answer.ok or lost or request.dry_run:
             return self._answered(answer)
-        await self._wait_until_all_know(AGREE_SECONDS)  # So that they may lead at once.
-        silent = self._silent()
+        # After the end of a hold, a member can lead only once it knows of that end.
+        await self._wait_until_all_know(AGREE_SECONDS)
+        silent = self._unreached_members()
         words = f"; not reached, so it does not know yet: {' '.join(silent)}" if silent else ""
         done = held(wanted) if wanted else "others may lead again"
         return self._reply(True, done + words)
@@ -580,18 +501,23 @@ class Commands:
                 await self._driver.until(self._all_know)
 
     def _all_know(self, state: State) -> bool:
-        """Whether all that are there have said that they know the configuration that we have."""
+        """Return whether all reachable peers report the same agreed configuration
+        as this member.
+        """
         config, there = state.record.config, reached(self._rules, state, self._driver.now)
         peer_states = [peer.peer_state for peer in state.peers if peer.name in there]
         return config is not None and all(one and one.config == config.id for one in peer_states)
 
-    def _silent(self) -> list[Name]:
+    def _unreached_members(self) -> list[Name]:
         state = self._driver.state
         there = reached(self._rules, state, self._driver.now)
         return [name for name in self._rules.others if name not in there]
 
     async def end_hold_in_time(self) -> None:
-        """The holder ends a hold that was to last so long. What is refused is asked again."""
+        """End a pause or a disable when its time limit has passed, if this member leads under it.
+
+        This runs until the task is cancelled. If the core refuses, it is asked again.
+        """
         while True:
             await asyncio.sleep(HOLD_SECONDS)
             hold = self._rules.hold
@@ -603,7 +529,11 @@ class Commands:
         return Leases(self._driver.own.lease_ms, self._rules.lease_ms)
 
     async def agree_on_lease(self, reply: ReloadReply, before: Leases) -> None:
-        """Say what a reload means for the lease of the pool. Only a changed file proposes one."""
+        """Add to the `reply` of a reload whether the pool uses the lease in this member's file.
+
+        `before` holds the leases before the reload. Only if the reload has changed the file's
+        lease, the member proposes that lease, and this call waits briefly for the pool to agree.
+        """
         if not reply.ok or self._driver.state.record.config is None:
             return
         wanted = self._driver.own.lease_ms
@@ -625,7 +555,9 @@ class Commands:
         )
 
     async def _wait_for_lease(self, lease: ReloadedVariable, wanted: Millis) -> None:
-        """A changed lease holds once the pool has agreed on it: say whether it has."""
+        """Wait briefly for the pool to agree on the lease `wanted`,
+        and write the result to `lease`.
+        """
 
         def is_agreed(state: State) -> bool:
             config = state.record.config
@@ -646,7 +578,7 @@ class Commands:
         others = sum(one is not None and one.config == config.id for one in peer_states)
         lease.remedy = f"agreed by {others + 1} of {len(config.now.voters)}"
 
-    # --- forwarding ----------------------------------------------------------------------------
+    # --- Forwarding and replies ---
 
     async def _forward_to_leader(self, request: OperateRequest, wait: float) -> CommandReply:
         if (leader := self._leader) is None:
@@ -654,6 +586,9 @@ class Commands:
         return await self._forward(leader, request, wait)
 
     async def _forward(self, to: Name, request: OperateRequest, wait: float) -> CommandReply:
+        """Send a command to the member `to`, and return its reply, or a reply that says
+        why none came.
+        """
         wire, rules = self._deps.wire, self._rules
         request.pool, request.sender = rules.identity.pool, self.me
         request.protocol, request.identity_digest = PROTOCOL, wire.digest
@@ -673,7 +608,7 @@ class Commands:
             return self._reply(False, f"{to} could not be asked: {reason(error)}")
         return reply
 
-    def _wait(self, request: HandoverRequest | RestartRequest) -> float:
+    def _time_limit(self, request: HandoverRequest | RestartRequest) -> float:
         asked = request.wait_seconds
         return min(asked, MAX_WAIT) if asked > 0 else self._deps.patience()
 
@@ -681,6 +616,9 @@ class Commands:
         return self._reply(answer.ok, answer.text, late=answer.unknown)
 
     def _late(self, waited: float) -> CommandReply:
+        """Return the reply for a command that has not finished after `waited` seconds,
+        and goes on.
+        """
         return self._reply(
             False, f"not over after {waited:g} s, it goes on: see `status`", late=True
         )
@@ -694,188 +632,24 @@ class Commands:
 
 
 def _may_have_arrived(error: grpc.aio.AioRpcError | Unresolvable) -> bool:
-    """Whether the other member may have begun a command whose call has failed."""
+    """Return whether the other member may have begun a forwarded command although
+    the call failed.
+    """
     if isinstance(error, Unresolvable) or error.code() is grpc.StatusCode.PERMISSION_DENIED:
         return False
     return not (error.details() or "").startswith("failed to connect")
 
 
-def _because(why: str, operator: str, otherwise: str) -> str:
-    """The reason for the history: shortened and printable."""
+def _reason_for_history(why: str, operator: str, otherwise: str) -> str:
+    """Return an operator's reason for a command, with the operator's name, for the history.
+
+    Use `otherwise` if `why` is empty. The text is shortened and made printable.
+    """
     text = shortened(why or otherwise, LONGEST_REASON)
     words = f"{text} ({operator[:100]})" if operator else text
     return printable(words)
 
 
-# --- The Control service: anybody may read; commands come only through the Unix socket ---
-#
-# 1. Over TCP no command is accepted; the refusal names the remedy.
-# 2. A command for another member is forwarded to it, once.
-# 3. A history reply takes memory until the caller has read it. So only few are sent over TCP at
-#    a time.
-
-RELOAD_SECONDS = PATIENCE_SECONDS + 1
-HISTORIES, OF_ONE_ADDRESS = 16, 4  # Replies on their way over TCP: in all, to one address.
-
-
-class ControlService(ControlServicer):
-    def __init__(
-        self,
-        commands: Commands,
-        watchers: Watchers,
-        archive: HistoryReader,
-        reload: Callable[[str], Awaitable[Outcome]],
-    ) -> None:
-        self._reload = reload
-        self._commands = commands
-        self._watchers = watchers
-        self._archive = archive
-        self._histories = Counter[str]()  # History replies on their way, by address.
-
-    async def Status(self, request: StatusRequest, context: Any) -> StatusReply:  # noqa: N802
-        return self._commands.status()
-
-    async def Watch(  # noqa: N802
-        self, request: StatusRequest, context: Any
-    ) -> AsyncIterator[StatusReply]:
-        try:
-            number, watcher = self._watchers.take()
-        except TooManyWatchers as full:
-            await context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, str(full))
-            return
-        try:
-            while True:
-                yield await watcher.next()
-        finally:
-            self._watchers.leave(number)
-
-    async def Explain(self, request: ExplainRequest, context: Any) -> ExplainReply:  # noqa: N802
-        reply = self._commands.explain(request.member)
-        if reply is None:
-            words = stranger(request.member[:255] or self._commands.me)
-            await context.abort(grpc.StatusCode.INVALID_ARGUMENT, words)
-            raise AssertionError  # Not reached: abort raises.
-        return reply
-
-    async def History(self, request: HistoryRequest, context: Any) -> HistoryReply:  # noqa: N802
-        try:
-            self._count_history(context)
-            found = await self._archive.read(request.cursor, request.since)
-        except (Busy, OSError) as error:
-            code = grpc.StatusCode.RESOURCE_EXHAUSTED
-            await context.abort(code, f"the history cannot be read now: {error}")
-            raise AssertionError from error  # Not reached: abort raises.
-        return HistoryReply(
-            member=self._commands.me,
-            lines=found.lines,
-            cursor=found.cursor,
-            more=found.more,
-            damaged=found.damaged,
-            half_written=found.half_written,
-            wall_clock=time.time(),
-        )
-
-    def _count_history(self, context: Any) -> None:
-        """Count this reply until it has arrived or the caller is gone. Raises Busy."""
-        if is_local(context):
-            return
-        address = transport.caller(context)
-        if self._histories[address] >= OF_ONE_ADDRESS or self._histories.total() >= HISTORIES:
-            raise Busy("too many are reading it; try again, or on that host")
-        self._histories[address] += 1
-
-        def over(_: object) -> None:
-            self._histories -= Counter([address])  # This also removes an address without replies.
-
-        context.add_done_callback(over)
-
-    async def Handover(self, request: HandoverRequest, context: Any) -> CommandReply:  # noqa: N802
-        await self._require_socket(context)
-        return await self._commands.handover(request)
-
-    async def Drain(self, request: DrainRequest, context: Any) -> CommandReply:  # noqa: N802
-        await self._require_socket(context)
-        return await self._commands.drain(request)
-
-    async def Retry(self, request: RetryRequest, context: Any) -> CommandReply:  # noqa: N802
-        await self._require_socket(context)
-        return await self._commands.retry(request)
-
-    async def ChangeMembers(  # noqa: N802
-        self, request: ChangeMembersRequest, context: Any
-    ) -> CommandReply:
-        await self._require_socket(context)
-        return await self._commands.change_members(request)
-
-    async def Hold(self, request: HoldRequest, context: Any) -> CommandReply:  # noqa: N802
-        await self._require_socket(context)
-        return await self._commands.hold(request)
-
-    async def Restart(self, request: RestartRequest, context: Any) -> CommandReply:  # noqa: N802
-        await self._require_socket(context)
-        return await self._commands.restart(request)
-
-    async def Drill(self, request: DrillRequest, context: Any) -> CommandReply:  # noqa: N802
-        await self._require_socket(context)
-        return await self._commands.drill(request)
-
-    async def RestoreState(  # noqa: N802
-        self, request: RestoreStateRequest, context: Any
-    ) -> CommandReply:
-        await self._require_socket(context)
-        return await self._commands.restore_state(request)
-
-    async def SetActivation(  # noqa: N802
-        self, request: SetActivationRequest, context: Any
-    ) -> CommandReply:
-        await self._require_socket(context)
-        return await self._commands.set_activation(request)
-
-    async def Reload(self, request: ReloadRequest, context: Any) -> ReloadReply:  # noqa: N802
-        await self._require_socket(context)
-        before = self._commands.leases()
-        try:
-            async with asyncio.timeout(RELOAD_SECONDS):
-                reply = reply_of(await self._reload(request.operator))
-        except TimeoutError:
-            hangs = f"not read within {RELOAD_SECONDS:g} s; it goes on when the files can be read"
-            return ReloadReply(ok=False, problems=[hangs])
-        await self._commands.agree_on_lease(reply, before)
-        return reply
-
-    async def _require_socket(self, context: Any) -> None:
-        if not is_local(context):
-            await context.abort(
-                grpc.StatusCode.PERMISSION_DENIED,
-                "commands are taken on the Unix socket only (HAD_CONTROL_SOCKET); give this one on"
-                f" the host of {self._commands.me}, as a user who may write that socket",
-            )
-
-
-def restarted(state: State) -> bool:
-    """Whether a restart that an operator asked for is over, well or not."""
+def _is_restart_over(state: State) -> bool:
+    """Return whether an operator's restart of the scheduler has ended, successfully or not."""
     return state.leading is None or state.leaving is not None or not state.leading.restarting
-
-
-def is_local(context: Any) -> bool:
-    """Whether the caller came through the Unix socket."""
-    return str(context.peer()).startswith("unix:")
-
-
-def reply_of(reload: Outcome) -> ReloadReply:
-    variables = [
-        ReloadedVariable(
-            name=item.name,
-            old=item.old,
-            new=item.new,
-            outcome=outcome(item.change),
-            remedy=remedy(item.change).lstrip(": "),
-        )
-        for item in reload.differences
-    ]
-    return ReloadReply(
-        ok=not reload.problems,
-        variables=variables,
-        problems=reload.problems,
-        warnings=reload.warnings,
-    )

@@ -1,0 +1,181 @@
+"""Builds the daemon's commands to the supervisor, and turns the supervisor's
+answers into events.
+"""
+
+import os
+import pwd
+from collections.abc import Iterable
+
+from hadelect.config.errors import printable
+from hadelect.config.model import Config, ControlleeSpec
+from hadelect.core.events import ControlleeChanged
+from hadelect.core.vocabulary import ControlleeState, Term
+from hadelect.schedulers.table import default_environment
+from hadelect.supervisor.packets import Body, number, prose, text, truth
+from hadelect.supervisor.spec import ConfigurationError, Spec
+
+CHARACTERS_SHOWN = 150  # Each line of the scheduler's stderr is cut to this length.
+
+
+def stop_body(term: int, because: str, *, kill: bool) -> Body:
+    """Build the command that stops the scheduler of `term` for good, at once if `kill` is set."""
+    return {"do": "stop", "term": term, "kill": kill, "because": because}
+
+
+def ordered_stop_event(body: Body) -> ControlleeChanged:
+    """Turn the supervisor's answer to a `stop` command into an event for the core.
+
+    Raises JunkError if the answer is invalid.
+    """
+    return ControlleeChanged(
+        Term(number(body, "term")),
+        ControlleeState.STOPPED,
+        because=prose(body, "because"),
+        asked=True,
+        secret=text(body, "secret"),
+        next_secret_hash=text(body, "next_secret_hash"),
+    )
+
+
+def exit_event(term: Term, body: Body) -> ControlleeChanged:
+    """Turn the supervisor's report that the scheduler has exited into an event for the core.
+
+    This is for an exit that no `stop` command has caused. Raises JunkError if the
+    report is invalid.
+    """
+    return ControlleeChanged(
+        term,
+        ControlleeState.STOPPED,
+        because=prose(body, "because"),
+        exec_failed=truth(body, "exec_failed"),
+        lacks_state=body.get("lacks_state") is True,  # An older supervisor does not send it.
+    )
+
+
+def with_stderr(because: str, lines: Iterable[str]) -> str:
+    """Return `because`, the reason for the scheduler's exit, with its last lines of stderr added.
+
+    The lines are shortened and made printable, because they may contain any characters.
+    """
+    text = " / ".join(printable(line)[:CHARACTERS_SHOWN] for line in lines)
+    return f"{because}; stderr: {text}" if text else because
+
+
+def failed_stop_event(body: Body) -> ControlleeChanged:
+    """Turn the supervisor's report that it cannot stop the scheduler into an event for the core.
+
+    Raises JunkError if the report is invalid.
+    """
+    term, because = Term(number(body, "term")), prose(body, "because")
+    return ControlleeChanged(term, ControlleeState.STOP_FAILED, because=because)
+
+
+def program_body(config: Config) -> Body:
+    """Return the scheduler's command line, environment and user, as the supervisor needs them.
+
+    Raises ValueError, with the remedy, if the user does not exist. The daemon looks the user up,
+    because a directory service may hang, and the supervisor must never hang.
+    """
+    controllee = config.controllee
+    argv = () if config.witness else controllee.argv
+    return {
+        "argv": list(argv),
+        "environment": [list(pair) for pair in controllee.environment],
+        "defaults": [list(pair) for pair in default_environment(config).items()],
+        "user": user_of(controllee) if argv and controllee.user else None,
+    }
+
+
+def next_program(config: Config) -> Body | None:
+    """Return the command line, environment and user for the scheduler's first start after a reload.
+
+    Return None on a witness, and if another service manager starts the scheduler. Raises
+    ValueError, with the remedy, if the user does not exist, or if hadelect may not switch
+    to that user.
+    """
+    if config.witness or config.controllee.external:
+        return None
+    try:
+        Spec(configure_body(config)).check_user()
+    except ConfigurationError as error:
+        raise ValueError(str(error)) from error
+    return program_body(config)
+
+
+def configure_body(config: Config) -> Body:
+    """Build the command that gives the supervisor its configuration.
+
+    Raises ValueError, with the remedy, if the scheduler's user does not exist.
+    """
+    controllee = config.controllee
+    return {
+        "do": "configure",
+        "state_dir": str(config.state_dir),
+        "pool": config.pool,
+        "member": config.me.name,
+        "controllee": controllee.name,
+        **program_body(config),
+        "external": None if config.witness else _external(controllee),
+        **_stop_settings(controllee),
+        "state_lock": str(config.state_lock) if config.replication else "",
+        "address": config.service_address.packed.hex() if config.service_address else "",
+        "fence": config.fence_tree,
+        "may_be_unfenced": config.arbitration == "none" or config.allow_unfenced,
+    }
+
+
+def adjust_body(config: Config, program: Body | None) -> Body:
+    """Build the command that gives the supervisor the settings that a reload may change.
+
+    `program` is what the next start of the scheduler runs, or None if that has not changed.
+    """
+    return {"do": "adjust", **_stop_settings(config.controllee), **(program or {})}
+
+
+def _stop_settings(controllee: ControlleeSpec) -> Body:
+    return {
+        "stop_signal": controllee.stop_signal,
+        "stop_timeout_ms": int(controllee.stop_timeout * 1000),
+        "start_grace_ms": int(controllee.start_grace * 1000),
+    }
+
+
+def _external(controllee: ControlleeSpec) -> Body | None:
+    """Return the commands and time limits for a scheduler that another service manager runs.
+
+    Return None if hadelect runs the scheduler itself.
+    """
+    external = controllee.external
+    if external is None:
+        return None
+    return {
+        "start": list(external.start),
+        "stop": list(external.stop),
+        "status": list(external.status),
+        "kill": list(external.kill),
+        "cgroup": external.cgroup,
+        "kill_limit_ms": int(external.kill_timeout * 1000),
+        "status_limit_ms": int(external.status_timeout * 1000),
+        "status_gap_ms": int(external.status_interval * 1000),
+    }
+
+
+def user_of(controllee: ControlleeSpec) -> Body:
+    """Look up the scheduler's user, and return its name, home, uid, gid and groups.
+
+    Raises ValueError, with the remedy, if the user does not exist.
+    """
+    try:
+        found = pwd.getpwnam(controllee.user)
+    except KeyError:
+        raise ValueError(
+            f"{controllee.name}_USER = {controllee.user}: no such user on this host; "
+            "create it or correct the line"
+        ) from None
+    return {
+        "name": found.pw_name,
+        "home": found.pw_dir,
+        "uid": found.pw_uid,
+        "gid": found.pw_gid,
+        "groups": os.getgrouplist(found.pw_name, found.pw_gid),
+    }
