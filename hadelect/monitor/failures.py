@@ -136,12 +136,12 @@ def no_scheduler(
         if last is not None and not _pool_was_stopped(last, run, events):
             if run.failed_start:
                 continue
-            seconds = _outside(pauses, last.end, run.begin)
+            seconds = _seconds_outside(pauses, last.end, run.begin)
             if seconds > limits.bound + GRACE + run.doubt + last.doubt:
                 yield _gap(last, run, seconds, limits)
         if last is None or run.end > last.end:
             last = run
-    yield from _none_now(_last_heard(last, lost, present.now), events, present, limits)
+    yield from _no_scheduler_now(_last_heard(last, lost, present.now), events, present, limits)
 
 
 def _led_without_scheduler(lost: Milestone, runs: Sequence[Span]) -> bool:
@@ -166,12 +166,12 @@ def _pauses(events: Sequence[Milestone], present: Present) -> Iterator[tuple[flo
         yield pause.at, present.now
 
 
-def _outside(pauses: Iterable[tuple[float, float]], begin: float, end: float) -> float:
+def _seconds_outside(pauses: Iterable[tuple[float, float]], begin: float, end: float) -> float:
     """The seconds from `begin` to `end` in which the pool was not paused."""
     return end - begin - sum(max(0, min(end, until) - max(begin, since)) for since, until in pauses)
 
 
-def _none_now(
+def _no_scheduler_now(
     last: Span | None, events: Sequence[Milestone], present: Present, limits: Limits
 ) -> Iterator[Failure]:
     if present.running or not present.answered or _is_starting(last, events, present, limits):
@@ -181,7 +181,7 @@ def _none_now(
     if last is not None:
         text += f"; the last one was that of {last.member}"
         begin = last.end
-        seconds = _outside(_pauses(events, present), begin, present.now)
+        seconds = _seconds_outside(_pauses(events, present), begin, present.now)
         if seconds <= limits.bound + GRACE + last.doubt:
             return
         if present.paused_since is not None and begin >= present.paused_since - last.doubt:
@@ -246,7 +246,7 @@ def two_schedulers(runs: Sequence[Span], events: Sequence[Milestone]) -> list[Fa
         slack = CLOCK_SLACK + one.doubt + other.doubt
         slack = 0 if frozenset((one.member, other.member)) in met else slack
         earlier, later = sorted((one, other), key=lambda run: run.term)
-        sure = one.exact and other.exact and not _follows(later, earlier, runs)
+        sure = one.exact and other.exact and not _is_proven_later(later, earlier, runs)
         if sure and slack < end - begin < float("inf"):
             places = (f"{run.member} (term {run.term or 'unknown'})" for run in (one, other))
             text = f"two schedulers ran at once for {end - begin:.1f} s: on {' and '.join(places)}"
@@ -254,7 +254,7 @@ def two_schedulers(runs: Sequence[Span], events: Sequence[Milestone]) -> list[Fa
     return merged(found, 60)
 
 
-def _follows(later: Span, earlier: Span, runs: Sequence[Span]) -> bool:
+def _is_proven_later(later: Span, earlier: Span, runs: Sequence[Span]) -> bool:
     """Whether each leader between them was proven dead before the next one began."""
     while later.after:
         before = (run for run in runs if run.member == later.after and run.term < later.term)

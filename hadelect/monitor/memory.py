@@ -148,7 +148,7 @@ def compare(known: Sequence[Known], found: Iterable[Failure], now: float) -> tup
     joined = []
     for failure in found:
         candidates = left[failure.what, failure.subject]
-        same = [old for old in candidates if _meet(old.failure, failure, now)]
+        same = [old for old in candidates if _nearly_overlap(old.failure, failure, now)]
         if not same:
             joined.append(Known(failure))
             continue
@@ -161,7 +161,7 @@ def compare(known: Sequence[Known], found: Iterable[Failure], now: float) -> tup
     return tuple(joined)
 
 
-def _meet(old: Failure, new: Failure, now: float) -> bool:
+def _nearly_overlap(old: Failure, new: Failure, now: float) -> bool:
     """Whether they are at the same time, nearly."""
     old_end = now if old.end is None else old.end
     new_end = now if new.end is None else new.end

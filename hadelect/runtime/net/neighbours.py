@@ -72,7 +72,7 @@ def _ask_by_arp(ip: bytes, device: Device) -> Iterator[bytes]:
     size = len(device.hardware)
     with _arp_socket(device) as link:
         _send_arp(link, device, REQUEST, bytes(4), ip)
-        for packet in _heard(link):
+        for packet in _received_packets(link):
             if packet[8 + size : 12 + size] == ip:
                 yield packet[8 : 8 + size]
 
@@ -95,7 +95,7 @@ def _ask_by_icmp(ip: bytes, device: Device) -> Iterator[bytes]:
     size, end = len(device.hardware), 24 + len(option)
     with _icmp_socket(device) as link:
         link.sendto(struct.pack("!B7x", SOLICITATION) + ip + option, (group, 0, 0, device.index))
-        for packet in _heard(link):
+        for packet in _received_packets(link):
             if packet[0] == ADVERTISEMENT and packet[8:25] == ip + bytes([TARGET_HARDWARE]):
                 yield packet[end - size : end]
 
@@ -106,7 +106,7 @@ def _option(kind: int, hardware: bytes) -> bytes:
     return bytes([kind, units]) + hardware.rjust(8 * units - 2, b"\0")
 
 
-def _heard(link: socket.socket) -> Iterator[bytes]:
+def _received_packets(link: socket.socket) -> Iterator[bytes]:
     until, poll = time.monotonic() + ANSWER_SECONDS, select.poll()
     poll.register(link, select.POLLIN)
     while (left := until - time.monotonic()) > 0 and poll.poll(left * 1000):

@@ -65,10 +65,10 @@ QUICK_SECONDS = 0.25
 LONGEST_PAUSE = CALL_MS / 2000
 FRESH_SECONDS = 0.5  # A Probe does not replace a connection younger than this.
 STEADY_SECONDS = 1.0  # A stream that ended sooner counts as a failure.
-LAST_WORDS = 0.25  # Seconds to wait for the end of an earlier process with this name.
-UNANSWERED = 0.75  # Heartbeats without an answer to our Alive: the stream is silent.
-MISSED = 3.5  # The same for the leader's Alives. More, so that the leader notices first.
-SECOND_LOOK = 0.1  # Heartbeats until the second check.
+OLD_STREAM_SECONDS = 0.25  # Seconds to wait for the end of an earlier process with this name.
+UNANSWERED_HEARTBEATS = 0.75  # Heartbeats without an answer to our Alive: the stream is silent.
+MISSED_HEARTBEATS = 3.5  # The same for the leader's Alives. More, so that the leader notices first.
+RECHECK_HEARTBEATS = 0.1  # Heartbeats until the second check.
 KNOCK_SECONDS = 1.0
 KNOCK_AGAIN_SECONDS = 10.0
 MAY_RUN_ONE = "it may run a scheduler of its own: compare HAD_TLS_CERT and HAD_TLS_CA on both sides"
@@ -122,14 +122,14 @@ class Link:
         self.file_differs = ""  # From the agreed lists and lease, in its own words.
         # Silence, by the loop's clock.
         self._heard_at = 0.0
-        self._beats = False  # The last message heard was an Alive or AliveAck.
+        self._last_was_beat = False  # The last message heard was an Alive or AliveAck.
         self._beat_at = 0.0  # When the last Alive or AliveAck was heard.
         self._pace = 0.0  # Seconds between the last two: the peer's heartbeat may differ from ours.
         self._asked_at = 0.0  # When the first Alive since the last message heard was sent.
         self._was_silent = False  # For a lease, at the last `look`.
         # For log and status.
         self.trouble: Trouble | None = None  # The kind of problem that was logged last.
-        self._refuser = (0.0, "")  # Until when the result of the last knock is used, and that.
+        self._last_knock = (0.0, "")  # Until when the result of the last knock is used, and that.
         self.because = ""  # Why the last stream ended, or the last attempt failed.
         self._note = RateLimited[tuple[str, bool]](
             lambda line, more: local.listener.note(and_more(line[0], more), warning=line[1])
@@ -141,7 +141,7 @@ class Link:
         return self._local.rules.heartbeat_ms / 1000
 
     @property
-    def _we_are_senior(self) -> bool:
+    def _has_higher_priority(self) -> bool:
         rules = self._local.rules
         return rules.position(rules.me) < rules.position(self.name)
 
@@ -155,7 +155,7 @@ class Link:
             await redial(partial(self._dial, tasks), failures, self._pause(), self.sleep)
 
     @property
-    def _turn(self) -> float:
+    def _dial_delay(self) -> float:
         """Seconds for which the member with the higher priority lets the other one dial."""
         return min(self._local.rules.lease_ms / 2000, LONGEST_PAUSE)
 
@@ -164,15 +164,15 @@ class Link:
         its turn. If there is a stream that is silent, both dial at once.
         """
         await self.wanted.wait()
-        while self._we_are_senior and self.session is None:
-            await self.sleep(self._turn)
+        while self._has_higher_priority and self.session is None:
+            await self.sleep(self._dial_delay)
             if self.wanted.is_set():
                 return
             await self.wanted.wait()
 
     def _pause(self) -> Callable[[RetryCallState], float]:
         """Seconds to wait after a failure."""
-        turn = self._turn if self._we_are_senior else 0.0
+        delay = self._dial_delay if self._has_higher_priority else 0.0
         growing = backoff(min(self._heartbeat, LONGEST_PAUSE))
 
         def pause(state: RetryCallState) -> float:
@@ -180,7 +180,7 @@ class Link:
             # The peers end each stream of a member that was removed at once.
             if isinstance(failure_of(state), HandshakeRefused) or not rules.is_voter:
                 return rules.retry_refused_ms / 1000
-            return max(turn if self.session is None else 0.0, growing(state))
+            return max(delay if self.session is None else 0.0, growing(state))
 
         return pause
 
@@ -199,7 +199,7 @@ class Link:
         if local.is_closing or not self.wanted.is_set():  # It dialled first, or is heard again.
             return
         try:
-            endpoint = await local.book.refresh(self.name, self._patience())
+            endpoint = await local.book.refresh(self.name, self._attempt_timeout())
             options = transport.channel_options(local.rules.heartbeat_ms, local.rules.lease_ms)
             channel = transport.dial(endpoint, local.book.host(self.name), options, local.tls)
             async with AsyncExitStack() as stack:
@@ -228,7 +228,7 @@ class Link:
         if asyncio.get_running_loop().time() - began < STEADY_SECONDS:
             raise ShortLived
 
-    def _patience(self) -> float:
+    def _attempt_timeout(self) -> float:
         """Seconds for one attempt: short, so that the next one comes soon after a link heals.
 
         TCP resends what a cut link lost only after a second. That is too late when the present
@@ -244,7 +244,7 @@ class Link:
         """Return the Hello of the peer that we dialled. Raises Unreachable, HandshakeRefused."""
         where = f"{endpoint.ip}:{endpoint.port}"
         try:
-            async with asyncio.timeout(self._patience()):
+            async with asyncio.timeout(self._attempt_timeout()):
                 await self._handshake.send_hello(call)
                 opened = self._local.wire.decode(await transport.read(call))
             self._handshake.judge(opened, where)
@@ -257,7 +257,7 @@ class Link:
             if is_open and (rival := await rival_at(endpoint.ip, endpoint.port, QUICK_SECONDS)):
                 raise Unreachable(rival, Trouble.RIVAL) from None
             if ended.by_tls:
-                because = await self._who_refuses(endpoint) or str(ended)
+                because = await self._knock_after_tls_failure(endpoint) or str(ended)
                 raise Unreachable(because, Trouble.TLS) from None
             raise Unreachable(str(ended)) from None
         except ProtocolError as error:
@@ -267,15 +267,15 @@ class Link:
             raise Unreachable(f"{opened.sender} answers at {where}; correct HAD_LIST or DNS")
         return opened
 
-    async def _who_refuses(self, endpoint: Endpoint) -> str:
+    async def _knock_after_tls_failure(self, endpoint: Endpoint) -> str:
         """After a failed handshake, tell the core if a hadelect runs there. Return that in words.
 
         A member that has never been part of the pool must know at once. The others only say it.
         """
         local, now = self._local, asyncio.get_running_loop().time()
-        if local.hello().config is not None and now < self._refuser[0]:
-            return self._refuser[1]
-        self._refuser = (now + KNOCK_AGAIN_SECONDS, "")
+        if local.hello().config is not None and now < self._last_knock[0]:
+            return self._last_knock[1]
+        self._last_knock = (now + KNOCK_AGAIN_SECONDS, "")
         authority = local.tls.authority if local.tls else None
         try:
             found = await in_a_daemon_thread(
@@ -289,8 +289,8 @@ class Link:
             OTHER_TLS[found] if local.tls else "a hadelect answers there with TLS, we have none"
         )
         local.listener.hear(HandshakeFailed(self.name, because))
-        self._refuser = (now + KNOCK_AGAIN_SECONDS, f"{because}; {MAY_RUN_ONE}")
-        return self._refuser[1]
+        self._last_knock = (now + KNOCK_AGAIN_SECONDS, f"{because}; {MAY_RUN_ONE}")
+        return self._last_knock[1]
 
     def check_certificate(self, context: Any) -> None:
         """With TLS, refuse a caller with another host's certificate. Raises HandshakeRefused."""
@@ -310,7 +310,7 @@ class Link:
         if hello.life == self.life:
             return False
         try:
-            async with asyncio.timeout(LAST_WORDS):
+            async with asyncio.timeout(OLD_STREAM_SECONDS):
                 await self.wanted.wait()
         except TimeoutError:
             return hello.life != self.life
@@ -334,7 +334,7 @@ class Link:
     async def serve(self, stream: Any, hello: Opened, address: str, *, is_dialled: bool) -> None:
         """Make `stream` the present one, and return when it has ended."""
         local = self._local
-        if self._is_crossed(is_dialled=is_dialled):
+        if self._loses_simultaneous_dial(is_dialled=is_dialled):
             return
         if self.session is not None:
             self.session.end("a newer stream of the same member")
@@ -348,18 +348,18 @@ class Link:
         why = "the connection closed"
         try:
             self.hear(session, hello)
-            why = await session.converse(lambda opened: self.hear(session, opened))
+            why = await session.exchange_messages(lambda opened: self.hear(session, opened))
         finally:  # gRPC cancels this handler when the caller is gone.
             if self.session is session:
                 self.session = None
                 self.wanted.set()
                 self._report_down(Trouble.DOWN, why)
 
-    def _is_crossed(self, *, is_dialled: bool) -> bool:
+    def _loses_simultaneous_dial(self, *, is_dialled: bool) -> bool:
         """Whether both members dialled at the same time and the new stream has to go."""
         if self.session is None or self.session.is_dialled == is_dialled:
             return False
-        return self.session.age < STEADY_SECONDS and is_dialled == self._we_are_senior
+        return self.session.age < STEADY_SECONDS and is_dialled == self._has_higher_priority
 
     def hear(self, session: Session, opened: Opened) -> None:
         """Pass a message to the core. Raises ProtocolError."""
@@ -371,8 +371,8 @@ class Link:
         now = self._heard_at = asyncio.get_running_loop().time()
         if isinstance(message, Hello):
             self.life, self.machine = message.life, message.machine
-        self._beats = isinstance(message, Alive | AliveAck)
-        if self._beats:
+        self._last_was_beat = isinstance(message, Alive | AliveAck)
+        if self._last_was_beat:
             self._pace = now - self._beat_at if self._beat_at else 0.0
             self._beat_at = now
         self.config_digest, self.file_differs = opened.config_digest, opened.file_differs
@@ -387,13 +387,13 @@ class Link:
         now, heartbeat = loop.time(), self._heartbeat
         if not isinstance(sent, Alive):
             pace = max(self._pace, heartbeat)
-            is_silent = self._beats and now - self._heard_at > MISSED * pace
+            is_silent = self._last_was_beat and now - self._heard_at > MISSED_HEARTBEATS * pace
         else:
             if self._asked_at <= self._heard_at:
                 self._asked_at = now
-            is_silent = now - self._asked_at > UNANSWERED * heartbeat
+            is_silent = now - self._asked_at > UNANSWERED_HEARTBEATS * heartbeat
         if is_silent:
-            loop.call_later(SECOND_LOOK * heartbeat, self._check_again, self._heard_at)
+            loop.call_later(RECHECK_HEARTBEATS * heartbeat, self._check_again, self._heard_at)
 
     def _check_again(self, heard_at: float) -> None:
         if self.session is not None and self._heard_at == heard_at:

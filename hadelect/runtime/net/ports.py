@@ -55,22 +55,22 @@ class Place:
 def place_of(me: Address) -> Place:
     """Where to listen. This asks the resolver only for a loopback name."""
     if is_literal(me.host):
-        return Place(me.host if _is_ours(me.host) else _any(), me.port)
+        return Place(me.host if _is_local_address(me.host) else _wildcard_address(), me.port)
     if is_loopback(me.host):
         with contextlib.suppress(OSError):
             return Place(lookup(me.host)[0], me.port)
         return Place("127.0.0.1", me.port)
-    return Place(_any(), me.port)
+    return Place(_wildcard_address(), me.port)
 
 
 def udp_socket(place: Place) -> socket.socket:
     """A bound, non-blocking socket. Raises PortError."""
-    return _bound(place, socket.SOCK_DGRAM)
+    return _bind_with_retries(place, socket.SOCK_DGRAM)
 
 
 def check_tcp(place: Place) -> None:
     """Check the TCP port before gRPC, whose own error gives no reason. Raises PortError."""
-    _bound(place, socket.SOCK_STREAM).close()
+    _bind_with_retries(place, socket.SOCK_STREAM).close()
 
 
 def add_port(server: grpc.aio.Server, place: Place, tls: Credentials | None) -> None:
@@ -104,7 +104,7 @@ def _somebody_listens(path: Path) -> bool:
         return knock.connect_ex(str(path)) in (0, errno.EAGAIN)
 
 
-def _bound(place: Place, kind: socket.SocketKind) -> socket.socket:
+def _bind_with_retries(place: Place, kind: socket.SocketKind) -> socket.socket:
     """Raises PortError. Its cause is an OSError if the problem may pass by itself."""
     deadline = time.monotonic() + TRY_SECONDS
     protocol = "UDP" if kind is socket.SOCK_DGRAM else "TCP"
@@ -114,11 +114,11 @@ def _bound(place: Place, kind: socket.SocketKind) -> socket.socket:
         except OSError as error:
             if error.errno != errno.EADDRINUSE or time.monotonic() > deadline:
                 refused = _in_use(place, protocol, error.strerror or str(error))
-                raise refused from (None if _is_served(place.port, protocol) else error)
+                raise refused from (None if _has_listener(place.port, protocol) else error)
         time.sleep(0.05)
 
 
-def _is_served(port: int, protocol: str) -> bool:
+def _has_listener(port: int, protocol: str) -> bool:
     """Whether a server uses the port. If not, an outgoing connection holds it for a while."""
     rows = []
     for version in ("", "6"):
@@ -152,7 +152,7 @@ def _in_use(place: Place, protocol: str, why: str) -> PortError:
     )
 
 
-def _is_ours(ip: str) -> bool:
+def _is_local_address(ip: str) -> bool:
     """Whether this host has the address: only then can a socket be bound to it."""
     try:
         _bind(Place(ip, 0), socket.SOCK_DGRAM).close()
@@ -161,7 +161,7 @@ def _is_ours(ip: str) -> bool:
     return True
 
 
-def _any() -> str:
+def _wildcard_address() -> str:
     try:
         _bind(Place(ANY, 0), socket.SOCK_DGRAM).close()
     except OSError:  # A kernel without IPv6.

@@ -23,7 +23,7 @@ from hadelect.runtime.net.wire import (
     PROTOCOL,
     Opened,
     ProtocolError,
-    Unheard,
+    UnknownMessage,
     Wire,
     identity_digest,
 )
@@ -271,7 +271,7 @@ class Session:
                     await asyncio.shield(self._ended)
         self.end("finished")
 
-    async def converse(self, hear: Callable[[Opened], None]) -> str:
+    async def exchange_messages(self, hear: Callable[[Opened], None]) -> str:
         """Read and write until the stream ends; return the reason. `hear` gets every envelope."""
         reader = asyncio.create_task(self._read_all(hear))
         writer = asyncio.create_task(self._write_all())
@@ -284,9 +284,9 @@ class Session:
         if self._ended.done():
             return str(self._ended.result())
         self._ended.set_result("over")
-        return self._why(outcomes)
+        return self._reason_for_end(outcomes)
 
-    def _why(self, outcomes: Iterable[BaseException]) -> str:
+    def _reason_for_end(self, outcomes: Iterable[BaseException]) -> str:
         """The first expected reason. Any other exception is our own bug and is raised."""
         words = ""
         for outcome in outcomes:
@@ -303,7 +303,7 @@ class Session:
         while True:
             try:
                 opened = self._wire.decode(await transport.read(self._stream))
-            except Unheard:
+            except UnknownMessage:
                 self._metrics.message("unknown", "in", "ignored")
                 continue
             self._metrics.message(public_name(type(opened.message)), "in", "ok")

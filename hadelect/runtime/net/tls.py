@@ -50,7 +50,7 @@ def read(tls: TlsSpec) -> KeyPair:
     """Read the files. Must not be called on the event loop. Raises TlsError."""
     try:
         cert, key, ca = (path.read_bytes() for path in (tls.cert, tls.key, tls.ca))
-        warning = _open_to_all(tls.key)
+        warning = _world_readable_warning(tls.key)
     except OSError as error:
         raise TlsError(
             f"HAD_TLS_*: {error.filename}: {error.strerror}; name files that this user may read"
@@ -58,7 +58,7 @@ def read(tls: TlsSpec) -> KeyPair:
     return KeyPair(cert, key, ca, warnings=(warning,) if warning else ())
 
 
-def _open_to_all(key: Path) -> str:
+def _world_readable_warning(key: Path) -> str:
     """Return a warning if every user can read the key; "" = only its user, or a group too."""
     mode = key.stat().st_mode
     if not (stat.S_ISREG(mode) and mode & stat.S_IROTH):
@@ -310,7 +310,7 @@ def _openssl_accepts(pair: KeyPair, host: str) -> float:
         shown = _shake_hands(server, client)
     except (ssl.SSLError, OSError, ValueError) as error:
         raise TlsError(
-            f"HAD_TLS_CERT: members would not accept it ({_words(error)});"
+            f"HAD_TLS_CERT: members would not accept it ({_error_text(error)});"
             " install a certificate that is valid now, its key, and the authority that signed it"
         ) from error
     names = frozenset(str(entry[1]).lower() for entry in shown.get("subjectAltName", ()))
@@ -328,11 +328,17 @@ def _expires_at(shown: dict[str, Any], pair: KeyPair, client: ssl.SSLContext) ->
     """
     chain = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     chain.load_verify_locations(cadata=_ascii(pair.cert))
-    between = _ends(chain.get_ca_certs())
-    return min([*_ends([shown]), *between, max(_ends(client.get_ca_certs()), default=NEVER)])
+    between = _expiry_times(chain.get_ca_certs())
+    return min(
+        [
+            *_expiry_times([shown]),
+            *between,
+            max(_expiry_times(client.get_ca_certs()), default=NEVER),
+        ]
+    )
 
 
-def _ends(certificates: Iterable[Any]) -> list[float]:
+def _expiry_times(certificates: Iterable[Any]) -> list[float]:
     return [ssl.cert_time_to_seconds(found["notAfter"]) for found in certificates]
 
 
@@ -344,7 +350,7 @@ def _context(pair: KeyPair, protocol: int) -> ssl.SSLContext:
         context.load_verify_locations(cadata=_ascii(pair.ca))
     except (ssl.SSLError, ValueError) as error:
         raise TlsError(
-            f"HAD_TLS_CA: it holds no certificate ({_words(error)}); install that of the authority"
+            f"HAD_TLS_CA: it holds no certificate ({_error_text(error)}); install that of the authority"
             " that signed the members'"
         ) from None
     with os.fdopen(memory_file("hadelect-tls"), "wb") as both:  # OpenSSL accepts only paths.
@@ -354,7 +360,7 @@ def _context(pair: KeyPair, protocol: int) -> ssl.SSLContext:
             context.load_cert_chain(f"/proc/self/fd/{both.fileno()}", password=lambda: b"")
         except ssl.SSLError as error:
             raise TlsError(
-                f"HAD_TLS_CERT, HAD_TLS_KEY: they cannot be used together ({_words(error)});"
+                f"HAD_TLS_CERT, HAD_TLS_KEY: they cannot be used together ({_error_text(error)});"
                 " install a certificate and the key that it was requested with, unencrypted"
             ) from None
     return context
@@ -381,7 +387,7 @@ def _shake_hands(server: ssl.SSLContext, client: ssl.SSLContext) -> dict[str, An
     return ends[0].getpeercert() or {}
 
 
-def _words(error: Exception) -> str:
+def _error_text(error: Exception) -> str:
     if isinstance(error, ssl.SSLCertVerificationError):
         if error.verify_code in {NOT_YET, _ENDED}:
             clock = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime())

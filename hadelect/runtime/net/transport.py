@@ -279,12 +279,12 @@ def reason(error: BaseException) -> str:
         if "Internal error from Core" in details:  # gRPC's own text.
             return "the connection broke"
         if error.code() is grpc.StatusCode.UNAVAILABLE and details:
-            return _last_words(details)
+            return _short_cause(details)
         return f"{error.code().name}: {details}" if details else error.code().name
     return str(error) or type(error).__name__
 
 
-def _last_words(details: str) -> str:
+def _short_cause(details: str) -> str:
     """The cause at the end of gRPC's long text, such as "…: Connection refused". Only this text
     shows a TLS failure: status and metadata are the same for all. test_tls.py checks real texts.
     """

@@ -347,7 +347,7 @@ def put(envelope: pb.Envelope, message: core.Message) -> None:
         case core.PreVoteReply():
             envelope.pre_vote_reply.CopyFrom(put_pre_vote_reply(message))
         case core.VoteRequest():
-            envelope.send_id.CopyFrom(put_send_id(message))
+            envelope.send_id.CopyFrom(put_vote_request(message))
         case core.Vote(term, sent_at, replica, mark):
             held = put_replica(replica) if replica else None
             vote = pb.Vote(term=term, sent_at=sent_at, replica=held, mark=put_mark(mark))
@@ -473,7 +473,7 @@ def put_pre_vote_reply(message: core.PreVoteReply) -> pb.PreVoteReply:
     return pb.PreVoteReply(round=message.round, refusal=refusal, standing=peer_state)
 
 
-def put_send_id(message: core.VoteRequest) -> pb.SendId:
+def put_vote_request(message: core.VoteRequest) -> pb.SendId:
     return pb.SendId(
         term=message.term,
         sent_at=message.sent_at,
@@ -565,24 +565,24 @@ def put_words(text: str) -> str:
 
 MAX_LEASE_MS = 24 * 3_600_000
 
-Member = TypeVar("Member", Role, Arbitration, ControlleeState, VoteDenial)
+EnumValue = TypeVar("EnumValue", Role, Arbitration, ControlleeState, VoteDenial)
 
 
-class Unheard(ProtocolError):
+class UnknownMessage(ProtocolError):
     """A message of a later version: ignore it."""
 
 
-def by_number(
-    prefix: str, numbers: Iterable[tuple[str, int]], kind: type[Member]
-) -> dict[int, Member]:
+def enum_by_number(
+    prefix: str, numbers: Iterable[tuple[str, int]], kind: type[EnumValue]
+) -> dict[int, EnumValue]:
     known = {f"{prefix}_{member.name}": member for member in kind}
     return {number: known[name] for name, number in numbers if name in known}
 
 
-ROLES = by_number("ROLE", pb.Role.items(), Role)
-ARBITRATIONS = by_number("ARBITRATION", pb.Arbitration.items(), Arbitration)
-STATES = by_number("CONTROLLEE_STATE", pb.ControlleeState.items(), ControlleeState)
-REFUSALS = by_number("REFUSAL", pb.Refusal.items(), VoteDenial)
+ROLES = enum_by_number("ROLE", pb.Role.items(), Role)
+ARBITRATIONS = enum_by_number("ARBITRATION", pb.Arbitration.items(), Arbitration)
+STATES = enum_by_number("CONTROLLEE_STATE", pb.ControlleeState.items(), ControlleeState)
+REFUSALS = enum_by_number("REFUSAL", pb.Refusal.items(), VoteDenial)
 
 
 def take(envelope: pb.Envelope) -> core.Message:
@@ -603,7 +603,7 @@ def take(envelope: pb.Envelope) -> core.Message:
         case "pre_vote_reply":
             return take_pre_vote_reply(envelope.pre_vote_reply)
         case "send_id":
-            return take_send_id(envelope.send_id)
+            return take_vote_request(envelope.send_id)
         case "vote":
             message = envelope.vote
             sent_at = millis(message.sent_at, "sent_at")
@@ -648,7 +648,7 @@ def take_short(envelope: pb.Envelope) -> core.Message:
             reply = envelope.probe_reply
             return core.ProbeReply(millis(reply.sent_at, "sent_at"), term(reply.leads, "leads"))
         case _:
-            raise Unheard("no message that this version knows")
+            raise UnknownMessage("no message that this version knows")
 
 
 # --- From protobuf: messages ---
@@ -662,7 +662,7 @@ def take_hello(message: pb.Hello) -> core.Hello:
         pool=text(message.identity.pool, "pool"),
         members=tuple(Name(text(name, "members")) for name in message.identity.members),
         witnesses=tuple(Name(text(name, "witnesses")) for name in message.identity.witnesses),
-        arbitration=choice(ARBITRATIONS, message.identity.arbitration, "arbitration"),
+        arbitration=take_enum(ARBITRATIONS, message.identity.arbitration, "arbitration"),
         controllee=text(message.identity.controllee, "controllee", least=0),
     )
     # A peer that does not say its role may be a candidate.
@@ -779,7 +779,7 @@ def take_pre_vote_reply(message: pb.PreVoteReply) -> core.PreVoteReply:
     return core.PreVoteReply(millis(message.round, "round"), refusal, take_peer_state(message))
 
 
-def take_send_id(message: pb.SendId) -> core.VoteRequest:
+def take_vote_request(message: pb.SendId) -> core.VoteRequest:
     return core.VoteRequest(
         term(message.term),
         millis(message.sent_at, "sent_at"),
@@ -806,12 +806,12 @@ def take_resign(message: pb.Resign) -> core.Resign:
 
 # --- From protobuf: parts of messages ---
 
-Standing = (
+WithPeerState = (
     pb.Report | pb.Alive | pb.AliveAck | pb.PreVote | pb.PreVoteReply | pb.Refused | pb.StateRound
 )
 
 
-def take_peer_state(within: Standing) -> core.PeerState:
+def take_peer_state(within: WithPeerState) -> core.PeerState:
     if not within.HasField("standing"):
         raise ProtocolError("standing: missing")
     return peer_state_in(within.standing.SerializeToString())
@@ -826,7 +826,7 @@ def peer_state_in(data: bytes) -> core.PeerState:
             f"hears: {len(peer_state.hears)} names, at most {2 * TERM_STRIDE} can be"
         )
     return core.PeerState(
-        role=choice(ROLES, peer_state.role, "role", Role.ELECTION),
+        role=take_enum(ROLES, peer_state.role, "role", Role.ELECTION),
         term=term(peer_state.term),
         leader=named(peer_state.leader, "leader") if peer_state.leader else None,
         leader_heard_ms=millis(peer_state.leader_heard_ms, "leader_heard_ms"),
@@ -890,7 +890,7 @@ def replica_within(within: pb.Standing | pb.Vote) -> Replica | None:
 def take_controllee(message: pb.Controllee) -> core.Controllee:
     return core.Controllee(
         name=text(message.name, "controllee", least=0),
-        state=choice(STATES, message.state, "scheduler's state", ControlleeState.STOPPING),
+        state=take_enum(STATES, message.state, "scheduler's state", ControlleeState.STOPPING),
         pid=message.pid,
         since=text(message.since, "since", least=0),
         restarts=message.restarts,
@@ -921,10 +921,12 @@ def lease(number: int) -> Millis:
 
 
 def refusal_of(number: int) -> VoteDenial:
-    return choice(REFUSALS, number, "refusal", VoteDenial.PROMISED)
+    return take_enum(REFUSALS, number, "refusal", VoteDenial.PROMISED)
 
 
-def choice(known: dict[int, Member], number: int, what: str, later: Member | None = None) -> Member:
+def take_enum(
+    known: dict[int, EnumValue], number: int, what: str, later: EnumValue | None = None
+) -> EnumValue:
     """`later` stands for values of a later version; None = such a value is an error."""
     member = known.get(number, later if number else None)
     if member is None:

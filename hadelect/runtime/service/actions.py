@@ -56,7 +56,7 @@ async def call(work: Callable[[], T], seconds: float | None = STEP_SECONDS) -> T
         return TimeoutError(f"it did not end within {seconds:g} s") if limit.expired() else error
 
 
-def secure(paths: Sequence[Path]) -> None:
+def sync_files(paths: Sequence[Path]) -> None:
     """Write these files to the disk now: a second power cut must not hide the first one's loss."""
     for path in paths:
         with path.open("rb") as file:
@@ -224,11 +224,11 @@ class ServiceActions:
         self.unanswered, self._started_at = ledger.newest.serial, time.monotonic()
         self._deps.publish()
         self._deps.hear(ran)
-        self._tell_of(plan)
+        self._log_plan(plan)
         if plan.void is not None:
             await asyncio.sleep(HISTORY_SECONDS)
             scripts = [Path(job.script) for job in plan.lost if job.script]
-            await call(partial(secure, [self._deps.history, *scripts]), seconds=None)
+            await call(partial(sync_files, [self._deps.history, *scripts]), seconds=None)
 
     async def _plan(self, given: int) -> StartPlan:
         """If the module fails, the scheduler starts all the same. The next start tries again."""
@@ -245,14 +245,14 @@ class ServiceActions:
         self.unrepaired = warning if self.follows_crash else ""
         return StartPlan(given, warning=warning)
 
-    def _tell_of(self, plan: StartPlan) -> None:
+    def _log_plan(self, plan: StartPlan) -> None:
         if plan.warning:
             self._log(Kind.SERVICE_WARNING, because=plan.warning)
         if plan.void is not None:
             self._log(Kind.IDS_VOID, first=plan.void[0], last=plan.void[1], jobs=len(plan.lost))
-        self.tell_of_jobs(plan.lost)
+        self.log_lost_jobs(plan.lost)
 
-    def tell_of_jobs(self, lost: Sequence[LostJob]) -> None:
+    def log_lost_jobs(self, lost: Sequence[LostJob]) -> None:
         for job in lost:
             texts = (job.user, job.directory, job.script)
             user, directory, script = (printable(text)[:LONGEST_TEXT] for text in texts)

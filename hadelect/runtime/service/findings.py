@@ -7,10 +7,11 @@
 """
 
 from collections.abc import Mapping, Sequence
+from enum import Enum, auto
 
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.vocabulary import Outcome
-from hadelect.runtime.service.verdict import Sight
+from hadelect.runtime.service.verdict import ConfirmedFindings
 from hadelect.schedulers.service import Answer, Obstacle, Severity
 
 DIFFERENCE, DISAGREEMENT = "difference", "disagreement"
@@ -21,7 +22,7 @@ class Timing:
     """All times are seconds."""
 
     ask: float = 10.0  # Between two questions.
-    look: float = 5.0  # Between two looks at this machine, and after a question that failed.
+    local_check: float = 5.0  # Between two looks at this machine, and after a question that failed.
     unserved: float = 25.0  # Without an answer for this long, users count as not served.
     obstacle: float = 9.0  # An obstacle that would move the scheduler must last this long.
     difference: float = 45.0
@@ -30,6 +31,18 @@ class Timing:
     disagreement: float = 14.0
     tend: float = 20.0  # Between two rounds of a module's regular work.
     clean_up: float = 25.0  # Slurm ignores a missing job for 20 s after its start.
+
+
+class Match(Enum):
+    NOT_COMPARED = auto()
+    SAME = auto()
+    DIFFERENT = auto()
+
+
+@frozen_struct
+class Comparison:
+    match: Match = Match.NOT_COMPARED
+    difference: str = ""
 
 
 class Findings:
@@ -53,7 +66,7 @@ class Findings:
         """Return whether the last question was answered, and the next answer is not overdue."""
         if self._served_at is None or self.answer is None:
             return False
-        is_recent = now - self._served_at < self._timing.ask + self._timing.look / 2
+        is_recent = now - self._served_at < self._timing.ask + self._timing.local_check / 2
         return is_recent and self.answer.outcome is Outcome.DONE
 
     def unserved(self, now: float) -> str:
@@ -61,29 +74,29 @@ class Findings:
             return ""
         return (self.answer and self.answer.because) or "the scheduler does not answer"
 
-    def sight(
-        self, now: float, obstacles: Sequence[Obstacle], difference: str | None, *, others: bool
-    ) -> Sight:
+    def confirmed(
+        self, now: float, obstacles: Sequence[Obstacle], comparison: Comparison, *, others: bool
+    ) -> ConfirmedFindings:
         """Return the findings that have lasted.
 
         `difference` is None if nothing was compared. `others` is true if enough other members agree
         that they get no answer.
         """
         timing = self._timing
-        self._has_fitted |= self._was_served and difference == ""
+        self._has_fitted |= self._was_served and comparison.match is Match.SAME
         needed = {
             one.severity.name: timing.obstacle if one.severity >= Severity.UNABLE else 0.0
             for one in obstacles
         }
-        if difference:
+        if comparison.match is Match.DIFFERENT:
             needed[DIFFERENCE] = timing.difference if self._has_fitted else 0.0
         if others and self.is_served(now):
             needed[DISAGREEMENT] = timing.disagreement
         lasting = self._lasting(now, needed)
-        return Sight(
+        return ConfirmedFindings(
             self.unserved(now),
             tuple([one for one in obstacles if one.severity.name in lasting]),
-            (difference or "") if DIFFERENCE in lasting else "",
+            comparison.difference if DIFFERENCE in lasting else "",
             serves_only_here=DISAGREEMENT in lasting,
             was_served=self._was_served,
             has_fitted=self._has_fitted,

@@ -19,9 +19,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-LOOKS = 3
+SAMPLES = 3
 BUSY_TICKS = os.sysconf("SC_CLK_TCK") // 4  # Timers alone use less between the first and last look.
-HEALTHY_LOOKS = 12  # The usual places are taken from the looks after so many answers.
+HEALTHY_SAMPLES = 12  # The usual places are taken from the looks after so many answers.
 PAGE = os.sysconf("SC_PAGE_SIZE")
 TIMEOUT_ARGUMENT = 4  # Of the system call futex.
 
@@ -40,19 +40,19 @@ class Thread:
 
 
 @dataclass(frozen=True, slots=True)
-class Look:
+class Sample:
     ticks: int  # The processor time of the whole process.
     threads: tuple[Thread, ...]
 
 
-def look_at(pid: int) -> Look:
+def take_sample(pid: int) -> Sample:
     """Raises OSError if the process is gone."""
     threads = []
     for task in Path(f"/proc/{pid}/task").iterdir():
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
             threads.append(_thread(task))
     fields = _stat(Path(f"/proc/{pid}"))
-    return Look(int(fields[11]) + int(fields[12]), tuple(threads))
+    return Sample(int(fields[11]) + int(fields[12]), tuple(threads))
 
 
 def _stat(directory: Path) -> list[str]:
@@ -76,37 +76,37 @@ class ThreadWatch:
 
     def __init__(self, pid: int) -> None:
         self.pid = pid
-        self._healthy: deque[set[Place]] = deque(maxlen=HEALTHY_LOOKS)
+        self._healthy: deque[set[Place]] = deque(maxlen=HEALTHY_SAMPLES)
         self._usual: set[Place] = set()
-        self._looks: list[Look] = []  # These were taken since it last answered.
+        self._samples: list[Sample] = []  # These were taken since it last answered.
 
-    def answers(self) -> None:
+    def note_answer(self) -> None:
         """Note where the threads wait just after an answer. Raises OSError."""
-        self._looks = []
-        self._healthy.append({thread.place for thread in look_at(self.pid).threads})
+        self._samples = []
+        self._healthy.append({thread.place for thread in take_sample(self.pid).threads})
         counts = Counter(place for places in self._healthy for place in places)
         self._usual = {place for place, count in counts.items() if 2 * count >= len(self._healthy)}
 
     def why_stuck(self) -> str:
         """Look once more. Return why it will never answer, or "" if it may. Raises OSError."""
-        looks = self._looks = [*self._looks[1 - LOOKS :], look_at(self.pid)]
-        if len(looks) < LOOKS or not all(look.threads for look in looks):
+        samples = self._samples = [*self._samples[1 - SAMPLES :], take_sample(self.pid)]
+        if len(samples) < SAMPLES or not all(sample.threads for sample in samples):
             return ""
-        if all(thread.state == "T" for look in looks for thread in look.threads):
+        if all(thread.state == "T" for sample in samples for thread in sample.threads):
             return "it is stopped by a signal"
-        return "all its threads wait for each other" if self._is_deadlocked(looks) else ""
+        return "all its threads wait for each other" if self._is_deadlocked(samples) else ""
 
-    def _is_deadlocked(self, looks: Sequence[Look]) -> bool:
-        if not self._usual or looks[-1].ticks - looks[0].ticks > BUSY_TICKS:
+    def _is_deadlocked(self, samples: Sequence[Sample]) -> bool:
+        if not self._usual or samples[-1].ticks - samples[0].ticks > BUSY_TICKS:
             return False
-        if not all(self._is_idle(thread) for look in looks for thread in look.threads):
+        if not all(self._is_idle(thread) for sample in samples for thread in sample.threads):
             return False
-        return bool(set.intersection(*map(self._blocked, looks)))
+        return bool(set.intersection(*map(self._blocked, samples)))
 
     def _is_idle(self, thread: Thread) -> bool:
         is_inside = "futex" in thread.waits_in or "sleep" in thread.waits_in
         return thread.state == "S" and (is_inside or thread.place in self._usual)
 
-    def _blocked(self, look: Look) -> set[Place]:
-        waiting = (one for one in look.threads if "futex" in one.waits_in and not one.has_timeout)
+    def _blocked(self, sample: Sample) -> set[Place]:
+        waiting = (one for one in sample.threads if "futex" in one.waits_in and not one.has_timeout)
         return {thread.place for thread in waiting} - self._usual

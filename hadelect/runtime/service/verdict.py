@@ -24,7 +24,7 @@ UNPROVED = Obstacle(Severity.NOT_READY, "it has had no answer from the scheduler
 
 
 @frozen_struct
-class Sight:
+class ConfirmedFindings:
     """What this member has found. Each finding has lasted long enough to be believed."""
 
     unserved: str = ""
@@ -68,40 +68,40 @@ def cannot_reach(leader: Name | None, because: str) -> str:
     )
 
 
-def verdict_on(rules: Rules, state: State, sight: Sight) -> Verdict:
+def verdict_on(rules: Rules, state: State, confirmed: ConfirmedFindings) -> Verdict:
     def named(obstacles: Iterable[Obstacle]) -> list[str]:
         return [f"on {rules.me}: {one.text}" for one in obstacles]
 
-    warnings = named(one for one in sight.obstacles if one.severity is Severity.WARNING)
-    obstacles = [one for one in sight.obstacles if one.severity > Severity.WARNING]
+    warnings = named(one for one in confirmed.obstacles if one.severity is Severity.WARNING)
+    obstacles = [one for one in confirmed.obstacles if one.severity > Severity.WARNING]
     if rules.never_leads:
-        opinion = sight.unserved if sight.was_served else ""
+        opinion = confirmed.unserved if confirmed.was_served else ""
         return Verdict(None, tuple(named(obstacles)), unserved=opinion)
-    unserved = f"users are not served, as {rules.me} finds: {sight.unserved}"
-    faults = [unserved] if sight.unserved else []
+    unserved = f"users are not served, as {rules.me} finds: {confirmed.unserved}"
+    faults = [unserved] if confirmed.unserved else []
     if state.leading is None:
-        obstacles += _of_standby(rules, state, sight)
+        obstacles += _standby_obstacles(rules, state, confirmed)
     else:  # `status` shows no leader as "not ready".
         faults += named(one for one in obstacles if one.severity is Severity.NOT_READY)
-        obstacles += _of_leader(rules, state, sight)
+        obstacles += _leader_obstacles(rules, state, confirmed)
         warnings += _without_module(rules, state)
     gravest = max(obstacles, key=lambda one: one.severity, default=None)
-    return Verdict(gravest, tuple(faults), tuple(warnings), sight.unserved)
+    return Verdict(gravest, tuple(faults), tuple(warnings), confirmed.unserved)
 
 
-def _of_standby(rules: Rules, state: State, sight: Sight) -> list[Obstacle]:
-    found = [Obstacle(Severity.UNABLE, sight.difference)] if sight.difference else []
+def _standby_obstacles(rules: Rules, state: State, confirmed: ConfirmedFindings) -> list[Obstacle]:
+    found = [Obstacle(Severity.UNABLE, confirmed.difference)] if confirmed.difference else []
     leaders = report_of(rules, state, state.leader)
-    agreeing = bool(sight.unserved) + len(unserved_peers(rules, state))
+    agreeing = bool(confirmed.unserved) + len(unserved_peers(rules, state))
     if (leaders and leaders.unserved) or agreeing >= AGREEING:
         return found
-    if sight.unserved and leaders:
-        found.append(Obstacle(Severity.UNABLE, cannot_reach(state.leader, sight.unserved)))
-    return found if sight.has_fitted else [*found, UNPROVED]
+    if confirmed.unserved and leaders:
+        found.append(Obstacle(Severity.UNABLE, cannot_reach(state.leader, confirmed.unserved)))
+    return found if confirmed.has_fitted else [*found, UNPROVED]
 
 
-def _of_leader(rules: Rules, state: State, sight: Sight) -> list[Obstacle]:
-    if not sight.serves_only_here:
+def _leader_obstacles(rules: Rules, state: State, confirmed: ConfirmedFindings) -> list[Obstacle]:
+    if not confirmed.serves_only_here:
         return []
     text = (
         f"its scheduler serves here, but not on {' and '.join(unserved_peers(rules, state))};"

@@ -33,7 +33,7 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import ActionKind, ControlleeState, Name, Outcome
 from hadelect.runtime.driver import Driver, Observer
 from hadelect.runtime.service.actions import ActionDeps, ServiceActions, Supervisor, call
-from hadelect.runtime.service.findings import Findings, Timing
+from hadelect.runtime.service.findings import Comparison, Findings, Match, Timing
 from hadelect.runtime.service.ledger import MENTIONED_SECONDS, Ledger
 from hadelect.runtime.service.saved_jobs import SavedJobs
 from hadelect.runtime.service.stuck import ThreadWatch
@@ -54,12 +54,12 @@ RECENT_SECONDS = 600  # A leader cleans up after a loss or a failed question of 
 
 
 @frozen_struct
-class Look:
+class LocalCheck:
     """What one look at this machine has found."""
 
     obstacles: tuple[Obstacle, ...]
     facts: Facts = ()
-    difference: str | None = None  # None means that nothing was compared.
+    comparison: Comparison = Comparison()
     next_id: int = 0  # Only the leader reads it. 0 means that it is unknown.
 
 
@@ -112,7 +112,7 @@ class ServiceWatch(Observer):
         """Run until cancelled."""
         try:
             await asyncio.gather(
-                self._look_again_and_again(), self._name_lost_jobs(), self.ledger.keep()
+                self._check_again_and_again(), self._name_lost_jobs(), self.ledger.keep()
             )
         finally:
             for task in (*self._of_run, *filter(None, [self._killing])):
@@ -193,75 +193,78 @@ class ServiceWatch(Observer):
                     self._driver.hear(ServiceLogged(logged(Kind.SERVES, scheduler=name)))
                 has_served = True
                 if self._leads:
-                    await call(self._thread_watch().answers)
-            await asyncio.sleep(self._timing.ask if self._is_served() else self._timing.look)
+                    await call(self._thread_watch().note_answer)
+            await asyncio.sleep(self._timing.ask if self._is_served() else self._timing.local_check)
 
     def _is_served(self) -> bool:
         return self._findings.is_served(time.monotonic())
 
     # --- Could this member serve? ---
 
-    async def _look_again_and_again(self) -> None:
+    async def _check_again_and_again(self) -> None:
         while True:
             self._has_news.clear()
             runs_on, state = self._runs_on, self._driver.state
             if state.leader and (report := report_of(self._driver.rules, state, state.leader)):
                 self._leaders = (state.leader, report.facts)
             self._leaders = None if self._leads else self._leaders
-            looking = asyncio.ensure_future(call(self._look, seconds=None))
-            while not (await asyncio.wait([looking], timeout=self._timing.unserved))[0]:
+            checking = asyncio.ensure_future(call(self._check_locally, seconds=None))
+            while not (await asyncio.wait([checking], timeout=self._timing.unserved))[0]:
                 hangs = "its checks of the scheduler's files hang; does that disk answer?"
-                await self._judge(self._failed_look(hangs))
-            look = looking.result()
-            if isinstance(look, Exception):
-                look = self._failed_look(f"its checks have failed: {look}")
-            await self._judge(self._with_ids(look) if self._runs_on == runs_on else look)
+                await self._judge(self._failed_check(hangs))
+            checked = checking.result()
+            if isinstance(checked, Exception):
+                checked = self._failed_check(f"its checks have failed: {checked}")
+            await self._judge(self._with_ids(checked) if self._runs_on == runs_on else checked)
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(self._timing.look):
+                async with asyncio.timeout(self._timing.local_check):
                     await self._has_news.wait()
 
-    def _look(self) -> Look:
+    def _check_locally(self) -> LocalCheck:
         """This runs in a thread."""
         service, runs_on, leaders = self._service, self._runs_on, self._leaders
         obstacles = tuple(service.obstacles(leads=self._leads, in_doubt=not self._is_served()))
         if self._driver.rules.never_leads:
-            return Look(obstacles)
+            return LocalCheck(obstacles)
         facts = service.facts(leads=self._leads)
         counter = service.counter() if runs_on == self._driver.rules.me else None
-        nothing_differs = "" if runs_on else None  # It leads, or the leader tells no facts.
-        difference = service.difference(facts, leaders[1], leaders[0]) if leaders else None
+        difference = service.difference(facts, leaders[1], leaders[0]) if leaders else ""
+        match_if_equal = Match.SAME if runs_on else Match.NOT_COMPARED
+        comparison = Comparison(Match.DIFFERENT if difference else match_if_equal, difference)
         next_id = counter.next_id if counter else 0
-        return Look(obstacles, facts, difference or nothing_differs, next_id)
+        return LocalCheck(obstacles, facts, comparison, next_id)
 
-    def _failed_look(self, because: str) -> Look:
-        return Look((Obstacle(Severity.NOT_READY, because),), self._report.facts)
+    def _failed_check(self, because: str) -> LocalCheck:
+        return LocalCheck((Obstacle(Severity.NOT_READY, because),), self._report.facts)
 
-    def _with_ids(self, look: Look) -> Look:
+    def _with_ids(self, checked: LocalCheck) -> LocalCheck:
         """Note the ids that the scheduler has given. Add an obstacle if it gives old ones again."""
         known, actions = self.ledger.newest, self.actions
         if actions is not None and actions.unrepaired and self._leads:
             unrepaired = Obstacle(Severity.WARNING, actions.unrepaired)
-            look = replace(look, obstacles=(*look.obstacles, unrepaired))
-        if not look.next_id or look.next_id == known.next_id:
-            return look
-        if self._service.later_id(look.next_id, known.next_id) == look.next_id:
-            self.ledger.add(replace(known, next_id=look.next_id, is_closed=False))
-            return look
+            checked = replace(checked, obstacles=(*checked.obstacles, unrepaired))
+        if not checked.next_id or checked.next_id == known.next_id:
+            return checked
+        if self._service.later_id(checked.next_id, known.next_id) == checked.next_id:
+            self.ledger.add(replace(known, next_id=checked.next_id, is_closed=False))
+            return checked
         text = (
             f"the scheduler gives job ids below {known.next_id}, which may have been given before;"
             f" read the log of its start, then run `{HADELECT} restart`"
         )
-        return replace(look, obstacles=(*look.obstacles, Obstacle(Severity.NOT_READY, text)))
+        return replace(checked, obstacles=(*checked.obstacles, Obstacle(Severity.NOT_READY, text)))
 
-    async def _judge(self, look: Look) -> None:
+    async def _judge(self, checked: LocalCheck) -> None:
         rules, state = self._driver.rules, self._driver.state
         others = len(unserved_peers(rules, state)) >= AGREEING
         now = time.monotonic()
-        sight = self._findings.sight(now, look.obstacles, look.difference, others=others)
-        verdict = verdict_on(rules, state, sight)
+        confirmed = self._findings.confirmed(
+            now, checked.obstacles, checked.comparison, others=others
+        )
+        verdict = verdict_on(rules, state, confirmed)
         self._report = replace(
             self._report,
-            facts=look.facts,
+            facts=checked.facts,
             unserved=verdict.unserved,
             term=state.term if verdict.unserved else ServiceReport().term,
             faults=verdict.faults,
@@ -291,11 +294,11 @@ class ServiceWatch(Observer):
     async def _name_lost_jobs(self) -> None:
         saved = SavedJobs(self._service, self._deps.config().saved_copies)
         while True:
-            await asyncio.sleep(self._timing.look)
+            await asyncio.sleep(self._timing.local_check)
             loss = self.ledger.newest
             if self.actions is not None and time.time() - loss.lost_at < MENTIONED_SECONDS:
                 jobs = await call(partial(saved.new_in, loss), seconds=None)
-                self.actions.tell_of_jobs(() if isinstance(jobs, Exception) else jobs)
+                self.actions.log_lost_jobs(() if isinstance(jobs, Exception) else jobs)
 
     # --- Before a planned move ---
 
@@ -305,9 +308,9 @@ class ServiceWatch(Observer):
 
     async def examine(self, leader: str, leaders: Facts) -> tuple[str, str]:
         """Return what this standby lacks now, and why it gets no answer from the scheduler."""
-        looking = call(partial(self._service.obstacles, leads=False, in_doubt=True), CHECK_SECONDS)
+        checking = call(partial(self._service.obstacles, leads=False, in_doubt=True), CHECK_SECONDS)
         obstacles, facts, answer = await asyncio.gather(
-            looking, self.own_facts(), self._ask(CHECK_SECONDS)
+            checking, self.own_facts(), self._ask(CHECK_SECONDS)
         )
         if isinstance(obstacles, Exception):
             return f"its checks of the scheduler's files have failed: {obstacles}", answer.because
@@ -336,7 +339,7 @@ class ServiceWatch(Observer):
             is_served = self._is_served()
             if is_served:
                 await call(self._service.tend, seconds=None)
-            await asyncio.sleep(self._timing.tend if is_served else self._timing.look / 5)
+            await asyncio.sleep(self._timing.tend if is_served else self._timing.local_check / 5)
 
     async def _clean_up(self) -> None:
         """Run the module's clean-up after an unplanned end, and after a question that has failed.
@@ -350,7 +353,7 @@ class ServiceWatch(Observer):
             self._trouble_at = time.monotonic()
         told, cleaned = "", (-math.inf, 0)  # The last clean-up was for this trouble and process.
         while True:
-            await asyncio.sleep(self._timing.look)
+            await asyncio.sleep(self._timing.local_check)
             if time.monotonic() - self._trouble_at > RECENT_SECONDS or not self._is_served():
                 continue
             occasion = (self._trouble_at, self._driver.state.controllee.pid)
@@ -373,7 +376,7 @@ class ServiceWatch(Observer):
     async def _end_if_stuck(self) -> None:
         """The limits that the administrator has set for a probe win."""
         while True:
-            await asyncio.sleep(self._timing.look)
+            await asyncio.sleep(self._timing.local_check)
             if self._is_served() or self._has_own_probe() or self._deps.config().check.is_tuned:
                 continue
             state, watch = self._driver.state, self._thread_watch()
@@ -389,9 +392,9 @@ class ServiceWatch(Observer):
         with contextlib.suppress(OSError), contextlib.ExitStack() as opened:
             process = linux.pidfd_open(watch.pid)
             opened.callback(os.close, process)
-            await asyncio.sleep(self._timing.look)
+            await asyncio.sleep(self._timing.local_check)
             while self._driver.state.check.hung:
-                await asyncio.sleep(self._timing.look)
+                await asyncio.sleep(self._timing.local_check)
                 because = await call(watch.why_stuck)
                 if isinstance(because, str) and because:
                     linux.kill(process)

@@ -106,12 +106,14 @@ def _spans(
     for one in ordered:
         by_member[one.member].append(one)
     spans = [
-        _ended(span, ordered) if span.last else _open(span, ordered, answers)
+        _with_corrected_end(span, ordered)
+        if span.last
+        else _with_estimated_end(span, ordered, answers)
         for own in by_member.values()
-        for span in _by_its_own_word(own, begins, ends)
+        for span in _from_own_history(own, begins, ends)
     ]
     last_ends = {span.member: span.end for span in spans}
-    spans += _by_the_others(ordered, by_member, answers)
+    spans += _from_followers(ordered, by_member, answers)
     spans += [  # Its begin was not read, or is older than what is kept.
         Span(member, 0, since, answers.now)
         for member, since in answers.active.items()
@@ -120,7 +122,7 @@ def _spans(
     return sorted(spans, key=lambda span: span.begin)
 
 
-def _by_its_own_word(own: Sequence[Milestone], begins: Mark, ends: set[Mark]) -> Iterator[Span]:
+def _from_own_history(own: Sequence[Milestone], begins: Mark, ends: set[Mark]) -> Iterator[Span]:
     span: Span | None = Span(own[0].member, 0, -inf, 0)  # Perhaps: only an end shows it.
     proven, cold = "", False
     for one in own:
@@ -140,7 +142,7 @@ def _by_its_own_word(own: Sequence[Milestone], begins: Mark, ends: set[Mark]) ->
         yield span
 
 
-def _by_the_others(
+def _from_followers(
     ordered: Sequence[Milestone], by_member: Mapping[str, Sequence[Milestone]], answers: Answers
 ) -> Iterator[Span]:
     """Leaderships that only the followers' histories show. Their schedulers may have run.
@@ -161,7 +163,7 @@ def _by_the_others(
         yield replace(span, end=heard or replaced or max(one.at, seen), heard=heard is not None)
 
 
-def _ended(span: Span, ordered: Sequence[Milestone]) -> Span:
+def _with_corrected_end(span: Span, ordered: Sequence[Milestone]) -> Span:
     """Correct an end that its member wrote too late: after a crash, or when it was frozen."""
     last = span.last
     assert last is not None
@@ -179,7 +181,7 @@ def _was_overtaken(span: Span, ordered: Sequence[Milestone]) -> bool:
     )
 
 
-def _open(span: Span, ordered: Sequence[Milestone], answers: Answers) -> Span:
+def _with_estimated_end(span: Span, ordered: Sequence[Milestone], answers: Answers) -> Span:
     """It has not ended, as far as its member has said."""
     if span.member in answers.answered or span.member in answers.active:
         return replace(span, end=answers.now)

@@ -298,11 +298,11 @@ class ReplicaMetrics:
     def count(self, counts: Counts) -> None:
         """Add the replication daemon's counts. If a number has fallen, the daemon has restarted."""
         last, self._counted = self._counted, counts
-        self._bytes.labels("in").inc(more(last.bytes_in, counts.bytes_in))
-        self._bytes.labels("out").inc(more(last.bytes_out, counts.bytes_out))
-        self._conflicts.inc(more(last.conflicts, counts.conflicts))
+        self._bytes.labels("in").inc(increase(last.bytes_in, counts.bytes_in))
+        self._bytes.labels("out").inc(increase(last.bytes_out, counts.bytes_out))
+        self._conflicts.inc(increase(last.conflicts, counts.conflicts))
         for what, number in counts.refused.items():
-            self._refused.labels(what).inc(more(last.refused[what], number))
+            self._refused.labels(what).inc(increase(last.refused[what], number))
         self._asides.set(counts.asides)
         self._alarming_asides.set(counts.alarming_asides)
 
@@ -325,5 +325,5 @@ class ReplicaMetrics:
             self._peer_unreachable.labels(peer.name).set(cut if copy else nan)
 
 
-def more(before: int, now: int) -> int:
+def increase(before: int, now: int) -> int:
     return now - before if now >= before else now

@@ -183,10 +183,10 @@ class Ring:
                 self._write(block)
                 self._kept = True
             except OSError:
-                self._shut()
+                self._close_file()
                 self._kept = False
                 self.dropped += 1
-        self._shut()
+        self._close_file()
 
     # Files have no buffer: after write() the data is in the kernel, even if this process is killed.
 
@@ -195,7 +195,7 @@ class Ring:
         file = self._file
         opening: list[RecordLine] = []
         if file is None or not block.continues or self._is_full(file):
-            self._shut()
+            self._close_file()
             file = self._file = self._next_file()
             opening.append(Head(FORMAT, __version__, wall_clock(), boottime_ms()))
             if block.beginning is None:
@@ -220,7 +220,7 @@ class Ring:
     def _is_full(self, file: BinaryIO) -> bool:
         return file.tell() >= self._max_bytes // FILES
 
-    def _shut(self) -> None:
+    def _close_file(self) -> None:
         file, self._file = self._file, None
         if file is not None:
             file.close()

@@ -77,7 +77,7 @@ def test_standbys_may_have_nothing_to_say(monkeypatch: pytest.MonkeyPatch) -> No
 
 async def test_a_double_is_named_with_both_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
     """Only their administrator knows which of the two machines is wrong."""
-    monkeypatch.setattr("hadelect.runtime.net.peers.LAST_WORDS", 0.0)
+    monkeypatch.setattr("hadelect.runtime.net.peers.OLD_STREAM_SECONDS", 0.0)
     link, hello = new_link(), Hello(IDENTITY, "0.1.0", "theirs")
     link.life, link.address = "ours", "10.0.0.2"
     link.wanted.clear()
@@ -88,7 +88,7 @@ async def test_a_double_is_named_with_both_addresses(monkeypatch: pytest.MonkeyP
 
 async def test_a_machine_is_not_its_own_twin(monkeypatch: pytest.MonkeyPatch) -> None:
     """Both members dial at once: its call waits while the stream that we dialled begins."""
-    monkeypatch.setattr("hadelect.runtime.net.peers.LAST_WORDS", 0.01)
+    monkeypatch.setattr("hadelect.runtime.net.peers.OLD_STREAM_SECONDS", 0.01)
     link, hello = new_link(), Hello(IDENTITY, "0.1.0", "new life")
     link.life = "old life"
     link.wanted.clear()

@@ -26,7 +26,7 @@ from hadelect.core.vocabulary import (
 from hadelect.pb import election_pb2 as pb
 from hadelect.pb import replication_pb2
 from hadelect.runtime.net.session import Session
-from hadelect.runtime.net.wire import Opened, ProtocolError, Unheard, Wire
+from hadelect.runtime.net.wire import Opened, ProtocolError, UnknownMessage, Wire
 from hadelect.runtime.telemetry.metrics import Metrics
 
 NAMES = tuple(Name(f"cm{number}:51450") for number in (1, 2, 3))
@@ -271,7 +271,7 @@ def test_a_later_version_is_understood() -> None:
     assert heard.refusal is VoteDenial.PROMISED
     assert heard.peer_state.role is Role.ELECTION
     assert heard.peer_state.controllee.state is ControlleeState.STOPPING
-    with pytest.raises(Unheard):
+    with pytest.raises(UnknownMessage):
         OURS.decode(envelope() + A_LATER_MESSAGE)
 
 
@@ -282,7 +282,7 @@ async def test_a_message_of_a_later_version_does_not_end_the_stream() -> None:
     stream.read = AsyncMock(side_effect=[envelope() + A_LATER_MESSAGE, THEIRS.encode(vote), None])
     heard: list[Opened] = []
     session = Session(stream, OURS, Metrics(), is_dialled=True)
-    assert await session.converse(heard.append) == "the peer ended the stream"
+    assert await session.exchange_messages(heard.append) == "the peer ended the stream"
     assert [opened.message for opened in heard] == [vote]
 
 

@@ -3,11 +3,12 @@
 import pytest
 
 from hadelect.core.vocabulary import Outcome
-from hadelect.runtime.service.findings import Findings, Timing
+from hadelect.runtime.service.findings import Comparison, Findings, Match, Timing
 from hadelect.schedulers.service import Answer, Obstacle, Severity
 
 DONE, SILENT = Answer(Outcome.DONE), Answer(Outcome.FAILED, "timed out")
 NO_MUNGE = Obstacle(Severity.UNABLE, "no munge")
+SAME, DIFFERS = Comparison(Match.SAME), Comparison(Match.DIFFERENT, "differs")
 
 
 @pytest.fixture
@@ -16,7 +17,7 @@ def findings():
     findings = Findings(Timing())
     findings.begin_run(0, runs=True)
     findings.note(0, DONE)
-    assert findings.sight(0, (), "", others=False).has_fitted
+    assert findings.confirmed(0, (), SAME, others=False).has_fitted
     return findings
 
 
@@ -25,7 +26,7 @@ def moves_at(findings, answers, others):
     for now in range(5, 200, 5):
         if now in answers:
             findings.note(now, DONE)
-        if findings.sight(now, (), "", others=now in others).serves_only_here:
+        if findings.confirmed(now, (), SAME, others=now in others).serves_only_here:
             return now
     return None
 
@@ -53,13 +54,13 @@ def test_users_are_unserved_after_some_time_without_an_answer(findings):
 def test_a_short_obstacle_does_not_count(findings):
     looks = [(5, [NO_MUNGE]), (10, []), (15, [NO_MUNGE]), (20, [NO_MUNGE]), (25, [NO_MUNGE])]
     counted = [
-        now for now, found in looks if findings.sight(now, found, "", others=False).obstacles
+        now for now, found in looks if findings.confirmed(now, found, SAME, others=False).obstacles
     ]
     assert counted == [25]
 
 
 def test_files_that_are_being_distributed_alarm_nobody(findings):
-    seen = [findings.sight(now, (), "differs", others=False).difference for now in (5, 45, 50)]
+    seen = [findings.confirmed(now, (), DIFFERS, others=False).difference for now in (5, 45, 50)]
     assert seen == ["", "", "differs"]
 
 
@@ -67,5 +68,5 @@ def test_a_difference_counts_at_once_on_a_member_that_has_just_started():
     findings = Findings(Timing())
     findings.begin_run(0, runs=True)
     findings.note(0, DONE)
-    sight = findings.sight(0, (), "differs", others=False)
-    assert (sight.difference, sight.has_fitted) == ("differs", False)
+    confirmed = findings.confirmed(0, (), DIFFERS, others=False)
+    assert (confirmed.difference, confirmed.has_fitted) == ("differs", False)

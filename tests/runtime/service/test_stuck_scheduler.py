@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.runtime.service.stuck import LOOKS, ThreadWatch, look_at
+from hadelect.runtime.service.stuck import SAMPLES, ThreadWatch, take_sample
 from tests.supervisor.harness import until
 
 # One thread waits for requests. The other one does what the first request says. As in Slurm, each
@@ -53,7 +53,7 @@ def at_rest(process):
     """Wait until all threads sleep, and two looks are the same."""
 
     def rests():
-        one, other = look_at(process.pid), look_at(process.pid)
+        one, other = take_sample(process.pid), take_sample(process.pid)
         return one == other and all(t.state == "S" for t in one.threads) and len(one.threads) == 3
 
     until(rests)
@@ -63,7 +63,7 @@ def watched(process, order):
     watch = ThreadWatch(process.pid)
     process.stdout.readline()
     at_rest(process)
-    watch.answers()
+    watch.note_answer()
     if order:
         process.stdin.write(order.encode())
         process.stdout.readline()
@@ -71,7 +71,7 @@ def watched(process, order):
 
 
 def verdict(watch):
-    return [watch.why_stuck() for _ in range(LOOKS)][-1]
+    return [watch.why_stuck() for _ in range(SAMPLES)][-1]
 
 
 def test_a_deadlock_is_found(scheduler):

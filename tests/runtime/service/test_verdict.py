@@ -4,16 +4,16 @@ import pytest
 
 from hadelect.core.messages import Report, ServiceReport
 from hadelect.core.vocabulary import Term
-from hadelect.runtime.service.verdict import Sight, unserved_peers, verdict_on
+from hadelect.runtime.service.verdict import ConfirmedFindings, unserved_peers, verdict_on
 from hadelect.schedulers.service import Obstacle, Severity
 from tests.core.member import A, B, C, Member, ack, leader_of, peer_state, rules_of, say_alive
 
 WELL, UNSERVED = ServiceReport(), ServiceReport("authentication error", Term(64))
-NO_ANSWER = Sight("authentication error")
+NO_ANSWER = ConfirmedFindings("authentication error")
 
 
-def severity(member, sight):
-    gravest = verdict_on(member.rules, member.state, sight).gravest
+def severity(member, confirmed):
+    gravest = verdict_on(member.rules, member.state, confirmed).gravest
     return gravest and gravest.severity
 
 
@@ -38,27 +38,27 @@ def test_a_standby_without_an_answer(leaders, witnesses, found):
 def test_a_witness_alone_degrades_nothing_but_names_its_own_unit():
     witness = follower(C, WELL, WELL)
     assert not verdict_on(witness.rules, witness.state, NO_ANSWER).faults
-    sight = Sight(obstacles=(Obstacle(Severity.NOT_READY, "its unit is enabled"),))
-    assert verdict_on(witness.rules, witness.state, sight).faults == (
+    confirmed = ConfirmedFindings(obstacles=(Obstacle(Severity.NOT_READY, "its unit is enabled"),))
+    assert verdict_on(witness.rules, witness.state, confirmed).faults == (
         f"on {C}: its unit is enabled",
     )
 
 
 @pytest.mark.parametrize(
-    ("sight", "found"),
+    ("confirmed", "found"),
     [
-        (Sight(serves_only_here=True), Severity.UNABLE),
-        (Sight(), None),
+        (ConfirmedFindings(serves_only_here=True), Severity.UNABLE),
+        (ConfirmedFindings(), None),
         (NO_ANSWER, None),
-        (Sight("x", (Obstacle(Severity.UNABLE, "no munge"),)), Severity.UNABLE),
+        (ConfirmedFindings("x", (Obstacle(Severity.UNABLE, "no munge"),)), Severity.UNABLE),
     ],
     ids=["two agree", "not for long", "the scheduler is slow", "its own check fails"],
 )
-def test_when_a_leader_makes_way(sight, found):
+def test_when_a_leader_makes_way(confirmed, found):
     leader = leader_of(rules_of(), B, C)
     ack(leader, B, service=UNSERVED)
     ack(leader, C, service=UNSERVED)
-    assert severity(leader, sight) is found
+    assert severity(leader, confirmed) is found
 
 
 def test_a_finding_about_the_last_leader_does_not_count():
@@ -70,24 +70,26 @@ def test_a_finding_about_the_last_leader_does_not_count():
 
 def test_a_witness_on_which_the_commands_have_never_worked_has_no_opinion():
     witness = follower(C, WELL, WELL)
-    never = Sight("squeue: No such file or directory", was_served=False)
+    never = ConfirmedFindings("squeue: No such file or directory", was_served=False)
     assert not verdict_on(witness.rules, witness.state, never).unserved
     assert verdict_on(witness.rules, witness.state, NO_ANSWER).unserved == NO_ANSWER.unserved
 
 
 @pytest.mark.parametrize(("leaders", "found"), [(WELL, Severity.NOT_READY), (UNSERVED, None)])
 def test_a_standby_that_has_proved_nothing_is_ready_only_if_the_leader_is_no_better(leaders, found):
-    assert severity(follower(B, leaders, WELL), Sight(has_fitted=False)) is found
+    assert severity(follower(B, leaders, WELL), ConfirmedFindings(has_fitted=False)) is found
 
 
 def test_an_enabled_unit_on_the_leader_degrades_the_pool():
     leader = leader_of(rules_of(), B, C)
-    sight = Sight(obstacles=(Obstacle(Severity.NOT_READY, "its unit is enabled"),))
-    assert verdict_on(leader.rules, leader.state, sight).faults == (f"on {A}: its unit is enabled",)
+    confirmed = ConfirmedFindings(obstacles=(Obstacle(Severity.NOT_READY, "its unit is enabled"),))
+    assert verdict_on(leader.rules, leader.state, confirmed).faults == (
+        f"on {A}: its unit is enabled",
+    )
 
 
 def test_a_head_without_the_line_is_named():
     leader = leader_of(rules_of(), B, C)
     ack(leader, B, service=WELL)
-    (warning,) = verdict_on(leader.rules, leader.state, Sight()).warnings
+    (warning,) = verdict_on(leader.rules, leader.state, ConfirmedFindings()).warnings
     assert warning.startswith(f"{C} runs without HAD_SCHEDULER")

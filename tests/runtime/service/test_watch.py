@@ -13,7 +13,7 @@ from hadelect.runtime.service.watch import WatchDeps
 from hadelect.schedulers.service import Answer, Counter, Service, StartPlan
 from tests.runtime.members import led, pool_of, until
 
-FAST = Timing(ask=0.5, look=0.02, clean_up=0.02)
+FAST = Timing(ask=0.5, local_check=0.02, clean_up=0.02)
 
 
 class Module(Service):
