@@ -1,5 +1,5 @@
-"""`hadelect monitor`: finds failures of the high availability in the members' histories.
+"""This package finds failures of the high availability in the members' histories.
 
-failures: what the histories show. memory: what was read and announced before.
-The command itself, with its mail, is cli/monitor.py.
+It serves `hadelect monitor`. failures.py finds the failures. memory.py remembers what earlier runs
+have read and announced. The command itself, with its mail, is in cli/monitor.py.
 """

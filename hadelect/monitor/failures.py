@@ -1,13 +1,15 @@
-"""What the histories of all members show: failures of the high availability itself.
+"""This module finds failures of the high availability itself, in the histories of all members.
 
-All milestones of the time in question are judged anew at each run. So a history that could only be
-read later changes the picture, not the rules.
+Its input is milestones (runtime/telemetry/milestones.py), and what the members answer now.
 
-What is not known is no failure: a scheduler runs until something shows that it does not. An order
-of an operator, a clean stop and a restart are no failures either.
+1. Each run judges all milestones of the time in question again. So a history that can only be read
+   later needs no special rule: it simply changes the next result.
+2. Missing information is not a failure. A scheduler is assumed to run until something shows that it
+   has stopped.
+3. An operator's command, a clean stop and a restart are not failures either.
 
-To add something that lasts until a member says that it is over: two marks in milestones.py, a name
-in `What`, a row in `CONDITIONS`, and one in the manual.
+To add a failure that lasts until a member records its end, add two marks in milestones.py, a name
+in `What`, a row in `CONDITIONS`, and a row in the manual.
 """
 
 import zlib
@@ -26,20 +28,24 @@ from hadelect.runtime.telemetry.milestones import Mark, Milestone
 # --- All failures ---
 
 HOUR = 3600.0
-GRACE = 1.0  # Seconds without a scheduler beyond the promised bound: hosts are busy.
-CLOCK_SLACK = 2.0  # Seconds that schedulers may overlap by their members' corrected clocks.
-CLOCKS_APART = 2.0  # Seconds between two members' clocks. Half of it ends the failure.
-MUTE = 15.0  # Seconds for which votes may not count after the start of a whole pool.
-FLAPS = 3  # So many changes of the leader within an hour that nobody ordered.
-RELAPSE = 300.0  # Seconds: what fails again so soon has not been well.
-PAUSE_PATIENCE = 3600.0  # Seconds: a longer pause may have been forgotten.
-STATE_PATIENCE = 60.0  # Seconds: a replication daemon that restarts is no failure.
+GRACE = 1.0  # A failover may exceed its promised time by this many seconds, because hosts are busy.
+# Two schedulers may seem to overlap by this many seconds, even on corrected clocks.
+CLOCK_SLACK = 2.0
+# Clocks that are this many seconds apart are a failure. It ends when they are half as far apart.
+CLOCKS_APART = 2.0
+MUTE = 15.0  # After the start of a whole pool, members may be unable to vote for this many seconds.
+FLAPS = 3  # This many unplanned changes of the leader within an hour are a failure.
+RELAPSE = 300.0  # A failure that returns within this many seconds is treated as one failure.
+PAUSE_PATIENCE = 3600.0  # A pause of more seconds than this may have been forgotten.
+# A problem of replication must last this many seconds, so that a restart of the replication daemon
+# is no failure.
+STATE_PATIENCE = 60.0
 
 
 class What(Enum):
-    """The key of a failure in JSON and in the state file."""
+    """A What is the kind of a failure. Its value appears in the JSON output and in monitor.json."""
 
-    NO_ANSWER = "no_answer"  # Of any member.
+    NO_ANSWER = "no_answer"  # No member answers at all.
     NO_SCHEDULER = "no_scheduler"
     TWO_SCHEDULERS = "two_schedulers"
     STOP_FAILED = "stop_failed"
@@ -62,11 +68,14 @@ CRITICAL = (What.NO_ANSWER, What.NO_SCHEDULER, What.TWO_SCHEDULERS, What.STOP_FA
 
 @frozen_struct
 class Failure:
+    """A Failure is one problem that `hadelect monitor` has found, with its begin and its end."""
+
     what: What
     text: str
     begin: float
-    end: float | None = None  # None = it lasts.
-    subject: str = ""  # A member, or a hook or warning of one; "" = the pool.
+    end: float | None = None  # `end` is None while the failure lasts.
+    # `subject` names a member, or a hook or a warning of a member. It is "" for the whole pool.
+    subject: str = ""
 
     @property
     def critical(self) -> bool:
@@ -75,31 +84,38 @@ class Failure:
 
 @frozen_struct
 class Present:
-    """What the members answered just now."""
+    """A Present holds the condition of the pool, as the members have just reported it."""
 
     now: float
-    answered: frozenset[str]  # The members that answered.
-    running: Mapping[str, float]  # Members whose scheduler runs, since when.
-    last_seen: Mapping[str, float]  # When members that do not answer were last known to be there.
-    missing: Mapping[str, str]  # The others, and why they do not answer.
-    ahead: Mapping[str, float]  # Their clocks, in seconds.
+    answered: frozenset[str]  # These members have answered.
+    # `running` says for each member whose scheduler runs since when it runs.
+    running: Mapping[str, float]
+    # `last_seen` says for each member that does not answer when it was last known to be up.
+    last_seen: Mapping[str, float]
+    # `missing` says for each member whose history cannot be read why that is so.
+    missing: Mapping[str, str]
+    ahead: Mapping[str, float]  # Each member's clock is this many seconds ahead of ours.
     lag: Mapping[str, float] = {}
-    paused_since: float | None = None  # Nobody takes over since then: an operator asked for that.
-    paused: str = ""  # Who it was, and why.
-    warnings: tuple[tuple[str, str], ...] = ()  # About the replicated state: member and text.
-    faults: tuple[str, ...] = ()  # What the members see that degrades the pool, as in `status`.
+    # `paused_since` is when an operator ran `pause` or `disable`, or None if neither is in force.
+    paused_since: float | None = None
+    paused: str = ""  # `paused` says who paused the pool, and why.
+    # `warnings` has pairs of a member and a warning about that member's copy of the state.
+    warnings: tuple[tuple[str, str], ...] = ()
+    faults: tuple[str, ...] = ()  # These faults degrade the pool. `status` shows them, too.
 
 
 @frozen_struct
 class Limits:
-    bound: float  # Seconds without a scheduler that a failover may take.
-    missing: float  # Seconds after which a missing member is a failure.
+    """A Limits object holds the thresholds above which `hadelect monitor` reports a failure."""
+
+    bound: float  # A failover may leave the pool without a scheduler for this many seconds.
+    missing: float  # A member that is missing for this many seconds is a failure.
     clocks: float = CLOCKS_APART
-    lag: float = 300.0  # Seconds that a copy of the state may be behind.
+    lag: float = 300.0  # A copy of the state may be this many seconds behind.
 
 
 def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[Failure]:
-    """Every failure, the oldest first."""
+    """Return every failure that the milestones and the present answers show, the oldest first."""
     ordered = in_order(events)
     answers = Answers(present.now, present.answered, present.running, present.last_seen)
     runs = scheduler_runs(ordered, answers)
@@ -126,7 +142,11 @@ def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[
 def no_scheduler(
     runs: Sequence[Span], events: Sequence[Milestone], present: Present, limits: Limits
 ) -> Iterator[Failure]:
-    """Longer than the promised bound. A failed start ends no gap; time in a pause is left out."""
+    """Yield a failure for each time in which no scheduler ran for longer than a failover may take.
+
+    A scheduler that failed to start does not end such a gap. The time in which the pool was paused
+    is not counted.
+    """
     lost = [e for e in events if e.kind is Mark.LOST and e.cause not in PROVEN]
     lost = [event for event in lost if not _led_without_scheduler(event, runs)]
     pauses = list(_pauses(events, present))
@@ -145,14 +165,21 @@ def no_scheduler(
 
 
 def _led_without_scheduler(lost: Milestone, runs: Sequence[Span]) -> bool:
-    """Whether the last start of this lost leader had failed: its Alives prove no scheduler."""
+    """Return whether the leader that a candidate has lost had failed to start its scheduler.
+
+    The heartbeats of such a leader do not prove that a scheduler ran.
+    """
     place = bisect_right(runs, lost.at, key=lambda run: run.begin)
     last = runs[place - 1] if place else None
     return last is not None and last.failed_start and last.member == lost.other
 
 
 def _pauses(events: Sequence[Milestone], present: Present) -> Iterator[tuple[float, float]]:
-    """The begin and the end of each pause. One whose end is not known hides no failure."""
+    """Yield the begin and the end of each pause of the pool.
+
+    A pause that still lasts ends now. A pause whose end is unknown is left out, so that it hides no
+    failure.
+    """
     pause: Milestone | None = None
     for event in events:
         if pause is None:
@@ -167,7 +194,7 @@ def _pauses(events: Sequence[Milestone], present: Present) -> Iterator[tuple[flo
 
 
 def _seconds_outside(pauses: Iterable[tuple[float, float]], begin: float, end: float) -> float:
-    """The seconds from `begin` to `end` in which the pool was not paused."""
+    """Return the number of seconds from `begin` to `end` in which the pool was not paused."""
     return end - begin - sum(max(0, min(end, until) - max(begin, since)) for since, until in pauses)
 
 
@@ -185,7 +212,7 @@ def _no_scheduler_now(
         if seconds <= limits.bound + GRACE + last.doubt:
             return
         if present.paused_since is not None and begin >= present.paused_since - last.doubt:
-            return  # Somebody works on it.
+            return  # The scheduler stopped during the pause, so somebody is working on it.
     if present.missing:
         text += f". No answer from {', '.join(present.missing)}"
     yield Failure(What.NO_SCHEDULER, text, begin)
@@ -194,7 +221,11 @@ def _no_scheduler_now(
 def _is_starting(
     last: Span | None, events: Sequence[Milestone], present: Present, limits: Limits
 ) -> bool:
-    """The first start of a pool, or the next one after an operator stopped it."""
+    """Return whether the pool has started so recently that it may still lack a scheduler.
+
+    This applies to the first start of a pool, and to a start after an operator stopped the whole
+    pool.
+    """
     started = max((e.at for e in events if e.kind is Mark.STARTED), default=0.0)
     soon = Span("", 0, present.now, present.now, cold=True)
     planned = last is None or _pool_was_stopped(last, soon, events)
@@ -202,8 +233,11 @@ def _is_starting(
 
 
 def _last_heard(last: Span | None, lost: Sequence[Milestone], until: float) -> Span | None:
-    """The leader that a candidate had heard before, if that is later: by the candidate's clock, as
-    the start of its own scheduler.
+    """Return the last known run of a scheduler before the time `until`.
+
+    That is the run `last`, unless a candidate heard from a leader after `last` had ended. The
+    result is then an empty span at the time when that leader was last heard. That time is on the
+    candidate's clock, as is the start of the candidate's own scheduler.
     """
     place = bisect_right(lost, until, key=lambda event: event.at)
     if place == 0 or (last is not None and lost[place - 1].at <= last.end):
@@ -213,8 +247,10 @@ def _last_heard(last: Span | None, lost: Sequence[Milestone], until: float) -> S
 
 
 def _pool_was_stopped(last: Span, run: Span, events: Sequence[Milestone]) -> bool:
-    """Whether an operator stopped the whole pool: who says anything before the next scheduler has
-    started again.
+    """Return whether an operator had stopped the whole pool between the runs `last` and `run`.
+
+    That is so if `last` ended with a clean stop, `run` followed a cold start, and every member with
+    a milestone in between has also started in between.
     """
     if not (last.planned_end and run.cold):
         return False
@@ -234,7 +270,11 @@ def _gap(last: Span, run: Span, seconds: float, limits: Limits) -> Failure:
 
 
 def two_schedulers(runs: Sequence[Span], events: Sequence[Milestone]) -> list[Failure]:
-    """Clocks may be wrong by seconds. So a short overlap counts only if the two leaders met."""
+    """Return a failure for each time in which two members ran a scheduler at once.
+
+    The members' clocks may be wrong by seconds. So a short overlap is reported only if one of the
+    two leaders has recorded that it met the other.
+    """
     met = {
         frozenset((event.member, event.other))
         for event in events
@@ -255,7 +295,10 @@ def two_schedulers(runs: Sequence[Span], events: Sequence[Milestone]) -> list[Fa
 
 
 def _is_proven_later(later: Span, earlier: Span, runs: Sequence[Span]) -> bool:
-    """Whether each leader between them was proven dead before the next one began."""
+    """Return whether the scheduler's run `later` provably began after the run `earlier` had ended.
+
+    That is so if each leader from `earlier` on was proven dead before the next leader began.
+    """
     while later.after:
         before = (run for run in runs if run.member == later.after and run.term < later.term)
         last = max(before, key=lambda run: run.term, default=None)
@@ -266,7 +309,9 @@ def _is_proven_later(later: Span, earlier: Span, runs: Sequence[Span]) -> bool:
 
 
 def _overlapping(runs: Sequence[Span]) -> Iterator[tuple[Span, Span]]:
-    """Runs of two members; the first began first."""
+    """Yield each pair of schedulers on different members that overlap in time,
+    the earlier first.
+    """
     for place, one in enumerate(runs):
         for other in islice(runs, place + 1, None):
             if other.begin >= one.end:
@@ -279,7 +324,7 @@ UNPLANNED = frozenset(cause.value for cause in (Cause.SILENCE, Cause.NOTICE, Cau
 
 
 def flapping(events: Sequence[Milestone], present: Present) -> Iterator[Failure]:
-    """The leader changes again and again, and nobody ordered it."""
+    """Yield a failure whenever the leader changed FLAPS times within an hour without a command."""
     changes = list(_unordered_changes(events))
     spans = [
         Failure(What.FLAPPING, "", first.at, last.at)
@@ -296,7 +341,11 @@ def flapping(events: Sequence[Milestone], present: Present) -> Iterator[Failure]
 
 
 def _unordered_changes(events: Sequence[Milestone]) -> Iterator[Milestone]:
-    """The first leader after `resume --lost` or `enable --lost` was ordered."""
+    """Yield the milestone of each new leader that took over without an operator's command.
+
+    The first leader after `resume --lost` or `enable --lost` is left out, because an operator asked
+    for that change.
+    """
     ordered = False
     for event in events:
         if event.kind is Mark.GIVEN_UP:
@@ -308,7 +357,7 @@ def _unordered_changes(events: Sequence[Milestone]) -> Iterator[Milestone]:
 
 
 def handovers(events: Sequence[Milestone]) -> Iterator[Failure]:
-    """Ordered moves that ended elsewhere, or not as planned."""
+    """Yield a failure for each planned move that broke off, or that ended on another head node."""
     for place, named in enumerate(events):
         if named.kind is not Mark.NAMED:
             continue
@@ -333,7 +382,10 @@ def handovers(events: Sequence[Milestone]) -> Iterator[Failure]:
 
 
 def incidents(events: Sequence[Milestone]) -> list[Failure]:
-    """What happens at one moment. Within an hour, the same again is one failure."""
+    """Return the failures that happen at one moment, such as a failed hook or lost jobs.
+
+    If the same failure happens again within an hour, both are joined into one.
+    """
     found = []
     for event in events:
         text, subject = f"{event.member}: {event.text}", event.member
@@ -352,7 +404,8 @@ def incidents(events: Sequence[Milestone]) -> list[Failure]:
     return merged(found, HOUR)
 
 
-# What begins and ends with an event of the same member; how long it must last.
+# Each row has a kind of failure, the mark that begins it, the marks of the same member that end it,
+# and the seconds for which it must last to be reported.
 CONDITIONS = (
     (What.STOP_FAILED, Mark.STUCK, (Mark.READY, Mark.RUNS, Mark.ENDED, Mark.LEFT), 0.0),
     (What.PROBE, Mark.PROBE_FAILED, (Mark.PROBE_PASSED, Mark.RUNS, Mark.LEFT, Mark.STARTED), 0.0),
@@ -362,7 +415,10 @@ CONDITIONS = (
 
 
 def conditions(events: Sequence[Milestone], present: Present) -> Iterator[Failure]:
-    """What lasts until the member says that it is over."""
+    """Yield the failures that last until their member records their end, such as a failing disk.
+
+    The table CONDITIONS lists these kinds of failures.
+    """
     for what, begins, ends, patience in CONDITIONS:
         since: dict[str, Failure] = {}
         found = []
@@ -409,7 +465,11 @@ def forgotten_pause(present: Present) -> Iterator[Failure]:
 
 
 def old_copies(present: Present, limits: Limits) -> Iterator[Failure]:
-    """A copy that is still being fetched is no problem to its member, however late it comes."""
+    """Yield a failure for each member whose copy of the state has too large a lag.
+
+    The member itself reports no problem while it still fetches the state, however long that takes.
+    So the lag is checked here.
+    """
     for member, lag in present.lag.items():
         allowed = max(limits.lag, STATE_PATIENCE)
         if allowed < lag < UNKNOWN_LAG_SECONDS:
@@ -418,25 +478,36 @@ def old_copies(present: Present, limits: Limits) -> Iterator[Failure]:
 
 
 def warned_copies(present: Present) -> Iterator[Failure]:
-    """Each warning is a subject of its own, so that a member's second one is announced, too."""
+    """Yield a failure for each warning that a member reports about its copy of the state.
+
+    Each warning gets a subject of its own, so that a member's second warning is announced, too.
+    """
     for member, warning in present.warnings:
         subject = f"{member} warning {zlib.crc32(warning.encode()):08x}"
         yield Failure(What.REPLICATION, f"{member}: {warning}", present.now, None, subject)
 
 
 def faults(present: Present) -> Iterator[Failure]:
-    """All faults are one failure, because several members often see the same."""
+    """Yield one failure that lists all faults that the members report, if there are any.
+
+    The faults are joined because several members often report the same problem.
+    """
     if present.faults:
         yield Failure(What.FAULT, "; ".join(present.faults), present.now)
 
 
-# --- Several failures that are one ---
+# --- Joining failures that belong together ---
 
 
 def merged(failures: Iterable[Failure], within: float) -> list[Failure]:
-    """Join failures of one kind and subject with less than `within` seconds between them."""
+    """Return the failures sorted by their begin, with repetitions joined into one failure.
+
+    Two failures are joined if they have the same kind and subject, and at most `within` seconds lie
+    between them.
+    """
     found: list[Failure] = []
-    last: dict[tuple[What, str], int] = {}  # Where the last one of a kind stands.
+    # `last` has the index in `found` of the last failure of each kind and subject.
+    last: dict[tuple[What, str], int] = {}
     for failure in sorted(failures, key=lambda failure: failure.begin):
         key = (failure.what, failure.subject)
         earlier = found[last[key]] if key in last else None
@@ -449,7 +520,7 @@ def merged(failures: Iterable[Failure], within: float) -> list[Failure]:
 
 
 def _joined(one: Failure, other: Failure) -> Failure:
-    """With the text of the longer one."""
+    """Return one failure that covers both failures, with the text of the one that lasted longer."""
     lasts = one.end is None or other.end is None
     end = None if lasts else max(one.end or 0, other.end or 0)
     longer = other if length(other) >= length(one) else one
@@ -461,6 +532,6 @@ def length(failure: Failure) -> float:
 
 
 def lasting(failure: Failure, now: float, quiet: float) -> Failure:
-    """It is over only after `quiet` seconds without it."""
+    """Return the failure as still going on, unless it ended more than `quiet` seconds ago."""
     over = failure.end is not None and now - failure.end > quiet
     return failure if over else replace(failure, end=None)

@@ -1,11 +1,12 @@
-"""What `hadelect monitor` remembers between two runs: what it has read, found and announced.
+"""This module stores what `hadelect monitor` has read, found and announced, for its next run.
 
-1. The file has the old content or the new one, whole. It is written after the announcement: a
-   run that is killed announces again rather than never.
-2. It stays small. Events are kept for a day, longer only for a member whose history cannot be
-   read: its part may still come. Besides, the newest of each kind is kept, so that what lasts
-   is known.
-3. A damaged file is set aside and named; what a newer release wrote is never written over.
+1. The file is replaced atomically, and only after the announcement. So if a run is killed, a
+   failure may be announced twice, but it is never missed.
+2. The file stays small. Milestones are stored for a day. They are stored longer only while some
+   member's history cannot be read, because that history may still add to them. The newest milestone
+   of each member and kind is stored regardless of its age, so that lasting failures stay known.
+3. A damaged file is renamed, and the user is told its new name. A file that a newer release wrote
+   is never overwritten.
 """
 
 import fcntl
@@ -26,42 +27,51 @@ from hadelect.replication.files.disk import check_format
 from hadelect.replication.store.json_files import write
 from hadelect.runtime.telemetry.milestones import Milestone
 
-# The format of the file. The number rises when an existing key changes its meaning.
+# FORMAT is the version of the file's format. It rises when an existing key changes its meaning.
 FORMAT = 1
 DAY = 86_400.0
 LONGEST_DAYS = 14
 MOST_EVENTS = 2000
 MOST_FAILURES = 500
-SAME = 30.0  # Seconds by which a failure may be placed otherwise once more is known.
+SAME = 30.0  # A failure's times may shift by this many seconds when more histories have been read.
 
 
 @frozen_struct
 class Reading:
-    """How far a member's history has been read."""
+    """A Reading says how far one member's history has been read,
+    and when the member was last seen.
+    """
 
     cursor: str = ""
-    last_seen: float = 0.0  # When it last answered, or was heard by another member.
-    read_until: float = 0.0  # When its history was last read.
-    ahead: float | None = None  # Its clock against this machine's then, in seconds.
+    # `last_seen` is when the member last answered us, or when another member last heard from it.
+    last_seen: float = 0.0
+    read_until: float = 0.0  # The member's history was last read at this time.
+    # `ahead` is how many seconds the member's clock was then ahead of this machine's, if known.
+    ahead: float | None = None
 
 
 @frozen_struct
 class Known:
-    """A failure, and what was said of it."""
+    """A Known is a failure that was found, with whether its begin and its
+    end have been announced.
+    """
 
     failure: Failure
     told: bool = False
-    told_end: bool = False  # Nothing more is to be said.
+    told_end: bool = False  # The end was announced, so nothing more is to be said.
 
     @property
     def news(self) -> bool:
+        """Return whether the failure, or its end, has yet to be announced."""
         return not self.told or (self.failure.end is not None and not self.told_end)
 
 
 @frozen_struct
 class Memory:
-    since: float  # What ended before is not judged.
-    looked_at: float = 0.0  # The time of the last run.
+    """A Memory holds everything that `hadelect monitor` stores between two runs."""
+
+    since: float  # Failures that ended before `since` are not reported.
+    looked_at: float = 0.0  # This is the time of the last run.
     format: int = FORMAT
     members: dict[str, Reading] = {}  # noqa: RUF012 - msgspec copies it.
     events: tuple[Milestone, ...] = ()
@@ -69,16 +79,19 @@ class Memory:
 
 
 class Damaged(Exception):
-    """The file cannot be understood. It has been set aside."""
+    """Damaged is raised if the monitor's file cannot be parsed. The file has then been renamed."""
 
 
 class Busy(Exception):
-    """Another run uses the file."""
+    """Busy is raised if another `hadelect monitor` is using the same file."""
 
 
 @contextmanager
 def locked(path: Path) -> Iterator[None]:
-    """Only one run at a time. Raises Busy, OSError."""
+    """Lock the monitor's file `path` for the `with` block, so that only one run uses it at a time.
+
+    Raises Busy if another run has the lock, and OSError if the lock file cannot be opened.
+    """
     path.parent.mkdir(parents=True, exist_ok=True)
     lock = os.open(f"{path}.lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
@@ -92,7 +105,11 @@ def locked(path: Path) -> Iterator[None]:
 
 
 def load(path: Path) -> Memory | None:
-    """None: there is none yet. Raises Damaged, NewerError, OSError."""
+    """Return what the last run has stored in `path`, or None if the file does not exist.
+
+    Raises Damaged after renaming a file that cannot be parsed. Raises NewerError if a newer release
+    wrote the file, and OSError if it cannot be read.
+    """
     try:
         data = path.read_bytes()
     except FileNotFoundError:
@@ -114,8 +131,10 @@ def load(path: Path) -> Memory | None:
 
 
 def in_order(memory: Memory, now: float) -> Memory:
-    """If this machine's clock was ahead at the last run, its times say nothing. What was read then
-    is not read again.
+    """Return `memory`, or a reset memory if this machine's clock was set back since the last run.
+
+    The stored times are useless in that case. Only the cursors stay, so that the histories are not
+    read again.
     """
     if memory.looked_at <= now + SAME:
         return memory
@@ -124,7 +143,10 @@ def in_order(memory: Memory, now: float) -> Memory:
 
 
 def _understood(items: Any, kind: type) -> list[Any]:
-    """Without the kinds of events and failures that only a newer release knows."""
+    """Convert the stored items to the class `kind`, and leave out those that cannot be converted.
+
+    Such items are kinds of milestones or failures that only a newer release knows.
+    """
     found: list[Any] = []
     for item in items or ():
         with suppress(msgspec.ValidationError):
@@ -133,7 +155,7 @@ def _understood(items: Any, kind: type) -> list[Any]:
 
 
 def save(path: Path, memory: Memory) -> None:
-    """Raises OSError."""
+    """Write `memory` to the file `path`, replacing the old content atomically. Raises OSError."""
     write(path, msgspec.to_builtins(memory))
 
 
@@ -141,7 +163,10 @@ def save(path: Path, memory: Memory) -> None:
 
 
 def compare(known: Sequence[Known], found: Iterable[Failure], now: float) -> tuple[Known, ...]:
-    """What is known from now on. A failure that lasted and is not found any more is over."""
+    """Merge the failures that this run has found into the known ones, and return the new list.
+
+    A failure that was still going on, and is not found any more, gets `now` as its end.
+    """
     left: dict[tuple[What, str], list[Known]] = defaultdict(list)
     for old in known:
         left[old.failure.what, old.failure.subject].append(old)
@@ -162,7 +187,7 @@ def compare(known: Sequence[Known], found: Iterable[Failure], now: float) -> tup
 
 
 def _nearly_overlap(old: Failure, new: Failure, now: float) -> bool:
-    """Whether they are at the same time, nearly."""
+    """Return whether two failures overlap in time, or are at most SAME seconds apart."""
     old_end = now if old.end is None else old.end
     new_end = now if new.end is None else new.end
     return old.begin - SAME <= new_end and new.begin - SAME <= old_end
@@ -170,13 +195,13 @@ def _nearly_overlap(old: Failure, new: Failure, now: float) -> bool:
 
 def _updated(old: Known, failure: Failure) -> Known:
     if old.told_end and failure.end is None:
-        return Known(failure)  # It was told to be over, and is back.
+        return Known(failure)  # Its end was announced, but the failure is back.
     begin = min(old.failure.begin, failure.begin)
     return replace(old, failure=replace(failure, begin=begin))
 
 
 def mark_announced(known: Iterable[Known], announced: Sequence[Known]) -> tuple[Known, ...]:
-    """After `announced` were announced."""
+    """Return the known failures, with those in `announced` marked as announced."""
     return tuple(
         replace(one, told=True, told_end=one.failure.end is not None) if one in announced else one
         for one in known
@@ -187,7 +212,11 @@ def mark_announced(known: Iterable[Known], announced: Sequence[Known]) -> tuple[
 
 
 def pruned(memory: Memory, listed: Iterable[str], now: float) -> Memory:
-    """`listed`: the members in HAD_LIST. Only they keep old events from being forgotten."""
+    """Return `memory` without the milestones, failures and members that are not needed any more.
+
+    `listed` has the members in HAD_LIST. Old milestones are stored longer only for the sake of
+    those members.
+    """
     readings = {name: memory.members[name] for name in listed if name in memory.members}
     oldest = min((one.read_until for one in readings.values()), default=now)
     since = max(memory.since, min(now, oldest) - DAY, now - LONGEST_DAYS * DAY)
@@ -209,5 +238,5 @@ def pruned(memory: Memory, listed: Iterable[str], now: float) -> Memory:
 
 
 def is_recent(failure: Failure, since: float) -> bool:
-    """Whether it lasts, or ended after that."""
+    """Return whether the failure still lasts, or ended at or after the time `since`."""
     return failure.end is None or failure.end >= since

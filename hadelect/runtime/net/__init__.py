@@ -1,1 +1,1 @@
-"""Connections between members: ports, streams, TLS, and what is on the wire."""
+"""This package connects the members: their ports, gRPC streams, TLS and the format of messages."""

@@ -1,8 +1,9 @@
-"""Finds out who answers at a member's port, without taking part in its pool.
+"""This module finds out what answers at a member's port, without joining that member's pool.
 
-A failed handshake does not tell a hadelect of another authority from a machine that is going down.
-So this file knocks without a certificate, first with TLS and then without. Behind TLS it cannot ask
-anything, so it takes every server that offers HTTP/2 there for a hadelect.
+A failed TLS handshake looks the same for a hadelect with another certificate authority and for a
+machine that is going down. To tell them apart, `knock` connects without a client certificate, first
+with TLS and then without TLS. A TLS server answers no request from such a client, so `knock`
+assumes that every TLS server that offers HTTP/2 at the port is a hadelect.
 """
 
 import socket
@@ -25,25 +26,29 @@ OPTIONS = (("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1))
 
 
 class Found(Enum):
-    """Who answers at the port."""
+    """A Found says what answers at a member's port: no hadelect, or one with which TLS setting."""
 
     NOBODY = auto()  # The port is closed or silent, or another program uses it.
     WITHOUT_TLS = auto()
     OUR_AUTHORITY = auto()
-    OTHER_AUTHORITY = auto()  # Our authority did not sign its certificate, or that has expired.
+    # Our authority did not sign the server's certificate, or the certificate has expired.
+    OTHER_AUTHORITY = auto()
 
 
 def knock(endpoint: Endpoint, authority: bytes | None, seconds: float) -> Found:
-    """Return who answers there. This blocks for up to three times `seconds`.
+    """Connect to a member's port, and return whether a hadelect answers and how it uses TLS.
 
-    `authority` is the content of HAD_TLS_CA, or None if this member uses no TLS.
+    `authority` is the content of HAD_TLS_CA, or None if this member uses no TLS. The function makes
+    up to three attempts with a timeout of `seconds` each, and blocks meanwhile.
     """
     try:
         if _speaks_grpc_with_tls(endpoint, None, seconds):
             if authority is None:
                 return Found.OTHER_AUTHORITY
             is_there = _speaks_grpc_with_tls(endpoint, authority, seconds)
-            return Found.OUR_AUTHORITY if is_there else Found.NOBODY  # It may be going down.
+            # The server answered the first attempt. If it does not answer again, it may be going
+            # down.
+            return Found.OUR_AUTHORITY if is_there else Found.NOBODY
     except ssl.SSLCertVerificationError:
         return Found.OTHER_AUTHORITY
     except OSError:
@@ -52,10 +57,13 @@ def knock(endpoint: Endpoint, authority: bytes | None, seconds: float) -> Found:
 
 
 def _speaks_grpc_with_tls(endpoint: Endpoint, authority: bytes | None, seconds: float) -> bool:
-    """Return whether a TLS server offers gRPC there. Raises OSError if nobody answers in time.
+    """Return whether the server at `endpoint` completes a TLS handshake and offers HTTP/2.
 
-    Raises SSLCertVerificationError if `authority` has not signed the server's certificate. In
-    TLS 1.3 the server has shown its certificate before it misses ours.
+    Raises OSError if nobody answers in time. Raises SSLCertVerificationError if `authority` has not
+    signed the server's certificate. If `authority` is None, the certificate is not checked.
+
+    No client certificate is needed: in TLS 1.3, the server shows its own certificate before it
+    notices that the client has none.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
@@ -75,7 +83,7 @@ def _speaks_grpc_with_tls(endpoint: Endpoint, authority: bytes | None, seconds: 
 
 
 def _serves_election(endpoint: Endpoint, seconds: float) -> bool:
-    """Return whether gRPC's health service there knows hadelect's election."""
+    """Return whether a gRPC server without TLS at `endpoint` offers hadelect's Election service."""
     with grpc.insecure_channel(endpoint.target, OPTIONS) as channel:
         try:
             HealthStub(channel).Check(HealthCheckRequest(service=ELECTION), timeout=seconds)
@@ -84,12 +92,14 @@ def _serves_election(endpoint: Endpoint, seconds: float) -> bool:
     return True
 
 
-# --- With which settings does that member run? Its files may have changed since its start. ---
+# --- Ask a running member for its settings. Its files may have changed since its start. ---
 
 
 @frozen_struct
 class InForce:
-    """What a running member says about itself."""
+    """An InForce holds the settings that a running member reports: its name, its pool, its mode,
+    its scheduler, and whether it replicates the state.
+    """
 
     member: str
     pool: str
@@ -99,13 +109,19 @@ class InForce:
 
 
 def ask_at(target: str, seconds: float) -> InForce | None:
-    """Ask without TLS, at a port or at `unix:PATH`. Return None if there is no answer."""
+    """Ask a running member for its settings, without TLS. Return None if it does not answer.
+
+    `target` is a gRPC address: a TCP port, or `unix:PATH`.
+    """
     with grpc.insecure_channel(target, OPTIONS) as channel:
         return _ask(channel, seconds)
 
 
 def ask_with_tls(endpoint: Endpoint, host: str, pair: KeyPair, seconds: float) -> InForce | None:
-    """Return None if there is no answer, or if one side does not accept the other's certificate."""
+    """Ask a running member for its settings, with TLS and the certificate in `pair`.
+
+    Return None if the member does not answer, or if one side rejects the other side's certificate.
+    """
     credentials = grpc.ssl_channel_credentials(pair.ca, pair.key, pair.cert)
     with grpc.secure_channel(endpoint.target, credentials, [*OPTIONS, *expecting(host)]) as channel:
         return _ask(channel, seconds)

@@ -1,6 +1,7 @@
-"""Tells the neighbours where an address is, and asks them who has it. Errors are OSError.
+"""This module announces an IP address on the local network, and asks which machines have one.
 
-IPv4 by ARP (RFC 5227), IPv6 by neighbour discovery (RFC 4861). Both need CAP_NET_RAW.
+It uses ARP for IPv4 (RFC 5227), and neighbour discovery for IPv6 (RFC 4861). Both need the
+capability CAP_NET_RAW. Failures are raised as OSError.
 """
 
 import select
@@ -16,17 +17,20 @@ ETH_P_IP, ETH_P_ARP = 0x0800, 0x0806
 REQUEST, REPLY = 1, 2
 SOLICITATION, ADVERTISEMENT = 135, 136
 OVERRIDE = 0x20
-SOURCE_HARDWARE, TARGET_HARDWARE = 1, 2  # Their options.
+SOURCE_HARDWARE, TARGET_HARDWARE = 1, 2  # These are option types of neighbour discovery.
 ALL_NODES = "ff02::1"
 SOLICITED_NODES = socket.inet_pton(socket.AF_INET6, "ff02::1:ff00:0")[:13]
 ANSWER_SECONDS = 0.5
 
 
 def announce(ip: bytes, device: Device) -> None:
-    """Neighbours that remember the address elsewhere learn that it is here."""
+    """Tell the machines on the local network that the address `ip` is on this network device.
+
+    Machines that have cached another hardware address for `ip` then update their cache.
+    """
     if len(ip) == 4:
         with _arp_socket(device) as link:
-            for operation in (REQUEST, REPLY):  # Some switches heed only one kind.
+            for operation in (REQUEST, REPLY):  # Some switches react to only one of the two.
                 _send_arp(link, device, operation, ip, ip)
         return
     with _icmp_socket(device) as link:
@@ -36,9 +40,10 @@ def announce(ip: bytes, device: Device) -> None:
 
 
 def who_has(ip: bytes, device: Device) -> list[str]:
-    """Return the hardware addresses of the other machines that answer. This takes a moment.
+    """Return the hardware addresses of the other machines on the local network that have `ip`.
 
-    Every card of this machine on the same switch may answer, too. These cards are left out.
+    The function blocks for ANSWER_SECONDS while it collects the answers. Other network cards of
+    this machine on the same switch may answer, too. They are left out of the result.
     """
     own = {one.hardware for one in (device, *devices())}
     answers = _ask_by_arp(ip, device) if len(ip) == 4 else _ask_by_icmp(ip, device)
@@ -61,14 +66,18 @@ def _send_arp(
     size = len(device.hardware)
     head = struct.pack("!HHBBH", device.kind, ETH_P_IP, size, 4, operation)
     target_hardware = device.hardware if operation == REPLY else bytes(size)
-    # struct sockaddr_ll. Python's own allows 8 bytes for an address, and InfiniBand's have 20.
+    # This is a struct sockaddr_ll. Python's socket module allows only 8 bytes for a hardware
+    # address, but InfiniBand's addresses have 20.
     to = struct.pack("HHiHBB", socket.AF_PACKET, socket.htons(ETH_P_ARP), device.index, 0, 0, size)
     packet = head + device.hardware + sender + target_hardware + target
     send_to(link.fileno(), packet, to + device.broadcast.ljust(8, b"\0"))
 
 
 def _ask_by_arp(ip: bytes, device: Device) -> Iterator[bytes]:
-    """The question comes from 0.0.0.0, so nobody's table changes."""
+    """Send an ARP request for the IPv4 address `ip`, and yield the hardware address in each answer.
+
+    The request has the sender address 0.0.0.0, so it changes no machine's ARP table.
+    """
     size = len(device.hardware)
     with _arp_socket(device) as link:
         _send_arp(link, device, REQUEST, bytes(4), ip)
@@ -101,12 +110,17 @@ def _ask_by_icmp(ip: bytes, device: Device) -> Iterator[bytes]:
 
 
 def _option(kind: int, hardware: bytes) -> bytes:
-    """Its length counts in 8 bytes. InfiniBand's is padded in front (RFC 4391)."""
+    """Return an option of a neighbour discovery message that carries a hardware address.
+
+    The option states its length in units of 8 bytes. An InfiniBand address is padded in front (RFC
+    4391).
+    """
     units = (len(hardware) + 2 + 7) // 8
     return bytes([kind, units]) + hardware.rjust(8 * units - 2, b"\0")
 
 
 def _received_packets(link: socket.socket) -> Iterator[bytes]:
+    """Yield the packets that arrive on the socket within ANSWER_SECONDS."""
     until, poll = time.monotonic() + ANSWER_SECONDS, select.poll()
     poll.register(link, select.POLLIN)
     while (left := until - time.monotonic()) > 0 and poll.poll(left * 1000):

@@ -1,29 +1,36 @@
-"""Connections to all other members: one stream per pair.
+"""This module maintains one gRPC stream between this member and each other member.
 
-The life of a connection is in `Link`, from top to bottom: dial (or `Peers.accept`), exchange
-Hellos, serve the stream, notice silence, begin again. Each piece of state has one owner:
+`Link` has the life of a connection, from top to bottom: dial (or accept, in `Peers.accept`),
+exchange Hello messages, serve the stream, notice silence, and begin again. Each piece of state has
+one owner:
 
-    Peers      which members have a link, and which are dialled
-    Link       all about one peer: its present stream, when it was heard, why it is not connected
-    Session    one stream's queue and its end (session.py)
+    Peers      knows which members have a link, and which of them are dialled.
+    Link       knows one peer: its present stream, when it last sent, why it is not connected.
+    Session    owns the queue of one stream, and ends that stream (session.py).
 
-1. A peer that is down costs only retries. They are at most a heartbeat apart, for the member
-   with the higher priority half a lease; never more than LONGEST_PAUSE. A refused peer is
-   retried slowly.
-2. The member with the lower priority dials, both accept. If no connection comes about, the
-   other one dials too: the first may find no address for it.
-3. Of two streams to one peer the newer one counts: it has the newer process or connection. If
-   both members dialled at the same time, the stream of the one with the lower priority counts.
-4. Each connection begins with a new address lookup. A Probe replaces the connection to a
-   silent peer.
-5. If heartbeats stay away on a stream, a second connection is tried beside it. A firewall may
-   have forgotten the first one, and after a cut link TCP waits for a long time. A stream that
-   is silent for a lease is ended. Silence is checked twice: this member may have been asleep.
-6. Two processes that use one name at the same time run on two machines. The one that is heard
-   stays connected; the other one is refused, and is told so. Once the pool has agreed which of the
-   two machines counts, the other one is always refused (core/membership/twins.py).
-7. No peer can fill the log. A connection that soon ends is retried later and later, and log
-   lines about peers are rate-limited.
+A member has the higher priority if it comes earlier in the list of voters.
+
+1. A peer that is down costs only retries. The member with the lower priority retries at least once
+   per heartbeat interval, and the other member once per half lease. Neither pause is longer than
+   LONGEST_PAUSE. A peer that was refused is retried more slowly.
+2. The member with the lower priority dials, and both members accept calls. If no connection comes
+   about, the member with the higher priority dials too, because the first member may be unable to
+   resolve its name.
+3. Of two streams to one peer, the newer stream is used, because it belongs to the newer process or
+   connection. But if both members dialled at the same time, they use the stream that the member
+   with the lower priority dialled.
+4. Each connection begins with a new lookup of the peer's address. When the core sends a Probe to a
+   silent leader, the connection to that leader is replaced.
+5. If the heartbeats on a stream stop, a second connection is tried beside the first one. A firewall
+   may have forgotten the first connection, and TCP waits for a long time after a network outage. A
+   stream that is silent for a lease is closed. Silence is always checked twice, because this member
+   itself may have been frozen.
+6. If two processes use one name at the same time, they run on two machines. The process that is
+   already connected and sends messages stays connected. The other process is refused, and is told
+   so. Once the pool has agreed on one of the two machines, the other machine is always refused
+   (core/membership/twins.py).
+7. No peer can fill the log. A connection that ends soon is retried after longer and longer pauses,
+   and log lines about peers are rate-limited.
 """
 
 import asyncio
@@ -59,16 +66,23 @@ from hadelect.runtime.threads import in_a_daemon_thread
 from hadelect.schedulers.table import rival_at
 
 CONNECT = "/hadelect.v1.Election/Connect"
-HELLO_SECONDS = 5.0  # How long a caller may take to send its Hello.
+HELLO_SECONDS = 5.0  # A caller must send its Hello within this time.
+# QUICK_SECONDS limits the check for a foreign failover daemon at a peer's port. It is also the
+# usual limit for a connection that is tried beside a silent stream.
 QUICK_SECONDS = 0.25
-# Seconds between two attempts. A member that knows no peers leads if nobody calls it for CALL_MS.
+# Two attempts to connect are at most this many seconds apart. A member that knows no peers becomes
+# the leader if nobody calls it for CALL_MS, so we must call sooner than that.
 LONGEST_PAUSE = CALL_MS / 2000
 FRESH_SECONDS = 0.5  # A Probe does not replace a connection younger than this.
-STEADY_SECONDS = 1.0  # A stream that ended sooner counts as a failure.
-OLD_STREAM_SECONDS = 0.25  # Seconds to wait for the end of an earlier process with this name.
-UNANSWERED_HEARTBEATS = 0.75  # Heartbeats without an answer to our Alive: the stream is silent.
-MISSED_HEARTBEATS = 3.5  # The same for the leader's Alives. More, so that the leader notices first.
-RECHECK_HEARTBEATS = 0.1  # Heartbeats until the second check.
+STEADY_SECONDS = 1.0  # A stream that ends sooner than this is treated as a failed attempt.
+# If a new process calls under a peer's name, the old process's stream has this long to end.
+OLD_STREAM_SECONDS = 0.25
+# A leader treats a stream as silent if its Alive has no answer for this many heartbeat intervals.
+UNANSWERED_HEARTBEATS = 0.75
+# A follower treats a stream as silent if no Alive arrives for this many heartbeat intervals. The
+# number is higher than UNANSWERED_HEARTBEATS, so that the leader notices the silence first.
+MISSED_HEARTBEATS = 3.5
+RECHECK_HEARTBEATS = 0.1  # Silence is checked again after this many heartbeat intervals.
 KNOCK_SECONDS = 1.0
 KNOCK_AGAIN_SECONDS = 10.0
 MAY_RUN_ONE = "it may run a scheduler of its own: compare HAD_TLS_CERT and HAD_TLS_CA on both sides"
@@ -83,16 +97,16 @@ OTHER_TLS = {
 
 
 class Trouble(Enum):
-    """Why there is no stream. The log gets a line when this changes."""
+    """A Trouble is the kind of reason why a peer is not connected. Each change of it is logged."""
 
     DOWN = auto()
     UNRESOLVABLE = auto()
     TLS = auto()
-    RIVAL = auto()  # The scheduler's own failover answers there, such as condor_had.
+    RIVAL = auto()  # The scheduler's own failover daemon, such as condor_had, answers there.
 
 
 class Unreachable(Exception):
-    """No exchange of Hellos came about; the text says why."""
+    """Unreachable is raised if a dial fails before both sides have sent their Hello message."""
 
     def __init__(self, because: str, trouble: Trouble = Trouble.DOWN) -> None:
         super().__init__(because)
@@ -100,44 +114,60 @@ class Unreachable(Exception):
 
 
 class ShortLived(Exception):
-    """The connection ended at once: the peer refused it, or another one replaced it."""
+    """ShortLived is raised if a new connection ends or falls silent within STEADY_SECONDS.
+
+    The peer may have refused the connection, or another connection may have replaced it.
+    """
 
 
 class Link:
-    """The connection to one peer, across all its streams. Others only read its attributes."""
+    """A Link dials one peer, serves the stream to that peer, and replaces the stream when it fails.
+
+    Other classes may read the attributes of a Link, but must not change them.
+    """
 
     def __init__(self, name: Name, local: LocalMember, handshake: Handshake) -> None:
         self.name = name
         self._local = local
         self._handshake = handshake
         self.session: Session | None = None
-        self.wanted = asyncio.Event()  # Set while there is no stream, or a silent one.
+        # `wanted` is set while the peer has no stream, or only a silent one.
+        self.wanted = asyncio.Event()
         self.wanted.set()
-        self._hurry = asyncio.Event()  # Ends the pause before the next attempt.
-        # The process at the other end.
+        self._hurry = asyncio.Event()  # Setting `_hurry` ends the pause before the next dial.
+        # The next fields describe the peer's process, as it was last connected. `life` is the
+        # random id of that process, and `machine` is the id of its machine.
         self.life = ""
         self.machine = ""
-        self.address = ""  # Without the port.
-        self.config_digest = ""  # "" until it is heard.
-        self.file_differs = ""  # From the agreed lists and lease, in its own words.
-        # Silence, by the loop's clock.
+        self.address = ""  # `address` is an IP address, without the port.
+        self.config_digest = ""  # `config_digest` is "" until the peer has sent a message.
+        # `file_differs` is the peer's own text on how its configuration file differs from the
+        # agreed lists and lease.
+        self.file_differs = ""
+        # The next fields detect silence. Their times are on the event loop's clock. `_heard_at` is
+        # when the peer's last message arrived.
         self._heard_at = 0.0
-        self._last_was_beat = False  # The last message heard was an Alive or AliveAck.
-        self._beat_at = 0.0  # When the last Alive or AliveAck was heard.
-        self._pace = 0.0  # Seconds between the last two: the peer's heartbeat may differ from ours.
-        self._asked_at = 0.0  # When the first Alive since the last message heard was sent.
-        self._was_silent = False  # For a lease, at the last `look`.
-        # For log and status.
-        self.trouble: Trouble | None = None  # The kind of problem that was logged last.
-        self._last_knock = (0.0, "")  # Until when the result of the last knock is used, and that.
-        self.because = ""  # Why the last stream ended, or the last attempt failed.
+        self._last_was_beat = False  # The last message received was an Alive or an AliveAck.
+        self._beat_at = 0.0  # The last Alive or AliveAck arrived at this time.
+        # `_pace` is the time between the last two Alives or AliveAcks. It is measured because the
+        # peer's heartbeat interval may differ from ours.
+        self._pace = 0.0
+        # `_asked_at` is when we sent the first Alive after the peer's last message.
+        self._asked_at = 0.0
+        self._was_silent = False  # The last call of `look` found the stream silent for a lease.
+        # The next fields serve the log and `status`.
+        self.trouble: Trouble | None = None  # This kind of problem was logged last.
+        # `_last_knock` holds the time until which the last knock's result is reused, and that
+        # result.
+        self._last_knock = (0.0, "")
+        self.because = ""  # `because` says why the last stream ended, or the last dial failed.
         self._note = RateLimited[tuple[str, bool]](
             lambda line, more: local.listener.note(and_more(line[0], more), warning=line[1])
         )
 
     @property
     def _heartbeat(self) -> float:
-        """In seconds."""
+        """Return the interval between two heartbeats, in seconds."""
         return self._local.rules.heartbeat_ms / 1000
 
     @property
@@ -148,7 +178,10 @@ class Link:
     # --- 1. dial -------------------------------------------------------------------------------
 
     async def keep(self, tasks: asyncio.TaskGroup) -> None:
-        """Dial whenever a stream is wanted, until cancelled. The streams run in `tasks`."""
+        """Dial the peer whenever it has no stream or only a silent one, until cancelled.
+
+        Each stream is served by a task of its own in `tasks`.
+        """
         failures = (Unreachable, Unresolvable, ShortLived, HandshakeRefused)
         while not self._local.is_closing:
             await self._wait_to_dial()
@@ -156,12 +189,15 @@ class Link:
 
     @property
     def _dial_delay(self) -> float:
-        """Seconds for which the member with the higher priority lets the other one dial."""
+        """Return the seconds that the higher-priority member waits for its peer to dial first."""
         return min(self._local.rules.lease_ms / 2000, LONGEST_PAUSE)
 
     async def _wait_to_dial(self) -> None:
-        """Without a stream the member with the lower priority dials at once, the other one after
-        its turn. If there is a stream that is silent, both dial at once.
+        """Wait until this member should dial the peer.
+
+        If there is no stream, the member with the lower priority dials at once, and the other
+        member dials after `_dial_delay`. If there is a stream that has fallen silent, both members
+        dial at once.
         """
         await self.wanted.wait()
         while self._has_higher_priority and self.session is None:
@@ -171,13 +207,13 @@ class Link:
             await self.wanted.wait()
 
     def _pause(self) -> Callable[[RetryCallState], float]:
-        """Seconds to wait after a failure."""
+        """Return a function that gives the seconds to wait after a failed attempt to connect."""
         delay = self._dial_delay if self._has_higher_priority else 0.0
         growing = backoff(min(self._heartbeat, LONGEST_PAUSE))
 
         def pause(state: RetryCallState) -> float:
             rules = self._local.rules
-            # The peers end each stream of a member that was removed at once.
+            # A removed member dials slowly, too, because its peers close each stream at once.
             if isinstance(failure_of(state), HandshakeRefused) or not rules.is_voter:
                 return rules.retry_refused_ms / 1000
             return max(delay if self.session is None else 0.0, growing(state))
@@ -185,7 +221,7 @@ class Link:
         return pause
 
     async def sleep(self, seconds: float) -> None:
-        """Wait for `seconds`, or until `refresh` is called."""
+        """Wait for `seconds`. Return sooner if `refresh` asks for a new connection at once."""
         try:
             async with asyncio.timeout(seconds):
                 await self._hurry.wait()
@@ -194,9 +230,15 @@ class Link:
         self._hurry.clear()
 
     async def _dial(self, tasks: asyncio.TaskGroup) -> None:
-        """Connect once; return when another connection is wanted. Raises what `keep` retries."""
+        """Connect to the peer once, and serve the new stream in a task of `tasks`.
+
+        Return when the stream has ended or fallen silent, so that another connection is needed.
+        Raises Unreachable, Unresolvable, HandshakeRefused or ShortLived, after which `keep` tries
+        again.
+        """
         local = self._local
-        if local.is_closing or not self.wanted.is_set():  # It dialled first, or is heard again.
+        # The peer may have dialled first, or its silent stream may work again.
+        if local.is_closing or not self.wanted.is_set():
             return
         try:
             endpoint = await local.book.refresh(self.name, self._attempt_timeout())
@@ -223,16 +265,17 @@ class Link:
 
         self.wanted.clear()
         began = asyncio.get_running_loop().time()
-        tasks.create_task(serve())  # It goes on while a second connection is tried.
+        tasks.create_task(serve())  # The stream is still served while a second connection is tried.
         await self.wanted.wait()
         if asyncio.get_running_loop().time() - began < STEADY_SECONDS:
             raise ShortLived
 
     def _attempt_timeout(self) -> float:
-        """Seconds for one attempt: short, so that the next one comes soon after a link heals.
+        """Return how many seconds one attempt to connect may take.
 
-        TCP resends what a cut link lost only after a second. That is too late when the present
-        stream is silent.
+        The time is short, so that the next attempt comes soon after the network works again. It is
+        even shorter while a silent stream exists, because TCP resends a lost packet only after a
+        second, which would be too late.
         """
         whole = min(self._local.connection_timeout, max(0.5, 2 * self._heartbeat))
         quick = max(QUICK_SECONDS, self._heartbeat / 2)
@@ -241,7 +284,12 @@ class Link:
     # --- 2. exchange Hellos --------------------------------------------------------------------
 
     async def _exchange_hellos(self, call: Any, endpoint: Endpoint) -> Opened:
-        """Return the Hello of the peer that we dialled. Raises Unreachable, HandshakeRefused."""
+        """Send our Hello message on a call that we dialled, then read,
+        check and return the peer's Hello.
+
+        Raises Unreachable if the expected peer does not answer. Raises HandshakeRefused if the peer
+        must not take part in the pool.
+        """
         where = f"{endpoint.ip}:{endpoint.port}"
         try:
             async with asyncio.timeout(self._attempt_timeout()):
@@ -268,9 +316,14 @@ class Link:
         return opened
 
     async def _knock_after_tls_failure(self, endpoint: Endpoint) -> str:
-        """After a failed handshake, tell the core if a hadelect runs there. Return that in words.
+        """Find out whether a hadelect with other TLS settings runs at `endpoint`, and if so tell
+        the core.
 
-        A member that has never been part of the pool must know at once. The others only say it.
+        Return a sentence about that hadelect for the log, or "" if none was found.
+
+        A member that has never been part of the pool checks after every failed handshake, because
+        the result may keep it from standing for election. Any other member only reports the result,
+        and so reuses it for KNOCK_AGAIN_SECONDS.
         """
         local, now = self._local, asyncio.get_running_loop().time()
         if local.hello().config is not None and now < self._last_knock[0]:
@@ -293,7 +346,11 @@ class Link:
         return self._last_knock[1]
 
     def check_certificate(self, context: Any) -> None:
-        """With TLS, refuse a caller with another host's certificate. Raises HandshakeRefused."""
+        """Raise HandshakeRefused if the caller's certificate is not valid for
+        this peer's host name.
+
+        Do nothing if this member uses no TLS.
+        """
         if self._local.tls is None:
             return
         names = transport.certified_names(context.auth_context())
@@ -302,10 +359,13 @@ class Link:
             raise HandshakeRefused(self.name, f"its certificate is for {shown}")
 
     async def is_double(self, hello: Hello) -> bool:
-        """Whether a second process calls under this peer's name, while the first one is heard.
+        """Return whether `hello` comes from a second process that uses the name
+        of a connected peer.
 
-        If both members dial at once, the stream that we dialled may begin while we wait here. Then
-        it leads to the very process that calls.
+        The function waits up to OLD_STREAM_SECONDS for the present stream to end, because the peer
+        may just have restarted. If both members dial at once, the stream that we dialled may begin
+        during that wait. That stream then leads to the very process that sent `hello`, and the
+        result is False.
         """
         if hello.life == self.life:
             return False
@@ -317,13 +377,18 @@ class Link:
         return False
 
     def refuse_double(self, hello: Hello, address: str) -> NoReturn:
-        """Raises TwinRefused."""
+        """Raise TwinRefused for a second process that calls from `address`
+        under this peer's name.
+        """
         where = f"at {self.address} (heard) and at {address} (refused)"
         why = f"two HADs run under the name {self.name}, {where}; stop the wrong one"
         raise TwinRefused(self.name, why, hello)
 
     def drop_if_uncounted(self) -> None:
-        """End the stream if the pool counts another machine under this name."""
+        """Close the stream if it leads to the wrong one of two machines that use this peer's name.
+
+        The pool's agreed configuration says which of the machines may take part.
+        """
         if self.session is not None and not self._local.rules.counts_machine(
             self.name, self.machine
         ):
@@ -332,7 +397,11 @@ class Link:
     # --- 3. serve the stream, dialled or accepted ----------------------------------------------
 
     async def serve(self, stream: Any, hello: Opened, address: str, *, is_dialled: bool) -> None:
-        """Make `stream` the present one, and return when it has ended."""
+        """Use `stream` as the connection to this peer, and pass its messages on until it ends.
+
+        An older stream is closed. But if both members dialled at the same time and the older stream
+        wins, return at once. `is_dialled` is true if this member opened `stream`.
+        """
         local = self._local
         if self._loses_simultaneous_dial(is_dialled=is_dialled):
             return
@@ -341,7 +410,8 @@ class Link:
         session = self.session = Session(stream, local.wire, local.metrics, is_dialled=is_dialled)
         self.address, self.trouble, self._was_silent = address, None, False
         self._hurry.clear()
-        if local.rules.is_voter:  # Each stream of another one ends at once.
+        # A removed member logs nothing here, because its peers close each of its streams at once.
+        if local.rules.is_voter:
             self._note((f"{self.name} is connected", False))
         for direction in ("in", "out"):
             local.metrics.message("Hello", direction, "ok")
@@ -356,13 +426,21 @@ class Link:
                 self._report_down(Trouble.DOWN, why)
 
     def _loses_simultaneous_dial(self, *, is_dialled: bool) -> bool:
-        """Whether both members dialled at the same time and the new stream has to go."""
+        """Return whether a new stream must be dropped because both members dialled
+        at the same time.
+
+        Both members then use the stream that the member with the lower priority dialled.
+        """
         if self.session is None or self.session.is_dialled == is_dialled:
             return False
         return self.session.age < STEADY_SECONDS and is_dialled == self._has_higher_priority
 
     def hear(self, session: Session, opened: Opened) -> None:
-        """Pass a message to the core. Raises ProtocolError."""
+        """Note that the peer has sent a message, and pass the message to the core.
+
+        The message is ignored if a newer stream has replaced `session`. Raises ProtocolError if the
+        message names another sender than this peer.
+        """
         if opened.sender != self.name:
             raise ProtocolError(f"{opened.sender} speaks on the stream of {self.name}")
         if self.session is not session:
@@ -382,7 +460,11 @@ class Link:
     # --- 4. notice silence ---------------------------------------------------------------------
 
     def check_silence(self, sent: Message) -> None:
-        """Called after each message that is queued: want a second connection if beats stay away."""
+        """Arrange for a second connection to the peer if its heartbeats
+        or acknowledgements are overdue.
+
+        Call this after each message that is queued for the peer. `sent` is that message.
+        """
         loop = asyncio.get_running_loop()
         now, heartbeat = loop.time(), self._heartbeat
         if not isinstance(sent, Alive):
@@ -400,7 +482,11 @@ class Link:
             self.wanted.set()
 
     def look(self, patience: float) -> None:
-        """End the stream if nothing was heard for `patience` seconds, at two looks in a row."""
+        """Close the stream if the peer has sent nothing for `patience` seconds.
+
+        The stream is closed only if two calls in a row find that silence, because this member
+        itself may have been frozen.
+        """
         if self.session is None:
             return
         silence = asyncio.get_running_loop().time() - self._heard_at
@@ -409,7 +495,10 @@ class Link:
         self._was_silent = silence >= patience
 
     def refresh(self) -> None:
-        """Dial at once. End the present stream, unless it is younger than FRESH_SECONDS."""
+        """Close the present stream, and dial the peer again without the usual pause.
+
+        Do nothing if the present stream is younger than FRESH_SECONDS.
+        """
         if self.session is None:
             self._hurry.set()
         elif self.session.age > FRESH_SECONDS:
@@ -419,7 +508,7 @@ class Link:
     # --- 5. say why there is no stream ---------------------------------------------------------
 
     def _report_down(self, kind: Trouble, because: str) -> None:
-        """Log a problem when its kind changes, not at every attempt."""
+        """Store why the peer is not connected, and log the reason only if its kind has changed."""
         self.because = because
         if kind != self.trouble and self.session is None and not self._local.is_closing:
             self.trouble = kind
@@ -427,7 +516,7 @@ class Link:
                 self._note((f"{self.name} is not connected: {because}", kind is Trouble.RIVAL))
 
     def warnings(self) -> Iterator[TaggedWarning]:
-        """Warnings for the status; any thread may call this."""
+        """Yield a warning for `status` if the peer is not connected. Any thread may call this."""
         if self.session is None and self.because:
             text, kind = (
                 f"{self.name} is not connected: {self.because}",
@@ -437,7 +526,10 @@ class Link:
 
 
 class Peers:
-    """The links to all peers. It passes each message and each caller to its link."""
+    """Peers holds one Link for each other member of the pool.
+
+    It passes each outgoing message and each incoming call to the Link of the member concerned.
+    """
 
     def __init__(self, local: LocalMember) -> None:
         self._local = local
@@ -445,20 +537,22 @@ class Peers:
         self._handshake_limit = HandshakeLimit()
         self._links = {name: Link(name, local, self._handshake) for name in local.rules.others}
         self._dialling: dict[Name, asyncio.Task[None]] = {}
-        self._tasks = asyncio.TaskGroup()  # Started by run().
+        self._tasks = asyncio.TaskGroup()  # `run` enters this group.
         self._runs = False
 
     async def run(self) -> None:
-        """Keep a stream to every peer, until cancelled."""
+        """Dial every peer, and dial again whenever a stream ends, until cancelled."""
         async with self._tasks:
             self._runs = True
             self.follow(self._local.rules)
-            await asyncio.Event().wait()  # Members may be added to a pool of one.
+            # Wait even if there are no peers, because members may be added later.
+            await asyncio.Event().wait()
 
     def follow(self, rules: Rules, former: Iterable[Name] = ()) -> None:
-        """The pool has other members: dial new ones, leave those that were removed.
+        """Adapt the connections to the members in `rules`: dial new members,
+        and disconnect removed ones.
 
-        `former`: removed ones that are dialled all the same.
+        `former` names removed members that are still to be dialled.
         """
         self._local.rules = rules
         wanted = dict.fromkeys((*rules.others, *former))
@@ -470,17 +564,20 @@ class Peers:
                 self._dialling[name] = self._tasks.create_task(keeping, name=f"dial {name}")
         for name in [name for name in self._dialling if name not in wanted]:
             self._dialling.pop(name).cancel()
-            if session := self._links[name].session:  # The link stays: any thread may ask for it.
+            # The Link itself stays in `_links`, because any thread may ask for it.
+            if session := self._links[name].session:
                 self._tasks.create_task(session.finish())
 
     async def close(self) -> None:
-        """Send what is queued, end every stream, accept no new ones."""
+        """Send the queued messages, close every stream, and accept no further calls."""
         self._local.is_closing = True
         ends = [link.session.finish() for link in self._links.values() if link.session]
         await asyncio.gather(*ends)
 
     def send(self, to: Name, message: Message) -> None:
-        """Queue a message; it is lost if there is no stream."""
+        """Queue a message for the peer `to`.
+        The message is dropped if that peer is not connected.
+        """
         link = self._links.get(to)
         if link is None or link.session is None:
             self._local.metrics.message(public_name(type(message)), "out", "dropped")
@@ -489,29 +586,39 @@ class Peers:
         link.check_silence(message)
 
     def refresh(self, name: Name) -> None:
-        """Replace the connection to a silent peer."""
+        """Replace the connection to the peer `name`, which has fallen silent, by a new one."""
         if link := self._links.get(name):
             link.refresh()
 
     def look(self, lease_ms: Millis) -> None:
-        """Called regularly: end streams on which nothing was heard for `lease_ms`."""
+        """Close every stream on which nothing has arrived for `lease_ms`. Call this regularly."""
         for link in self._links.values():
             link.look(lease_ms / 1000)
 
     def reloaded(self, connection_timeout: float) -> None:
-        """Use it for new connections; existing streams stay."""
+        """Use the timeout of a reloaded configuration for new connections.
+        Open streams stay open.
+        """
         self._local.connection_timeout = connection_timeout
 
     def link(self, name: Name) -> Link:
         return self._links[name]
 
     def rivals(self) -> dict[Name, str]:
-        """Return the warning for each member at whose port the scheduler's own failover answers."""
+        """Return a warning for each peer at whose port another failover daemon answers.
+
+        Such a daemon belongs to the scheduler itself, as HTCondor's condor_had does.
+        """
         links = self._links.values()
         return {link.name: link.because for link in links if link.trouble is Trouble.RIVAL}
 
     async def accept(self, _requests: Any, context: Any) -> None:
-        """Serve the Connect call of the Election service; messages are bytes."""
+        """Handle a peer's incoming gRPC call: exchange Hello messages,
+        then serve the stream to its end.
+
+        This implements the method Connect of the Election service. Its messages are undecoded
+        bytes.
+        """
         address = transport.caller(context)
         if not address or self._local.is_closing:
             await context.abort(grpc.StatusCode.UNAVAILABLE, "not here, not now")
@@ -530,9 +637,10 @@ class Peers:
         await self._links[hello.sender].serve(context, hello, address, is_dialled=False)
 
     async def _answer_hello(self, context: Any, address: str) -> Opened:
-        """Check a caller's Hello and answer with ours.
+        """Read a caller's Hello message, answer with ours,
+        then check and return the caller's Hello.
 
-        Raises StreamEnded, ProtocolError, HandshakeRefused.
+        Raises StreamEnded, ProtocolError or HandshakeRefused.
         """
         opened = self._local.wire.decode(await transport.read(context))
         link, hello, is_double = self._links.get(opened.sender), opened.message, False

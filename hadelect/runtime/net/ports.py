@@ -1,9 +1,12 @@
-"""The ports of one member: TCP and UDP of its HAD_LIST entry, and the Unix socket.
+"""This module opens a member's TCP port, UDP port and Unix socket, and serves the UDP port.
 
-1. If the entry is an address of this host, or a loopback name, the member listens only there,
-   so that several members can live on one machine. If it is another name, or an address that
-   this host lacks (behind address translation), the member listens on every address.
-2. If a port cannot be used, the start is refused with one line that names the remedy.
+The TCP port and the UDP port are those of the member's entry in HAD_LIST.
+
+1. If the entry is an IP address of this host, or a loopback name, the member listens only on that
+   address. So several members can run on one machine.
+2. If the entry is any other name, or an address that this host lacks (as behind address
+   translation), the member listens on every address.
+3. If a port cannot be used, the daemon refuses to start, with one line that names the remedy.
 """
 
 import asyncio
@@ -32,20 +35,25 @@ from hadelect.runtime.telemetry.metrics import Metrics
 from hadelect.supervisor import death_notice
 
 ANY = "::"
-LISTEN, UNCONNECTED = "0A", "07"  # In /proc/net: states of a TCP and of a UDP socket that serves.
-SOCKET_MODE = 0o117  # As a umask: 0660.
-TRY_SECONDS = 1.0  # An outgoing connection of another program may hold a port for a moment.
+# /proc/net shows these states for a TCP socket and for a UDP socket of a server.
+LISTEN, UNCONNECTED = "0A", "07"
+SOCKET_MODE = 0o117  # This umask gives the Unix socket the permissions 0660.
+# A port that is in use is tried again for this long, because an outgoing connection of another
+# program may occupy it for a moment.
+TRY_SECONDS = 1.0
 
 
 class PortError(Exception):
-    """A port cannot be used; one line with the remedy."""
+    """A PortError says that a port or socket cannot be opened. Its text names the remedy."""
 
 
 @frozen_struct
 class Place:
+    """A Place is an IP address and a port on which a daemon listens."""
+
     ip: str
     port: int
-    variable: str = "HAD_LIST"  # The variable that sets it, for error messages.
+    variable: str = "HAD_LIST"  # Error messages name this variable as the source of the port.
 
     @property
     def text(self) -> str:
@@ -53,7 +61,10 @@ class Place:
 
 
 def place_of(me: Address) -> Place:
-    """Where to listen. This asks the resolver only for a loopback name."""
+    """Return the IP address and the port on which the member with the address `me` listens.
+
+    The name resolver is asked only if the host is a loopback name, such as localhost.
+    """
     if is_literal(me.host):
         return Place(me.host if _is_local_address(me.host) else _wildcard_address(), me.port)
     if is_loopback(me.host):
@@ -64,17 +75,22 @@ def place_of(me: Address) -> Place:
 
 
 def udp_socket(place: Place) -> socket.socket:
-    """A bound, non-blocking socket. Raises PortError."""
+    """Return a non-blocking UDP socket that is bound to `place`. Raises PortError."""
     return _bind_with_retries(place, socket.SOCK_DGRAM)
 
 
 def check_tcp(place: Place) -> None:
-    """Check the TCP port before gRPC, whose own error gives no reason. Raises PortError."""
+    """Raise PortError if the TCP port of `place` cannot be bound.
+
+    Call this before gRPC opens the port, because gRPC's own error gives no reason.
+    """
     _bind_with_retries(place, socket.SOCK_STREAM).close()
 
 
 def add_port(server: grpc.aio.Server, place: Place, tls: Credentials | None) -> None:
-    """Open the TCP port of the gRPC server. Raises PortError."""
+    """Make the gRPC server listen on the TCP port, with TLS unless `tls` is None.
+    Raises PortError.
+    """
     try:
         if tls is None:
             server.add_insecure_port(place.text)
@@ -85,7 +101,11 @@ def add_port(server: grpc.aio.Server, place: Place, tls: Credentials | None) -> 
 
 
 def add_socket(server: grpc.aio.Server, path: Path, variable: str = "HAD_CONTROL_SOCKET") -> None:
-    """Open the Unix socket. Raises PortError."""
+    """Make the gRPC server listen on the Unix socket `path`, with the permissions 0660.
+
+    Raises PortError if another daemon listens there, or if the socket cannot be created. The error
+    names `variable` as the setting to change.
+    """
     remedy = f"name another path with {variable}"
     if _somebody_listens(path):
         raise PortError(f"{variable}: {path} is in use by another daemon; {remedy}")
@@ -105,7 +125,11 @@ def _somebody_listens(path: Path) -> bool:
 
 
 def _bind_with_retries(place: Place, kind: socket.SocketKind) -> socket.socket:
-    """Raises PortError. Its cause is an OSError if the problem may pass by itself."""
+    """Return a socket that is bound to `place`. While the port is in use, retry for TRY_SECONDS.
+
+    Raises PortError. If no server listens on the port, the problem may pass by itself. Only in that
+    case does the PortError have the OSError as its `__cause__`.
+    """
     deadline = time.monotonic() + TRY_SECONDS
     protocol = "UDP" if kind is socket.SOCK_DGRAM else "TCP"
     while True:
@@ -119,7 +143,10 @@ def _bind_with_retries(place: Place, kind: socket.SocketKind) -> socket.socket:
 
 
 def _has_listener(port: int, protocol: str) -> bool:
-    """Whether a server uses the port. If not, an outgoing connection holds it for a while."""
+    """Return whether some server on this machine listens on the port, according to /proc/net.
+
+    If a port is in use without a listener, an outgoing connection occupies it for a while.
+    """
     rows = []
     for version in ("", "6"):
         with contextlib.suppress(OSError):
@@ -153,7 +180,7 @@ def _in_use(place: Place, protocol: str, why: str) -> PortError:
 
 
 def _is_local_address(ip: str) -> bool:
-    """Whether this host has the address: only then can a socket be bound to it."""
+    """Return whether this host has the IP address. The test is to bind a socket to it."""
     try:
         _bind(Place(ip, 0), socket.SOCK_DGRAM).close()
     except OSError:
@@ -162,23 +189,31 @@ def _is_local_address(ip: str) -> bool:
 
 
 def _wildcard_address() -> str:
+    """Return the IP address that makes a socket listen on every address of this host."""
     try:
         _bind(Place(ANY, 0), socket.SOCK_DGRAM).close()
-    except OSError:  # A kernel without IPv6.
+    except OSError:  # The kernel has no IPv6.
         return "0.0.0.0"
     return ANY
 
 
-# --- The UDP side of the HAD_LIST port: death notices and probes, in and out ---
+# --- The UDP port: death notices, Probes and their replies ---
 #
-# 1. Every datagram is decoded strictly. Invalid ones are counted and have no other effect.
-# 2. Nothing here waits. A datagram that cannot be sent now is lost, as datagrams may be.
+# 1. Every datagram is decoded strictly. An invalid datagram is counted in the metrics, and has no
+#    other effect.
+# 2. No function here waits. A datagram that cannot be sent at once is dropped, as UDP allows.
 
-# Names of the datagrams in metrics, in both directions.
+# The metrics use these names for the kinds of datagrams, in both directions.
 KINDS = {"probe": "Probe", "probe_reply": "ProbeReply", "released": "Released"}
 
 
 class Datagrams(asyncio.DatagramProtocol):
+    """A Datagrams object serves a member's UDP port.
+
+    It sends and receives the Probes that ask a silent leader whether it lives, and their replies.
+    It also receives the death notices that prove the end of a leader's scheduler.
+    """
+
     def __init__(
         self, rules: Rules, book: AddressBook, listener: StreamListener, metrics: Metrics
     ) -> None:
@@ -191,13 +226,15 @@ class Datagrams(asyncio.DatagramProtocol):
         self._transport: asyncio.DatagramTransport | None = None
 
     async def listen(self, sock: socket.socket) -> None:
-        """Serve a bound, non-blocking socket."""
+        """Begin to receive and send datagrams on `sock`, which must be bound and non-blocking."""
         loop = asyncio.get_running_loop()
         self._sock = sock
         self._transport, _ = await loop.create_datagram_endpoint(lambda: self, sock=sock)
 
     def follow(self, rules: Rules) -> None:
-        """The pool has other members."""
+        """Accept datagrams from the members in `rules`.
+        Call this when the pool's members change.
+        """
         self._rules = rules
 
     def close(self) -> None:
@@ -245,10 +282,15 @@ class Datagrams(asyncio.DatagramProtocol):
         self._listener.hear(event_of(heard))
 
     def error_received(self, exc: Exception) -> None:
-        """Ignore the error: a peer's port is closed, and its silence says the same."""
+        """Ignore an error of the UDP socket.
+
+        Such an error means that a peer's port is closed. The core learns that from the peer's
+        silence.
+        """
 
 
 def event_of(heard: death_notice.Datagram) -> DeathNotice | Received:
+    """Convert a received datagram into the event that the core handles."""
     if heard.kind == "released":
         return DeathNotice(DeathProof(Term(heard.term), Name(heard.leader), heard.secret))
     sender, sent_at = Name(heard.sender), Millis(heard.sent_at)

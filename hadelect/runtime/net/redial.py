@@ -1,4 +1,8 @@
-"""The dial loop of every connection: between HADs, between replication daemons, between the two."""
+"""This module retries a connection, with growing pauses.
+
+The loop is used between HADs, between replication daemons, and between a HAD and its replication
+daemon.
+"""
 
 import asyncio
 import random
@@ -6,11 +10,15 @@ from collections.abc import Awaitable, Callable
 
 from tenacity import AsyncRetrying, RetryCallState, retry_if_exception_type, wait_random_exponential
 
-FIRST_BACKOFF = 0.05  # Seconds.
+FIRST_BACKOFF = 0.05  # This is in seconds.
 
 
 def backoff(longest: float) -> Callable[[RetryCallState], float]:
-    """Pauses that grow up to so many seconds. They are random, so that not all dial at once."""
+    """Return a function that gives the pause before the next attempt, in seconds.
+
+    The pauses grow exponentially up to `longest`. They are random, so that the members do not all
+    dial at the same moment.
+    """
     return wait_random_exponential(multiplier=FIRST_BACKOFF, max=longest)
 
 
@@ -24,9 +32,14 @@ async def redial(
     pause: Callable[[RetryCallState], float],
     sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
 ) -> None:
-    """Call `connect` until it raises none of `failures`. It returns when its connection ends."""
+    """Call `connect` again and again, until it ends without raising one of `failures`.
+
+    `pause` gives the seconds to wait after each failure. `connect` should return when its
+    connection has ended. This function then sleeps briefly before it returns, so that a caller's
+    loop does not spin if connections end at once.
+    """
     retry = retry_if_exception_type(failures)
     async for attempt in AsyncRetrying(retry=retry, wait=pause, sleep=sleep):
         with attempt:
             await connect()
-    await sleep(random.uniform(0.01, FIRST_BACKOFF))  # noqa: S311 - a quick end is no busy loop.
+    await sleep(random.uniform(0.01, FIRST_BACKOFF))  # noqa: S311 - The pause is no secret.

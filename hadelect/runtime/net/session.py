@@ -1,5 +1,6 @@
-"""One stream between two members: the check of its Hello, its queue, reading and writing.
+"""This module handles one stream between two members.
 
+It checks the Hello message that begins the stream, queues outgoing messages, and reads and writes.
 peers.py decides when a stream begins and ends.
 """
 
@@ -32,7 +33,7 @@ from hadelect.runtime.telemetry.metrics import Metrics
 
 
 class StreamListener(Protocol):
-    """Takes the events and log lines that the streams produce."""
+    """A StreamListener receives the core's events and the log lines that come from the network."""
 
     def hear(self, event: Event) -> None: ...
     def note(self, text: str, *, warning: bool = False) -> None: ...
@@ -40,11 +41,15 @@ class StreamListener(Protocol):
 
 @dataclass(slots=True)
 class LocalMember:
-    """What every connection needs of this member. Only `Peers` changes it."""
+    """A LocalMember holds what every connection needs to know about this member.
+
+    Only the class `Peers` changes its fields.
+    """
 
     rules: Rules
     wire: Wire
-    hello: Callable[[], Hello]  # With the present role and the agreed configuration.
+    # `hello` returns this member's Hello, with its present role and the agreed configuration.
+    hello: Callable[[], Hello]
     connection_timeout: float
     tls: Credentials | None
     metrics: Metrics
@@ -53,19 +58,23 @@ class LocalMember:
     is_closing: bool = False
 
 
-# --- Whether a member that sends a Hello may take part; a refusal names both values ---
+# --- The handshake: may the sender of a Hello take part in the pool? ---
 #
-# 1. A Hello is refused only for the pool's safety (another identity, our own name, another
-#    protocol). The refused member still gets our Hello, so that it can tell its own operator
-#    the same.
-# 2. The core is told of each refusal if the peer is in HAD_LIST, otherwise once per reason.
+# 1. A Hello is refused only for the pool's safety, for example if it has another identity, our own
+#    name or another protocol. If a setting differs, the refusal names both values.
+# 2. A refused member still gets our Hello, so that it can show the reason to its own administrator.
+# 3. If the refused peer is in HAD_LIST, the core is told of each refusal. Otherwise the core is
+#    told once for each reason.
 
 CALLERS_KEPT = 64
 REFUSALS_KEPT = 256
 
 
 class HandshakeRefused(Exception):
-    """This peer must not take part; `sender` is the name it gave, `hello` its Hello."""
+    """HandshakeRefused is raised if a peer that begins a stream must not take part in the pool.
+
+    `sender` is the name that the peer gave. `hello` is the peer's Hello message, if it is known.
+    """
 
     def __init__(self, sender: Name, because: str, hello: Hello | None = None) -> None:
         super().__init__(because)
@@ -75,27 +84,37 @@ class HandshakeRefused(Exception):
 
 
 class TwinRefused(HandshakeRefused):
-    """A second machine calls under the name of a peer. That says nothing about the peer itself."""
+    """TwinRefused is raised if a second machine calls under the name of a peer.
+
+    Only the second machine is refused. The real peer may be connected and healthy.
+    """
 
 
 class Handshake:
-    """Checks the Hello that begins every stream, and reports refusals."""
+    """A Handshake checks the Hello message that begins every stream, and reports refused peers."""
 
     def __init__(self, local: LocalMember) -> None:
         self._local = local
-        self._callers: set[Name] = set()  # Refused, and not in HAD_LIST.
-        self._reported: dict[Name, str] = {}  # The last reason for each name that HAD_LIST lacks.
+        self._callers: set[Name] = set()  # These refused callers are not in HAD_LIST.
+        # `_reported` has the reason that was reported last for each name that HAD_LIST lacks.
+        self._reported: dict[Name, str] = {}
         self._report_seldom = RateLimited(self._report_unlisted)
 
     async def send_hello(self, stream: Any, *, double: bool = False) -> None:
-        """`double`: we hear another process of that peer's name. Raises StreamEnded."""
+        """Write this member's Hello message to `stream`. Raises StreamEnded.
+
+        `double` tells the receiver that we refuse it, because another process with its name is
+        already connected.
+        """
         hello = replace(self._local.hello(), double=double)
         await transport.write(stream, self._local.wire.encode(hello))
 
     def judge(self, opened: Opened, address: str) -> Hello:
-        """Return the Hello of a peer that may take part. Raises HandshakeRefused, ProtocolError.
+        """Check the first message of a stream,
+        and return it if its sender may take part in the pool.
 
-        `address`: where the stream comes from, or where we dialled.
+        Raises ProtocolError if the message is not a Hello, and HandshakeRefused if the sender must
+        not take part. `address` is the peer's address, which the reason for a refusal may name.
         """
         hello = opened.message
         if not isinstance(hello, Hello):
@@ -111,16 +130,22 @@ class Handshake:
         return hello
 
     def refuse_dialled(self, name: Name, error: HandshakeRefused) -> None:
-        """Report the refusal of the peer that we dialled as `name`.
+        """Report to the core that the peer which we dialled as `name` was refused.
 
-        It may give a name that HAD_LIST lacks: its own list may say localhost, ours 127.0.0.1. If
-        it also calls us, it belongs to this pool, is up, and might lead: it is reported as `name`.
+        The peer may call itself by a name that our HAD_LIST lacks: its list may say localhost where
+        ours says 127.0.0.1. If that peer also calls us, it belongs to this pool, is running, and
+        might lead. The refusal is then reported under `name`, so that the core takes the peer into
+        account.
         """
         is_ours = error.sender in self._callers
         self._report(HandshakeRefused(name, error.because, error.hello) if is_ours else error)
 
     def refuse_caller(self, error: HandshakeRefused) -> None:
-        """Report the refusal of a caller. Its own HAD_LIST names this member."""
+        """Report to the core that a peer which called us was refused.
+
+        The call shows that the caller's HAD_LIST names this member. So a caller that our own list
+        lacks is remembered for `refuse_dialled`.
+        """
         if len(self._callers) >= CALLERS_KEPT:
             self._callers.clear()
         if error.hello and not self._local.wire.knows(error.sender):
@@ -128,6 +153,9 @@ class Handshake:
         self._report(error)
 
     def _objection(self, opened: Opened, hello: Hello, address: str) -> str:
+        """Return why the sender of this Hello message must be refused,
+        or "" if there is no reason.
+        """
         sender = opened.sender
         if opened.protocol != PROTOCOL:
             return (
@@ -155,7 +183,8 @@ class Handshake:
             refused = PeerRefused(error.sender, error.because, error.hello, is_twin=is_twin)
             self._local.listener.hear(refused)
             return
-        if error.hello and error.hello.config:  # It may know that we belong to its pool.
+        # The agreed configuration in the Hello may show that we belong to the sender's pool.
+        if error.hello and error.hello.config:
             self._local.listener.hear(PeerRefused(error.sender, "", error.hello))
             if self._local.wire.knows(error.sender):
                 return
@@ -172,18 +201,20 @@ class Handshake:
 
 # --- The queue of messages to one peer ---
 #
-# A newer Alive replaces an older one that still waits, a newer Report an older Report. No
-# other message is ever dropped. If the queue is full, the peer does not read: its stream is
-# closed.
+# A newer Alive replaces an older Alive that still waits, and a newer Report replaces an older
+# Report. No other message is dropped while the stream is open. A full queue means that the peer
+# does not read, so its stream is closed.
 
 LIMIT = 256
 
 
 class Overflow(Exception):
-    """The peer does not read our messages."""
+    """Overflow is raised if the queue for a peer is full, because the peer does not read."""
 
 
 class Outbox:
+    """An Outbox is the queue of messages that wait to be sent to one peer."""
+
     def __init__(self) -> None:
         self._waiting: deque[Message] = deque()
         self._wanted: asyncio.Future[None] | None = None
@@ -192,7 +223,10 @@ class Outbox:
         return len(self._waiting)
 
     def put(self, message: Message) -> None:
-        """Raises Overflow."""
+        """Append a message to the queue. Raises Overflow if the queue is full.
+
+        An Alive or a Report replaces a waiting message of the same type.
+        """
         if isinstance(message, Alive | Report):
             self._drop_older(type(message))
         if len(self._waiting) >= LIMIT:
@@ -202,7 +236,9 @@ class Outbox:
             self._wanted.set_result(None)
 
     async def get(self) -> Message:
-        """Wait for the oldest message and take it. Only one reader is allowed."""
+        """Remove and return the oldest message, waiting for one if needed.
+        Only one task may wait.
+        """
         while not self._waiting:
             self._wanted = asyncio.get_running_loop().create_future()
             await self._wanted
@@ -216,18 +252,25 @@ class Outbox:
 
 # --- One stream between two members, from the first message after the Hellos to its end ---
 #
-# 1. Either side or `end` can end the stream. In every case `converse` returns the reason.
-# 2. An invalid message from the peer ends the stream and is counted; its error stays in this
-#    file.
+# 1. Either member can close the stream. In every case, `exchange_messages` returns the reason.
+# 2. An invalid message from the peer closes the stream, and is counted in the metrics. Its
+#    ProtocolError is not raised to the caller.
 
 FLUSH_SECONDS = 0.3
 
 
 class Session:
-    """A stream in use. It knows nothing about the peer."""
+    """A Session sends and receives the messages of one open stream.
+
+    It does not know which peer is at the other end.
+    """
 
     def __init__(self, stream: Any, wire: Wire, metrics: Metrics, *, is_dialled: bool) -> None:
-        """`is_dialled`: by this member. Then `stream` is gRPC's call, otherwise its context."""
+        """Wrap a stream on which both sides have sent their Hello message.
+
+        If this member dialled, `is_dialled` is true and `stream` is gRPC's call object. Otherwise
+        `stream` is the context of gRPC's server.
+        """
         self.is_dialled = is_dialled
         self._stream = stream
         self._wire = wire
@@ -240,11 +283,13 @@ class Session:
 
     @property
     def age(self) -> float:
-        """In seconds."""
+        """Return how many seconds ago this session began."""
         return asyncio.get_running_loop().time() - self._began
 
     def put(self, message: Message) -> None:
-        """Queue a message. If the peer does not read, the stream ends."""
+        """Queue a message for the peer. If the queue is full,
+        drop the message and close the stream.
+        """
         try:
             self._outbox.put(message)
             self._idle.clear()
@@ -253,15 +298,17 @@ class Session:
             self.end(f"it does not read: {overflow}")
 
     def end(self, because: str) -> None:
-        """End the stream at once."""
+        """Close the stream at once, without sending the queued messages.
+        `because` is the reason.
+        """
         if not self._ended.done():
             self._ended.set_result(because)
 
     async def finish(self) -> None:
-        """Send what is queued, for at most FLUSH_SECONDS, then end the stream.
+        """Send the queued messages for at most FLUSH_SECONDS, then close the stream.
 
-        The side that dialled waits for the peer to end it. If it just cancelled the call, messages
-        that the peer has not read yet could be lost.
+        The side that dialled waits for the peer to close the stream. If that side just cancelled
+        the call, messages that the peer has not read yet could be lost.
         """
         with contextlib.suppress(TimeoutError, *STREAM_ERRORS):
             async with asyncio.timeout(FLUSH_SECONDS):
@@ -272,7 +319,10 @@ class Session:
         self.end("finished")
 
     async def exchange_messages(self, hear: Callable[[Opened], None]) -> str:
-        """Read and write until the stream ends; return the reason. `hear` gets every envelope."""
+        """Receive and send messages until the stream ends, and return why it ended.
+
+        `hear` is called with each message that arrives.
+        """
         reader = asyncio.create_task(self._read_all(hear))
         writer = asyncio.create_task(self._write_all())
         try:
@@ -287,7 +337,12 @@ class Session:
         return self._reason_for_end(outcomes)
 
     def _reason_for_end(self, outcomes: Iterable[BaseException]) -> str:
-        """The first expected reason. Any other exception is our own bug and is raised."""
+        """Return why the stream ended, given the exceptions that ended its
+        reading and writing tasks.
+
+        The first ProtocolError or StreamEnded gives the reason. Any other exception, except a
+        cancellation, is a bug in hadelect and is raised again.
+        """
         words = ""
         for outcome in outcomes:
             if isinstance(outcome, ProtocolError):

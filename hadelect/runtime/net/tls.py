@@ -1,4 +1,7 @@
-"""This member's certificate: its files, whether members accept it, and how long it is valid."""
+"""This module loads this member's TLS certificate, and checks that other members will accept it.
+
+It also gives the certificate to gRPC, and warns before the certificate expires.
+"""
 
 import asyncio
 import os
@@ -28,26 +31,34 @@ from hadelect.supervisor.linux import memory_file
 
 NEVER = float("inf")
 DAY = 86_400
-WARNED = 14 * DAY  # Seconds before the end at which warnings begin.
+WARNED = 14 * DAY  # Warnings begin this many seconds before the certificate expires.
 
 
 class TlsError(Exception):
-    """A certificate or key cannot be used: one line with the remedy."""
+    """A TlsError says that a certificate or key cannot be used. Its text names the remedy."""
 
 
 @frozen_struct
 class KeyPair:
-    """The three files, as PEM, and the result of their check (`read_and_try`)."""
+    """A KeyPair holds a member's certificate, its private key and the authority's certificate,
+    as PEM.
+
+    `expires_at` is known only after `read_and_try` or `try_pair` has checked the certificate.
+    """
 
     cert: bytes
     key: bytes
     ca: bytes
-    expires_at: float = NEVER  # Seconds since 1970; members accept it until then.
+    expires_at: float = NEVER  # Members accept the certificate until then (seconds since 1970).
     warnings: tuple[str, ...] = ()
 
 
 def read(tls: TlsSpec) -> KeyPair:
-    """Read the files. Must not be called on the event loop. Raises TlsError."""
+    """Read the certificate, the key and the authority's certificate from their files.
+
+    Raises TlsError if a file cannot be read. Do not call this on the event loop, because the disk
+    may hang.
+    """
     try:
         cert, key, ca = (path.read_bytes() for path in (tls.cert, tls.key, tls.ca))
         warning = _world_readable_warning(tls.key)
@@ -59,7 +70,7 @@ def read(tls: TlsSpec) -> KeyPair:
 
 
 def _world_readable_warning(key: Path) -> str:
-    """Return a warning if every user can read the key; "" = only its user, or a group too."""
+    """Return a warning if every user of this machine can read the key file, or else ""."""
     mode = key.stat().st_mode
     if not (stat.S_ISREG(mode) and mode & stat.S_IROTH):
         return ""
@@ -70,7 +81,10 @@ def _world_readable_warning(key: Path) -> str:
 
 
 def expiry_warning(expires_at: float, now: float) -> str:
-    """A warning that the certificate ends soon; "" = there is time."""
+    """Return a warning if a certificate has expired or expires within 14 days, or else "".
+
+    Both arguments are in seconds since 1970.
+    """
     left = expires_at - now
     if left >= WARNED:
         return ""
@@ -85,29 +99,34 @@ def expiry_warning(expires_at: float, now: float) -> str:
 
 # --- gRPC connections with this certificate ---
 
-SWAP_SECONDS = 0.02  # The first new connection after a renewal waits so long.
+SWAP_SECONDS = 0.02  # The first new connection after a renewal waits this long.
 
 
 class Credentials:
-    """Mutual TLS: both sides show a certificate of the same authority.
+    """A Credentials object gives this member's certificate to gRPC servers and clients.
 
-    A new connection uses the newest certificate; existing streams keep the old one.
+    TLS is mutual: both sides show a certificate of the same authority. After `renew`, new
+    connections use the new certificate, and open streams go on with the old one.
     """
 
     def __init__(self, pair: KeyPair) -> None:
         self.renew(pair)
 
     def for_port(self) -> grpc.ServerCredentials:
-        """Credentials for one listening port.
+        """Return the gRPC credentials for one listening port. They pick up a renewed certificate.
 
-        When gRPC gets a new configuration it frees the old one, even if another thread is about to
-        begin a handshake with it: that handshake fails, or the process aborts (grpcio 1.86). So it
-        gets one only after a renewal, and only when those threads have had time to begin.
+        When gRPC gets a new configuration, it frees the old one, even if another thread is about to
+        begin a handshake with the old one. That handshake then fails, or the process aborts (grpcio
+        1.86). So gRPC gets a new configuration only after a renewal, and only after a pause of
+        SWAP_SECONDS, in which those threads can begin.
         """
         in_use = self._pair
 
         def renewed() -> grpc.ServerCertificateConfiguration | None:
-            """GRPC calls this before each handshake, and lets no other one begin meanwhile."""
+            """Return gRPC's configuration for a renewed certificate, or None if it is unchanged.
+
+            gRPC calls this before each handshake, and lets no other handshake begin meanwhile.
+            """
             nonlocal in_use
             if self._pair == in_use:
                 return None
@@ -140,9 +159,11 @@ def _configuration(pair: KeyPair) -> grpc.ServerCertificateConfiguration:
 
 
 def credentials(tls: TlsSpec | None, host: str, *, alone: bool = False) -> Credentials | None:
-    """Read and check the certificate at the start; None = no TLS. Raises TlsError.
+    """Read and check this member's certificate, and return it in the form that gRPC needs.
 
-    If there are other members, they expect a certificate for `host`.
+    Return None if `tls` is None, which means that TLS is off. The certificate must be valid for
+    `host`, because the other members expect that name. `alone` is true if this member has no peers.
+    Raises TlsError.
     """
     if tls is None:
         return None
@@ -150,22 +171,23 @@ def credentials(tls: TlsSpec | None, host: str, *, alone: bool = False) -> Crede
     return Credentials(read_and_try(tls, host, alone=alone))
 
 
-# --- Warns in good time before the certificate ends ---
+# --- Warnings before the certificate expires ---
 
 LOOK_SECONDS = 3600.0
 
 
 def ends_soon(tls: Credentials | None) -> str:
-    """The warning for `status`; "" = none."""
+    """Return a warning for `status` if the certificate has expired or expires soon, or else ""."""
     return expiry_warning(tls.expires_at, time.time()) if tls is not None else ""
 
 
 async def watch_expiry(
     tls: Credentials | None, warn: Callable[[str], None], pause_seconds: float = LOOK_SECONDS
 ) -> None:
-    """Warn when the certificate ends soon, until cancelled.
+    """Call `warn` whenever there is a new warning that the certificate expires, until cancelled.
 
-    It checks every hour, because somebody may set the wall clock forward.
+    Return at once if TLS is off. The function checks every `pause_seconds` instead of sleeping
+    until the date, because somebody may set the wall clock forward.
     """
     message = ""
     while tls is not None:
@@ -177,7 +199,11 @@ async def watch_expiry(
 
 
 def admits(names: AbstractSet[str], host: str) -> bool:
-    """Whether a certificate with these names is valid for this HAD_LIST host."""
+    """Return whether a certificate that lists these names is valid for `host`.
+
+    `host` is a name or an IP address from HAD_LIST. A name also matches a wildcard such as
+    `*.example.org`.
+    """
     if is_literal(host):
         address = ip_address(host)
         return any(is_literal(name) and ip_address(name) == address for name in names)
@@ -187,22 +213,27 @@ def admits(names: AbstractSet[str], host: str) -> bool:
 
 
 def expecting(host: str) -> list[tuple[str, Any]]:
-    """The certificate must name `host`. GRPC compares text: an address needs its shortest form."""
+    """Return the gRPC channel options that require the server's certificate to name `host`.
+
+    An IP address is put into its shortest form, because gRPC compares the names as text.
+    """
     name = str(ip_address(host)) if is_literal(host) else host
     return [("grpc.ssl_target_name_override", name)]
 
 
-# --- Tries a certificate before its use: at the start, at a reload, in `hadelect check config` ---
+# --- The test of a certificate: at the start, at a reload, and in `hadelect check config` ---
 #
-# 1. gRPC decides, because members talk through gRPC: a real handshake through a Unix socket,
-#    with this certificate on both sides. GRPC supports fewer kinds of keys than OpenSSL.
-# 2. OpenSSL is asked first, because it says precisely what is wrong; gRPC just closes the
+# 1. gRPC has the last word, because members talk through gRPC, and gRPC supports fewer kinds of
+#    keys than OpenSSL. The test is a real handshake through a Unix socket, with this certificate on
+#    both sides.
+# 2. OpenSSL is asked first, because it says precisely what is wrong. gRPC only closes the
 #    connection.
-# 3. A certificate is refused only for its own faults. If the machine is too busy to try it, or
-#    out of descriptors, that is a warning.
+# 3. A certificate is refused only for its own faults. If the machine is too busy for the test, or
+#    has no free file descriptors, the result is a warning.
 
 NOT_YET, _ENDED = 9, 10  # X509_V_ERR_CERT_NOT_YET_VALID, X509_V_ERR_CERT_HAS_EXPIRED
-PATIENCE_SECONDS = 5.0  # The check takes 10 ms; a reload reports after 10 s that it hangs.
+# The test usually takes 10 ms. This limit is below the 10 s after which a reload reports a hang.
+PATIENCE_SECONDS = 5.0
 KEYS = (
     "for members and authority use ECDSA keys on curve P-256 or P-384, or RSA keys (not Ed25519,"
     " P-521 or RSA-PSS)"
@@ -210,15 +241,20 @@ KEYS = (
 
 
 def read_and_try(tls: TlsSpec, host: str, *, alone: bool = False) -> KeyPair:
-    """Return the content of the files if members accept it for `host`. Raises TlsError.
+    """Read the TLS files, and return their content if other members would accept it for `host`.
 
-    `alone`: this member has no peers. In that case a key that only gRPC refuses is a warning.
+    Raises TlsError otherwise. `alone` is true if this member has no peers. A key that only gRPC
+    refuses then gives a warning instead of an error, provided that gRPC can open a port with it.
     """
     return try_pair(read(tls), host, alone=alone)
 
 
 def try_pair(pair: KeyPair, host: str, *, alone: bool = False) -> KeyPair:
-    """Do what `read_and_try` does, with a content that is in no file yet. Raises TlsError."""
+    """Check that other members would accept this certificate and key for `host`.
+
+    Return `pair` with its expiry time and any warnings filled in. Raises TlsError. `alone` is true
+    if this member has no peers, which turns some errors of gRPC into warnings.
+    """
     expires_at = _openssl_accepts(pair, host)
     doubt = _grpc_accepts(pair, host, alone=alone)
     warnings = (*pair.warnings, doubt) if doubt else pair.warnings
@@ -230,15 +266,23 @@ def try_pair(pair: KeyPair, host: str, *, alone: bool = False) -> KeyPair:
 
 @frozen_struct
 class _Failure:
+    """A _Failure says why a gRPC test call from this process to itself has failed."""
+
     why: str
-    has_port: bool = True  # Without one, even the only member of a pool cannot run.
+    # `has_port` is false if gRPC cannot even listen. Then not even a pool of one member can run.
+    has_port: bool = True
 
 
 def _grpc_accepts(pair: KeyPair, host: str, *, alone: bool) -> str:
-    """Return a warning; "" = the certificate works. Raises TlsError."""
+    """Test the certificate with a real gRPC handshake. Return "" if it works, or else a warning.
+
+    Raises TlsError if gRPC refuses the certificate. The result is only a warning if the test itself
+    could not run, or if this member has no peers (`alone`) and can at least open its port.
+    """
     try:
         failure = _call_fails(Credentials(pair), host)
-        if failure and _call_fails(None, host):  # It fails without TLS too.
+        # The call fails without TLS too, so the certificate is not at fault.
+        if failure and _call_fails(None, host):
             raise TimeoutError(failure.why)
     except TimeoutError as error:
         return (
@@ -257,7 +301,11 @@ def _grpc_accepts(pair: KeyPair, host: str, *, alone: bool) -> str:
 
 
 def _call_fails(tls: Credentials | None, host: str) -> _Failure | None:
-    """Call this process itself; None = it works. Raises TimeoutError."""
+    """Start a gRPC server in this process and call it, with TLS unless `tls` is None.
+
+    Return why the call failed, or None if it worked. Raises TimeoutError if the machine is too busy
+    for the test.
+    """
     address = f"unix-abstract:hadelect-{os.getpid()}-{secrets.token_hex(8)}"
     with ThreadPoolExecutor(1) as unused:  # No method is served: "unimplemented" is success.
         server = grpc.server(unused)
@@ -279,6 +327,10 @@ def _call_fails(tls: Credentials | None, host: str) -> _Failure | None:
 
 
 def _call(address: str, tls: Credentials | None, host: str) -> str:
+    """Make a gRPC test call to `address`. Return why it failed, or "" if the server was reached.
+
+    Raises TimeoutError if there is no answer in time.
+    """
     options = [*expecting(host), ("grpc.enable_http_proxy", 0)]
     with (
         grpc.insecure_channel(address, options)
@@ -301,7 +353,10 @@ def _call(address: str, tls: Credentials | None, host: str) -> str:
 
 
 def _openssl_accepts(pair: KeyPair, host: str) -> float:
-    """Return until when it is valid, in seconds since 1970. Raises TlsError."""
+    """Test the certificate with an OpenSSL handshake, and check that it is valid for `host`.
+
+    Return when the certificate expires, in seconds since 1970. Raises TlsError if a check fails.
+    """
     try:
         server, client = (
             _context(pair, ssl.PROTOCOL_TLS_SERVER),
@@ -323,8 +378,11 @@ def _openssl_accepts(pair: KeyPair, host: str) -> float:
 
 
 def _expires_at(shown: dict[str, Any], pair: KeyPair, client: ssl.SSLContext) -> float:
-    """The earliest end in the member's own chain, or the latest end among its authorities if that
-    comes first: an old authority may stay in the file for a while.
+    """Return when members stop accepting the certificate `shown`, in seconds since 1970.
+
+    That happens when any certificate of the member's own chain expires, or when the last of the
+    trusted authorities expires. Only the last authority matters, because an old authority may stay
+    in HAD_TLS_CA for a while.
     """
     chain = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     chain.load_verify_locations(cadata=_ascii(pair.cert))
@@ -350,8 +408,8 @@ def _context(pair: KeyPair, protocol: int) -> ssl.SSLContext:
         context.load_verify_locations(cadata=_ascii(pair.ca))
     except (ssl.SSLError, ValueError) as error:
         raise TlsError(
-            f"HAD_TLS_CA: it holds no certificate ({_error_text(error)}); install that of the authority"
-            " that signed the members'"
+            f"HAD_TLS_CA: it holds no certificate ({_error_text(error)}); install that of the"
+            " authority that signed the members'"
         ) from None
     with os.fdopen(memory_file("hadelect-tls"), "wb") as both:  # OpenSSL accepts only paths.
         both.write(pair.cert + b"\n" + pair.key)
@@ -367,12 +425,18 @@ def _context(pair: KeyPair, protocol: int) -> ssl.SSLContext:
 
 
 def _ascii(pem: bytes) -> str:
-    """Drop other characters: comments between certificates may hold anything."""
+    """Return the PEM data as text, without the bytes that are not ASCII.
+
+    Such bytes can occur in comments between the certificates.
+    """
     return pem.decode("ascii", "ignore")
 
 
 def _shake_hands(server: ssl.SSLContext, client: ssl.SSLContext) -> dict[str, Any]:
-    """Return the certificate that the client is shown. Raises ssl.SSLError."""
+    """Run a TLS handshake in memory, and return the server's certificate as the client sees it.
+
+    Raises ssl.SSLError if the handshake fails.
+    """
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     ends = [
         client.wrap_bio(to_client, to_server),

@@ -1,6 +1,7 @@
-"""How a member is reached: from its name to an address, then by gRPC with measured settings.
+"""This module resolves the names of members, and opens gRPC connections and servers.
 
-Both daemons use this file. It keeps nothing about a connection that is open: see peers.py.
+HAD and the replication daemon both use it. It stores nothing about open connections: see peers.py
+for those.
 """
 
 import asyncio
@@ -23,39 +24,44 @@ from hadelect.runtime.net.tls import Credentials, expecting
 from hadelect.runtime.net.wire import MAX_BYTES
 from hadelect.runtime.threads import in_a_daemon_thread
 
-# --- The addresses of the voters' names, found outside the event loop ---
+# --- Name resolution, outside the event loop ---
 #
-# 1. A resolver that hangs delays nobody. Each look-up has a thread of its own, at most one per
-#    host at a time, and callers wait only for a limited time.
-# 2. While a name cannot be resolved, its last known address stays in use. If there is one, the
-#    caller hardly waits.
-# 3. A name that was never resolved counts as a peer that is down, not as an error.
+# 1. A resolver that hangs delays nothing else. Each lookup has a thread of its own, there is at
+#    most one lookup per host at a time, and callers wait only for a limited time.
+# 2. While a name cannot be resolved, its last known address stays in use. A caller waits at most
+#    KNOWN_SECONDS for a name that has such an address.
+# 3. A name that was never resolved is treated like a peer that is down, not as an error.
 
-# Takes a host name, returns its addresses; raises OSError.
+# A Lookup takes a host name, and returns its IP addresses. It raises OSError.
 Lookup = Callable[[str], tuple[str, ...]]
-KNOWN_SECONDS = 0.05  # Seconds within which a working name server usually answers.
-AGAIN_SECONDS = 30.0  # How often all names are looked up again.
+KNOWN_SECONDS = 0.05  # A working name server usually answers within this time.
+AGAIN_SECONDS = 30.0  # All names are looked up again at this interval.
 
 
 class Unresolvable(Exception):
-    """No address is known for this name."""
+    """Unresolvable is raised if no IP address is known for a host name."""
 
 
 @frozen_struct
 class Endpoint:
+    """An Endpoint is the IP address and the port at which a peer listens."""
+
     ip: str
     port: int
 
     @property
     def target(self) -> str:
-        """The form for gRPC, with which it asks no resolver itself."""
+        """Return the endpoint as a gRPC target, in a form that makes gRPC skip name resolution."""
         if ":" in self.ip:
             return f"ipv6:[{self.ip}]:{self.port}"
         return f"ipv4:{self.ip}:{self.port}"
 
 
 def lookup(host: str) -> tuple[str, ...]:
-    """Ask the system's resolver. This may block for a long time. Raises OSError."""
+    """Return the IP addresses of `host`, as the system's resolver gives them.
+
+    This may block for a long time. Raises OSError.
+    """
     try:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except UnicodeError as error:  # A part of the name is too long.
@@ -64,13 +70,19 @@ def lookup(host: str) -> tuple[str, ...]:
 
 
 class Resolver:
+    """A Resolver looks host names up in threads, and remembers the last addresses of each name."""
+
     def __init__(self, look: Lookup = lookup) -> None:
         self._look = look
         self._known: dict[str, tuple[str, ...]] = {}
         self._running: dict[str, asyncio.Future[tuple[str, ...]]] = {}
 
     async def resolve(self, host: str, timeout: float) -> tuple[str, ...]:
-        """Return at least one address, within `timeout` seconds. Raises Unresolvable."""
+        """Return one or more IP addresses of `host`, within `timeout` seconds.
+
+        If the lookup fails or is slow, return the addresses that were found last. Raises
+        Unresolvable if there are none.
+        """
         if is_literal(host):
             return (host,)
         running = self._running.get(host) or self._begin(host)
@@ -105,7 +117,10 @@ class Resolver:
 
 
 class AddressBook:
-    """Knows the endpoint in use of every peer. Calls `changed` when addresses change."""
+    """An AddressBook knows the IP addresses of every peer, and which of them is in use.
+
+    It calls `changed` whenever a lookup finds other addresses than before.
+    """
 
     def __init__(
         self, peers: Iterable[Address], resolver: Resolver, changed: Callable[[], None]
@@ -117,13 +132,15 @@ class AddressBook:
         self._chosen: dict[Name, str] = {}
 
     def know(self, names: Iterable[Name]) -> None:
-        """The pool has these members: learn the addresses of new ones."""
+        """Add the members that the book lacks. A member's name gives its host and its port."""
         for name in names:
             if name not in self._peers:
                 self._peers[name] = values.address(name)
 
     def move(self, peers: Iterable[Address]) -> None:
-        """These peers are new, or listen elsewhere."""
+        """Add these peers. If a known peer has another host or port,
+        forget its old IP addresses.
+        """
         for peer in peers:
             name = Name(peer.name)
             if self._peers.get(name) != peer:
@@ -135,12 +152,17 @@ class AddressBook:
         return self._peers[name].host
 
     def endpoint(self, name: Name) -> Endpoint | None:
-        """None = no address is known yet."""
+        """Return the IP address and port in use for the peer,
+        or None if no address is known yet.
+        """
         ip = self._chosen.get(name)
         return Endpoint(ip, self._peers[name].port) if ip is not None else None
 
     def everywhere(self) -> list[Endpoint]:
-        """All known addresses of all peers, for messages that may be lost and need no answer."""
+        """Return every known IP address of every peer, each with its port.
+
+        This serves messages that may be lost and that need no answer.
+        """
         return [
             Endpoint(ip, self._peers[name].port)
             for name, choices in self._choices.items()
@@ -148,12 +170,16 @@ class AddressBook:
         ]
 
     def found(self, name: Name, ip: str) -> None:
-        """A peer has called from `ip`: use that address if it is one of the peer's."""
+        """Use `ip` for a peer that has just called from there,
+        if its host name resolves to `ip`.
+        """
         if ip in self._choices.get(name, ()):
             self._chosen[name] = ip
 
     async def refresh(self, name: Name, timeout: float) -> Endpoint:
-        """Look the name up again. Raises Unresolvable."""
+        """Look the peer's host name up again, and return the endpoint to dial.
+        Raises Unresolvable.
+        """
         choices = await self._resolver.resolve(self._peers[name].host, timeout)
         known = self._choices.get(name, ())
         self._choices[name] = choices
@@ -166,13 +192,17 @@ class AddressBook:
         return endpoint
 
     def unanswered(self, name: Name) -> None:
-        """The endpoint in use did not answer: use the peer's next address."""
+        """Switch to the peer's next IP address, because the address in use did not answer."""
         choices = self._choices.get(name, ())
         if len(choices) > 1:
             self._chosen[name] = choices[(choices.index(self._chosen[name]) + 1) % len(choices)]
 
     async def keep(self) -> None:
-        """Look all peers up at the start, even those that dial us; then every AGAIN_SECONDS."""
+        """Look up the addresses of all peers at once, and then every AGAIN_SECONDS,
+        until cancelled.
+
+        This includes the peers that dial us, whose names no dial of ours would look up.
+        """
         await self._refresh_all(list(self._peers))
         while True:
             await asyncio.sleep(AGAIN_SECONDS)
@@ -190,9 +220,11 @@ class AddressBook:
 
 Options = list[tuple[str, Any]]
 
-# Every ping wakes an idle machine and several of its gRPC threads.
-CLEAN_UP_MS = 20_000  # Heartbeats detect silence; keepalive only ends forgotten connections.
-PROBES = "grpc.http2.bdp_probe"  # Pings that measure the size of the windows.
+# gRPC's keepalive pings are rare, because every ping wakes an idle machine and several of its gRPC
+# threads.
+CLEAN_UP_MS = 20_000  # They only end forgotten connections. Heartbeats detect a silent peer.
+# This option controls the pings with which gRPC sizes its flow-control windows.
+PROBES = "grpc.http2.bdp_probe"
 
 
 def server_options() -> Options:
@@ -226,7 +258,7 @@ def channel_options(heartbeat_ms: int, lease_ms: int, longest: int = MAX_BYTES) 
 def dial(
     endpoint: Endpoint, host: str, options: Options, tls: Credentials | None
 ) -> grpc.aio.Channel:
-    """Open a new connection to one member. With TLS its certificate must name `host`."""
+    """Open a new gRPC channel to a member. With TLS, the member's certificate must name `host`."""
     if tls is None:
         return grpc.aio.insecure_channel(endpoint.target, options=options)
     return grpc.aio.secure_channel(
@@ -235,7 +267,10 @@ def dial(
 
 
 def certified_names(auth_context: Any) -> frozenset[str]:
-    """The names in a caller's certificate, in lower case; empty = the caller showed none."""
+    """Return the host names in a caller's TLS certificate, in lower case.
+
+    The set is empty if the caller showed no certificate.
+    """
     found = auth_context.get("x509_subject_alternative_name") or auth_context.get(
         "x509_common_name", ()
     )
@@ -243,7 +278,7 @@ def certified_names(auth_context: Any) -> frozenset[str]:
 
 
 def caller(context: Any) -> str:
-    """The address that a call comes from, without its port; "" = the Unix socket."""
+    """Return the IP address from which a gRPC call comes, or "" if it uses the Unix socket."""
     kind, _, address = str(context.peer()).partition(":")
     if kind not in {"ipv4", "ipv6"}:
         return ""
@@ -251,7 +286,7 @@ def caller(context: Any) -> str:
     return found.removeprefix("::ffff:")
 
 
-# --- Either side of a stream of bytes ---
+# --- Reading and writing a gRPC stream of bytes, as its client or as its server ---
 
 # gRPC raises these when a stream has ended, for whatever reason.
 STREAM_ERRORS = (
@@ -263,20 +298,23 @@ STREAM_ERRORS = (
 
 
 class StreamEnded(Exception):
-    """The other side ended the stream, or the connection is gone."""
+    """StreamEnded is raised if the peer has closed a gRPC stream,
+    or if the connection has failed.
+    """
 
     def __init__(self, cause: BaseException | str) -> None:
         super().__init__(cause if isinstance(cause, str) else reason(cause))
         details = (cause.details() or "") if isinstance(cause, grpc.aio.AioRpcError) else ""
-        self.refused = "refused" in details.lower()  # Nobody listens there.
+        self.refused = "refused" in details.lower()  # Nothing listens at the peer's port.
+        # `by_tls` is true if the failure may come from TLS settings that differ.
         self.by_tls = "handshake failed" in details or _hung_up(details)
 
 
 def reason(error: BaseException) -> str:
-    """Why a stream or a call failed, in few words for an administrator."""
+    """Return why a gRPC stream or call failed, in a few words for an administrator."""
     if isinstance(error, grpc.aio.AioRpcError):
         details = error.details() or ""
-        if "Internal error from Core" in details:  # gRPC's own text.
+        if "Internal error from Core" in details:  # This text comes from gRPC.
             return "the connection broke"
         if error.code() is grpc.StatusCode.UNAVAILABLE and details:
             return _short_cause(details)
@@ -285,8 +323,11 @@ def reason(error: BaseException) -> str:
 
 
 def _short_cause(details: str) -> str:
-    """The cause at the end of gRPC's long text, such as "…: Connection refused". Only this text
-    shows a TLS failure: status and metadata are the same for all. test_tls.py checks real texts.
+    """Return a short reason for a failed connection, given gRPC's long error text.
+
+    gRPC puts the cause at the end, as in "…: Connection refused". Only this text reveals a TLS
+    failure, because the status and the metadata are the same for all failures. test_tls.py checks
+    this function against gRPC's real texts.
     """
     cause = _cause_in(details)
     if "handshake failed" in details:
@@ -305,7 +346,7 @@ def _hung_up(details: str) -> bool:
 
 
 async def read(stream: Any) -> bytes:
-    """Raises StreamEnded."""
+    """Return the bytes of the next message on a gRPC stream. Raises StreamEnded if it has ended."""
     try:
         data = await stream.read()
     except STREAM_ERRORS as error:
@@ -316,31 +357,38 @@ async def read(stream: Any) -> bytes:
 
 
 async def write(stream: Any, data: bytes) -> None:
-    """Raises StreamEnded."""
+    """Send `data` as one message on a gRPC stream. Raises StreamEnded if the stream has ended."""
     try:
         await stream.write(data)
     except STREAM_ERRORS as error:
         raise StreamEnded(error) from None
 
 
-# --- Callers that have not sent a Hello yet: silent ones must not block others ---
+# --- A limit for callers that have not sent their Hello yet ---
 
 AT_ONCE = 64
-OF_ONE_ADDRESS = 16  # Enough for a whole pool on one host, twice.
+OF_ONE_ADDRESS = 16  # This is twice what a whole pool on one host needs.
 
 
 class HandshakeLimit:
-    """Limits the number of callers that wait, in all and per address.
+    """A HandshakeLimit limits how many callers may be in their handshake at the same time.
 
-    One too many replaces the caller that has waited longest, of that address or of all.
+    There is one limit for each IP address, and one for all callers together. When a new caller
+    exceeds a limit, the caller that has waited longest under that limit is dropped. So callers that
+    send nothing cannot block the others.
     """
 
     def __init__(self) -> None:
-        self._waiting: dict[asyncio.Timeout, str] = {}  # The oldest first.
+        self._waiting: dict[asyncio.Timeout, str] = {}  # The oldest caller comes first.
 
     @contextlib.asynccontextmanager
     async def within(self, seconds: float, address: str) -> AsyncIterator[None]:
-        """Limit one exchange of Hellos. Raises TimeoutError: too slow, or its place was needed."""
+        """Give the caller from `address` at most `seconds` for the handshake in
+        the `async with` block.
+
+        Raises TimeoutError if the time is over, or if the caller is dropped to make room for a
+        newer one.
+        """
         async with asyncio.timeout(seconds) as limit:
             same = [other for other, its in self._waiting.items() if its == address]
             if len(same) >= OF_ONE_ADDRESS:
@@ -367,12 +415,16 @@ Refused = Callable[[], None]
 
 
 def strict_server(options: Options, refused: Refused) -> grpc.aio.Server:
-    """`refused` is called for each unknown method and each invalid request."""
+    """Return a gRPC server that rejects invalid requests without printing a traceback.
+
+    `refused` is called for each call of an unknown method, and for each request that cannot be
+    decoded.
+    """
     return grpc.aio.server(options=options, interceptors=(Strict(refused),))
 
 
 class Strict(grpc.aio.ServerInterceptor):
-    """Sees every call before its method does."""
+    """Strict is a gRPC interceptor that rejects unknown methods and undecodable requests."""
 
     def __init__(self, refused: Refused) -> None:
         self._refused = refused

@@ -1,13 +1,17 @@
-"""Turns the core's messages into bytes and back. Everything that a peer sends is checked here.
+"""This module converts the core's messages to bytes and back, and checks all that a peer sends.
 
-`put_x` makes protobuf of a value, `take_x` makes a value of protobuf.
+A function `put_x` converts a value of the core into protobuf. A function `take_x` checks protobuf
+and converts it into a value of the core. Each message travels in an envelope, which names the pool
+and the sender.
 
-1. Bytes that are not a valid message raise ProtocolError with the reason, and never end this
+1. Bytes that are not a valid message raise ProtocolError with the reason. They never crash this
    process.
-2. Numbers, enums, lengths and names are checked here, so that the core can rely on them. A name
-   may be unknown, because members learn of a new list one after the other; the core ignores it.
-3. Members are upgraded one by one, so a later version does no harm. Unknown fields are ignored,
-   an unknown message raises Unheard, an unknown value counts as the one that allows least.
+2. Numbers, enums, lengths and names are checked here, so that the core can rely on them. A message
+   may name an unknown member, because members learn of a new list one after the other. The core
+   ignores such a name.
+3. Members are upgraded one by one, so messages from a later release must do no harm. An unknown
+   field is ignored. An unknown message raises UnknownMessage. An unknown enum value is read as the
+   known value that allows the least.
 """
 
 import hashlib
@@ -46,17 +50,22 @@ from hadelect.pb import election_pb2 as pb
 from hadelect.pb import replication_pb2
 from hadelect.pb.control_pb2 import Hold as Held
 
-# This number stays 1 as long as members of release 438c4c2 must be upgraded one by one: that
-# release refuses any other number. It ignores unknown fields and messages, and takes an unknown
-# value for the one that allows least. Only Hello is different: it comes first and keeps its fields.
-# A feature that needs more is used only with peers that announce it in a new field of their Hello.
+# PROTOCOL stays 1 as long as members of release 438c4c2 must be upgraded one by one, because that
+# release refuses any other number. That release ignores unknown fields and messages, and reads an
+# unknown enum value as the value that allows the least. The Hello is the exception: it comes first
+# on a stream, and keeps its fields. A feature that needs more from a peer is used only with peers
+# that announce the feature in a new field of their Hello.
 PROTOCOL = 1
-MAX_BYTES = 64 * 1024  # Of one envelope; enough for 64 names of 255 characters, four times.
+# One envelope may be this large. That is four times the room for 64 names of 255 characters.
+MAX_BYTES = 64 * 1024
 
 
 @frozen_struct
 class Opened:
-    """A well-formed envelope. Whether its sender may take part is checked elsewhere."""
+    """An Opened is a decoded and well-formed message from a peer, with the fields of its envelope.
+
+    The handshake in session.py checks whether the sender may take part in the pool.
+    """
 
     pool: str
     sender: Name
@@ -68,7 +77,7 @@ class Opened:
 
 
 def identity_digest(identity: Identity) -> str:
-    """Sixteen hexadecimal digits, which are equal if the members' identities are equal."""
+    """Return a hash of the settings that all members must share, as 16 hexadecimal digits."""
     parts = (
         identity.pool,
         *identity.members,
@@ -82,9 +91,10 @@ def identity_digest(identity: Identity) -> str:
 
 
 class Wire:
-    """Writes and reads the envelopes of one member.
+    """A Wire encodes the messages that this member sends, and decodes those that it receives.
 
-    `identity` stays as it was at the start: the first release wants equal lists in it.
+    `identity` keeps the lists of members that it had at the start, even if the pool changes them.
+    The reason is that hadelect's first release requires these lists to be equal.
     """
 
     def __init__(self, me: Name, identity: Identity, config_digest: str) -> None:
@@ -97,25 +107,32 @@ class Wire:
         self._last: tuple[core.Message, bytes] | None = None
 
     def knows(self, sender: Name) -> bool:
-        """Whether this member belongs to the pool."""
+        """Return whether `sender` is one of the members whose messages this member accepts."""
         return sender in self._peers
 
     def follow(self, rules: Rules) -> None:
-        """The pool has other members."""
+        """Accept messages from the peers in `rules`. Call this when the pool's members change."""
         self._peers = frozenset(rules.others)
 
     def reloaded(self, config_digest: str) -> None:
-        """Put the digest of the new configuration into every envelope from now on."""
+        """Put the digest of a reloaded configuration into every message that is sent afterwards."""
         self._config_digest = config_digest
         self._last = None
 
     def tell_of_file(self, differs: str) -> None:
-        """Say in every envelope from now on how our file differs from what the pool agreed on."""
+        """Add the text `differs` to every message that is sent afterwards.
+
+        The text says how this member's configuration file differs from the lists and the lease that
+        the pool has agreed on.
+        """
         self._file_differs = differs[:MAX_WORDS]
         self._last = None
 
     def encode(self, message: core.Message) -> bytes:
-        """Encode a message. The last result is kept, as one message often goes to several peers."""
+        """Return the message as bytes, in an envelope that names this member as its sender.
+
+        The last result is cached, because one message often goes to several peers.
+        """
         if self._last is not None and self._last[0] is message:
             return self._last[1]
         envelope = pb.Envelope(
@@ -132,9 +149,10 @@ class Wire:
         return data
 
     def decode(self, data: bytes) -> Opened:
-        """Decode and check an envelope. Raises ProtocolError.
+        """Decode and check the bytes of one message from a peer.
+        Raises ProtocolError if they are invalid.
 
-        Only a Hello may come from somebody who is no member.
+        A sender that is not a member of the pool may send only a Hello.
         """
         if len(data) > MAX_BYTES:
             raise ProtocolError(f"{len(data)} bytes, at most {MAX_BYTES} are allowed")
@@ -162,35 +180,42 @@ class Wire:
             raise ProtocolError("another pool than in its Hello")
 
 
-# --- Limits of texts and numbers; the replication daemon uses them, too ---
+# --- Limits for texts and numbers. The replication daemon uses them, too. ---
 
-MAX_TEXT = 255  # Characters of a name, a pool, a version.
-MAX_WORDS = 2000  # Characters of a reason.
-MAX_NUMBER = int(MAX_TERM)  # Of a term, or of milliseconds.
+MAX_TEXT = 255  # A name, a pool's name or a version may have this many characters.
+MAX_WORDS = 2000  # A free text, such as a reason, may have this many characters.
+MAX_NUMBER = int(MAX_TERM)  # This is the highest term, and the highest count of milliseconds.
 MAX_FACTS = 32
-LATEST_TIME = 2**33  # In seconds since 1970.
+LATEST_TIME = 2**33  # This is in seconds since 1970.
 
 HEX_256 = re.compile(r"[0-9a-f]{64}")
 MACHINE = re.compile(r"[0-9a-f]{0,16}")
 
 
 class ProtocolError(Exception):
-    """A peer sent something invalid: refuse it, count it, say why."""
+    """A ProtocolError is raised if a peer has sent invalid data. Its text says what is wrong."""
 
 
 def bounded(number: int, what: str, most: int) -> int:
+    """Return `number`, or raise ProtocolError about the field `what` if it exceeds `most`."""
     if number > most:
         raise ProtocolError(f"{what}: {number} is more than {most}")
     return number
 
 
 def digits(secret: str, what: str) -> str:
+    """Return `secret` if it is empty or 64 hexadecimal digits. Raises ProtocolError otherwise."""
     if secret and not HEX_256.fullmatch(secret):
         raise ProtocolError(f"{what}: 64 hexadecimal digits are needed")
     return secret
 
 
 def text(value: str, what: str, least: int = 1) -> str:
+    """Return a short text from a peer, such as a name, after checking it.
+
+    Raises ProtocolError about the field `what` unless the text has `least` to MAX_TEXT characters,
+    all of them printable.
+    """
     if not least <= len(value) <= MAX_TEXT:
         raise ProtocolError(f"{what}: {len(value)} characters, {least} to {MAX_TEXT} are allowed")
     if not value.isprintable():
@@ -199,15 +224,20 @@ def text(value: str, what: str, least: int = 1) -> str:
 
 
 def words(value: str, what: str) -> str:
-    """Check a reason. Unprintable characters become escapes, so that nobody can forge log lines."""
+    """Return a free text from a peer, such as a reason, with unprintable characters escaped.
+
+    The escapes keep a peer from forging log lines. Raises ProtocolError about the field `what` if
+    the text has more than MAX_WORDS characters.
+    """
     if len(value) > MAX_WORDS:
         raise ProtocolError(f"{what}: {len(value)} characters, at most {MAX_WORDS} are allowed")
     return printable(value)[:MAX_WORDS]
 
 
-# --- Turns a member's copy of the state (`Replica`) into protobuf and back ---
+# --- A member's report on its copy of the state (`Replica`), to protobuf and back ---
 #
-# Members send it in standings and votes, and a replication daemon sends it to its HAD.
+# Members send this report in their peer state and in their votes. A replication daemon sends it to
+# its HAD.
 
 MAX_PEERS = 255
 # Every heartbeat carries the warnings. Together they take a tenth of MAX_BYTES at most.
@@ -236,7 +266,12 @@ def put_replica(replica: Replica) -> replication_pb2.Replica:
 
 
 def fit_warnings(warnings: Sequence[str]) -> tuple[str, ...]:
-    """Cut them to the limits. Too many are no error: a warning must never end a stream."""
+    """Return at most MAX_WARNINGS of the warnings,
+    each made printable and cut to MAX_WARNING_BYTES.
+
+    If there are too many, the last entry says how many were left out. This function raises no
+    error, because a warning must never close a stream.
+    """
     if len(warnings) > MAX_WARNINGS:
         shown = warnings[: MAX_WARNINGS - 1]
         more = f"{len(warnings) - len(shown)} more warnings are shown when these are mended"
@@ -245,7 +280,10 @@ def fit_warnings(warnings: Sequence[str]) -> tuple[str, ...]:
 
 
 def _shortened(warning: str) -> str:
-    """Cut out the middle: the cause is at the beginning, and the remedy at the end."""
+    """Return the warning, without its middle if it is longer than MAX_WARNING_BYTES.
+
+    The beginning and the end stay, because they hold the cause and the remedy.
+    """
     data, gap = warning.encode(), " … ".encode()
     if len(data) <= MAX_WARNING_BYTES:
         return warning
@@ -262,7 +300,7 @@ def put_version(version: Version | None) -> replication_pb2.Version | None:
 
 
 def take_replica(message: replication_pb2.Replica) -> Replica:
-    """Raises ProtocolError."""
+    """Convert a peer's report on its copy of the state from protobuf. Raises ProtocolError."""
     bounded(len(message.unreachable), "unreachable", MAX_PEERS)
     is_fetching = message.HasField("fetched_percent")
     return Replica(
@@ -291,7 +329,11 @@ def put_mark(mark: StateMark | None) -> replication_pb2.StateMark | None:
 
 
 def mark_within(within: pb.Standing | pb.Vote | replication_pb2.Told) -> StateMark | None:
-    """Return None if the sender runs an earlier release. Raises ProtocolError."""
+    """Return the state mark in a message: in which term, and on which state,
+    a scheduler last started.
+
+    Return None if the message has no mark, as from an earlier release. Raises ProtocolError.
+    """
     if not within.HasField("mark"):
         return None
     mark = within.mark
@@ -300,14 +342,17 @@ def mark_within(within: pb.Standing | pb.Vote | replication_pb2.Told) -> StateMa
 
 
 def take_state_id(state_id: str) -> str:
-    """Check it, because it becomes part of a file's name in mode lock. Raises ProtocolError."""
+    """Return a peer's id for the scheduler's state, or raise ProtocolError if the id is malformed.
+
+    The check is needed because the id becomes part of a file name in mode lock.
+    """
     if not is_state_id(state_id):
         raise ProtocolError("the id of a state is not 16 hexadecimal digits")
     return state_id
 
 
 def take_version(message: replication_pb2.Version) -> Version:
-    """Raises ProtocolError."""
+    """Convert a version of the scheduler's state from protobuf. Raises ProtocolError."""
     if not message.digest or not message.sequence:
         raise ProtocolError("version: sequence and digest are needed")
     return Version(
@@ -326,7 +371,7 @@ REFUSAL_NAMES = {refusal: f"REFUSAL_{refusal.name}" for refusal in VoteDenial}
 
 
 def put(envelope: pb.Envelope, message: core.Message) -> None:
-    """Fill the envelope's one message."""
+    """Convert `message` to protobuf, and store it in the envelope's field for its type."""
     match message:
         case core.Hello():
             envelope.hello.CopyFrom(put_hello(message))
@@ -380,6 +425,7 @@ def put(envelope: pb.Envelope, message: core.Message) -> None:
 def put_short(
     envelope: pb.Envelope, message: core.AskHandover | core.Goodbye | core.Probe | core.ProbeReply
 ) -> None:
+    """Store one of the four small messages in the envelope's field for its type."""
     match message:
         case core.AskHandover(term, because):
             envelope.ask_handover.CopyFrom(pb.AskHandover(term=term, because=put_words(because)))
@@ -542,7 +588,11 @@ def put_peer_state(peer_state: core.PeerState) -> pb.Standing:
 
 
 def put_service(report: core.ServiceReport) -> pb.ServiceReport:
-    """Its faults travel with the other faults of the member."""
+    """Convert a member's report on whether users are served to protobuf.
+
+    The report's faults are left out, because the peer state carries them with the member's other
+    faults.
+    """
     return pb.ServiceReport(
         unserved=put_words(report.unserved),
         term=report.term,
@@ -557,7 +607,11 @@ def put_facts(facts: core.Facts) -> list[pb.ServiceFact]:
 
 
 def put_words(text: str) -> str:
-    """Show bytes of a file name that are not UTF-8 as escapes; protobuf would refuse them."""
+    """Return free text in a form that protobuf and the receiver accept,
+    cut to MAX_WORDS characters.
+
+    Bytes of a file name that are not UTF-8 become escapes, because protobuf would refuse them.
+    """
     return text.encode("utf-8", "backslashreplace").decode()[:MAX_WORDS]
 
 
@@ -569,12 +623,13 @@ EnumValue = TypeVar("EnumValue", Role, Arbitration, ControlleeState, VoteDenial)
 
 
 class UnknownMessage(ProtocolError):
-    """A message of a later version: ignore it."""
+    """UnknownMessage is raised for a type of message that only a later release knows. Ignore it."""
 
 
 def enum_by_number(
     prefix: str, numbers: Iterable[tuple[str, int]], kind: type[EnumValue]
 ) -> dict[int, EnumValue]:
+    """Return a map from the numbers of a protobuf enum to the values of the core's enum `kind`."""
     known = {f"{prefix}_{member.name}": member for member in kind}
     return {number: known[name] for name, number in numbers if name in known}
 
@@ -586,7 +641,9 @@ REFUSALS = enum_by_number("REFUSAL", pb.Refusal.items(), VoteDenial)
 
 
 def take(envelope: pb.Envelope) -> core.Message:
-    """Decode the message in an envelope. Raises ProtocolError."""
+    """Check the message in a protobuf envelope, and return it for the core.
+    Raises ProtocolError.
+    """
     match envelope.WhichOneof("message"):
         case "hello":
             return take_hello(envelope.hello)
@@ -625,6 +682,11 @@ def take(envelope: pb.Envelope) -> core.Message:
 
 
 def take_short(envelope: pb.Envelope) -> core.Message:
+    """Convert the types of messages that `take` does not handle itself, and return the message.
+
+    Raises UnknownMessage if this release does not know the type, and ProtocolError if a field is
+    invalid.
+    """
     match envelope.WhichOneof("message"):
         case "ask_handover":
             asked = envelope.ask_handover
@@ -681,14 +743,22 @@ def take_hello(message: pb.Hello) -> core.Hello:
 
 
 def take_machine(machine: str) -> str:
-    """Check it, because it may be written into the record, which has little room."""
+    """Return a peer's machine id. Raises ProtocolError unless it is at most 16 hexadecimal digits.
+
+    The id may be written into this member's record on disk, which has little room.
+    """
     if not MACHINE.fullmatch(machine):
         raise ProtocolError("machine: at most 16 hexadecimal digits are allowed")
     return machine
 
 
 def take_daemon(address: str) -> str:
-    """HOST:PORT; "" also for what a later version may write there: an election needs no copies."""
+    """Return the address of a peer's replication daemon as HOST:PORT,
+    or "" if it is not in that form.
+
+    A later release may send another form. That is no error, because an election works without
+    replication.
+    """
     try:
         return values.address(text(address, "replication", least=0)).name
     except Refused:
@@ -736,7 +806,10 @@ def take_hold(message: Held) -> Hold:
 
 
 def take_config_id(message: pb.ConfigId) -> ConfigId:
-    """An absent one is NO_CONFIG."""
+    """Return the term and the number that identify an agreed configuration.
+
+    An absent field gives NO_CONFIG.
+    """
     return term(message.term), bounded(message.number, "number of the config", MAX_NUMBER)
 
 
@@ -812,6 +885,9 @@ WithPeerState = (
 
 
 def take_peer_state(within: WithPeerState) -> core.PeerState:
+    """Return the sender's report about itself from a message.
+    Raises ProtocolError if it has none.
+    """
     if not within.HasField("standing"):
         raise ProtocolError("standing: missing")
     return peer_state_in(within.standing.SerializeToString())
@@ -819,9 +895,13 @@ def take_peer_state(within: WithPeerState) -> core.PeerState:
 
 @lru_cache(maxsize=TERM_STRIDE)
 def peer_state_in(data: bytes) -> core.PeerState:
-    """Decode a peer's state. The result is cached, as a peer mostly repeats itself."""
+    """Decode and check a peer's report about itself from its protobuf bytes. Raises ProtocolError.
+
+    The result is cached, because a peer mostly repeats its last report.
+    """
     peer_state = pb.Standing.FromString(data)
-    if len(peer_state.hears) > 2 * TERM_STRIDE:  # The members of two lists, during a change.
+    # During a change of the members, a peer may name the members of two lists.
+    if len(peer_state.hears) > 2 * TERM_STRIDE:
         raise ProtocolError(
             f"hears: {len(peer_state.hears)} names, at most {2 * TERM_STRIDE} can be"
         )
@@ -883,7 +963,11 @@ def take_facts(facts: Sequence[pb.ServiceFact]) -> core.Facts:
 
 
 def replica_within(within: pb.Standing | pb.Vote) -> Replica | None:
-    """None if the member replicates nothing or has an older version."""
+    """Return the sender's report on its copy of the scheduler's state.
+
+    Return None if the message has no such report, because the sender replicates nothing or runs an
+    earlier release.
+    """
     return take_replica(within.replica) if within.HasField("replica") else None
 
 
@@ -927,7 +1011,11 @@ def refusal_of(number: int) -> VoteDenial:
 def take_enum(
     known: dict[int, EnumValue], number: int, what: str, later: EnumValue | None = None
 ) -> EnumValue:
-    """`later` stands for values of a later version; None = such a value is an error."""
+    """Return the enum value that `known` has for a number from protobuf.
+
+    A number that only a later release knows gives `later`. Raises ProtocolError about the field
+    `what` if `later` is None in that case, or if the field is not set.
+    """
     member = known.get(number, later if number else None)
     if member is None:
         raise ProtocolError(f"{what}: {number} is none that this version knows")

@@ -1,8 +1,11 @@
-"""Runs the module's steps around a start and a stop of the scheduler, and its probe.
+"""This module runs the scheduler-specific steps around each start and stop, and the built-in probe.
 
-To the core these steps are a part of the hooks. The administrator's own hook runs first before a
-start or stop, and last after a stop. So it may mount the state, and it can still ask the scheduler.
-A step that fails or hangs is a warning, and never a veto.
+The steps are methods of the scheduler's module (a `Service`). To the core, they are a part of the
+hooks. Before a start or a stop, the administrator's own hook runs first. So that hook can mount the
+state before a start, and can still query the scheduler before a stop. After a stop, the
+administrator's hook runs last.
+
+A step that fails or hangs causes a warning. It never prevents the start or the stop.
 """
 
 import asyncio
@@ -29,35 +32,48 @@ from hadelect.schedulers.service import Answer, Counter, LostJob, Service, Start
 T = TypeVar("T")
 STEP_SECONDS = 10.0
 SHUT_DOWN_SECONDS = 10.0  # SIGTERM follows after this time, if the scheduler has not obeyed.
-RETRY_SECONDS = 0.3  # Between two attempts to shut the scheduler down.
+RETRY_SECONDS = 0.3  # Two attempts to shut the scheduler down are this far apart.
 CRASHES = (Cause.SILENCE, Cause.NOTICE)
 FILE_TIME_SLACK = 0.05  # A file's time comes from a clock that may be one tick behind.
-ENDING_SECONDS = 3.0  # A scheduler that shuts down ends this soon after its last save.
-FAILED_START_SECONDS = 5.0  # A longer run may have served others, although it never answered us.
-HISTORY_SECONDS = 0.2  # The history is written by a thread of its own.
-LONGEST_TEXT = 300  # Of a user's name or directory in the history.
+ENDING_SECONDS = 3.0  # A scheduler that shuts down exits this soon after its last save.
+# A scheduler that exits within this time, and has never answered us, has failed to start. A
+# scheduler that ran longer may have served users, although it never answered us.
+FAILED_START_SECONDS = 5.0
+# The history's own thread gets this long to write the lost jobs before the file is flushed.
+HISTORY_SECONDS = 0.2
+LONGEST_TEXT = 300  # A lost job's user, directory and script are cut to this length.
 
 
 class Supervisor(Protocol):
+    """A Supervisor is what ServiceActions needs of the process that starts the scheduler."""
+
     prelude: tuple[str, ...]  # The next start runs this command first.
-    has_exited_cleanly: bool  # The last run has ended by itself, with exit code 0.
+    has_exited_cleanly: bool  # The last scheduler has exited by itself, with exit code 0.
 
     @property
     def actions(self) -> ActionPort: ...
 
 
 async def call(work: Callable[[], T], seconds: float | None = STEP_SECONDS) -> T | Exception:
-    """Run a method of the module in a thread. Return its error: it must not end the daemon."""
+    """Run `work` in a thread, and return its result. If `work` raises,
+    return the exception instead.
+
+    Return a TimeoutError if `work` takes longer than `seconds`. If `seconds` is None, there is no
+    limit. Errors are returned because a fault in a scheduler's module must not crash the daemon.
+    """
     limit = asyncio.timeout(seconds)
     try:
         async with limit:
             return await in_a_daemon_thread("scheduler", work)
-    except Exception as error:  # noqa: BLE001 - A fault of a module never ends a healthy scheduler.
+    except Exception as error:  # noqa: BLE001 - A module's bug must not stop a healthy scheduler.
         return TimeoutError(f"it did not end within {seconds:g} s") if limit.expired() else error
 
 
 def sync_files(paths: Sequence[Path]) -> None:
-    """Write these files to the disk now: a second power cut must not hide the first one's loss."""
+    """Flush these files to the disk with fsync.
+
+    They record which jobs a crash has lost, and a power cut must not erase that record.
+    """
     for path in paths:
         with path.open("rb") as file:
             os.fsync(file.fileno())
@@ -65,29 +81,41 @@ def sync_files(paths: Sequence[Path]) -> None:
 
 @frozen_struct
 class ActionDeps:
+    """An ActionDeps holds the parts of the daemon that ServiceActions uses."""
+
     service: Service
     ledger: Ledger
     hear: Callable[[Event], None]
-    publish: Callable[[], None]  # Tells the other members of the ledger's newest entry.
+    publish: Callable[[], None]  # `publish` sends the ledger's newest entry to the other members.
     history: Path
-    has_own_probe: Callable[[], bool]  # The administrator has set <X>_CHECK.
+    has_own_probe: Callable[[], bool]  # This returns whether the administrator has set <X>_CHECK.
 
 
 class ServiceActions:
-    """Stands between the driver and the supervisor's commands."""
+    """ServiceActions adds the steps of the scheduler's module to the hooks that the core asks for.
+
+    It passes the administrator's hooks on to the supervisor. It also runs the module's probe,
+    unless the administrator has configured a probe.
+    """
 
     def __init__(self, deps: ActionDeps, supervisor: Supervisor) -> None:
         self._deps = deps
         self._supervisor = supervisor
-        self._in_hook: dict[int, Run] = {}  # The module's step follows these hooks.
+        # `_in_hook` has the running hooks that a step of the module will follow, by their id.
+        self._in_hook: dict[int, Run] = {}
         self._tasks: set[asyncio.Task[None]] = set()
-        self._stopped_at: float | None = None  # When the planned stop that is under way began.
+        # `_stopped_at` is when the present planned stop began, or None if none is under way.
+        self._stopped_at: float | None = None
         self._shutting_down: asyncio.Task[None] | None = None
-        self._has_ended = asyncio.Event()  # The run that we started last is over.
-        self._started_at = 0.0  # Of our last start, by the monotonic clock.
-        self.unanswered = 0  # The ledger's serial for our last start, until the scheduler answers.
+        # `_has_ended` is set when the scheduler that we started last is gone.
+        self._has_ended = asyncio.Event()
+        self._started_at = 0.0  # This is the time of our last start, on the monotonic clock.
+        # `unanswered` is the serial of the ledger's entry for our last start. It becomes 0 when
+        # that scheduler has answered.
+        self.unanswered = 0
         self.follows_crash = False  # Our last start came after an unplanned end.
-        self.unrepaired = ""  # This is a warning if the repair for that start has failed.
+        # `unrepaired` is a warning if the repair for our last start has failed, or else "".
+        self.unrepaired = ""
 
     def run(self, effect: Run) -> None:
         if effect.action is ActionKind.CHECK and not self._deps.has_own_probe():
@@ -104,7 +132,11 @@ class ServiceActions:
         self._supervisor.actions.cancel(effect)
 
     def takes(self, ran: ActionFinished) -> bool:
-        """Return whether a step follows this hook. The core then hears of both after that step."""
+        """Start the scheduler-specific step that follows the finished hook `ran`, if there is one.
+
+        Return whether a step was started. If so, the caller must not pass `ran` to the core. This
+        object passes it on when the step is over.
+        """
         run = self._in_hook.pop(ran.id, None)
         if run is not None and run.action is ActionKind.PRE_STOP:
             self._spawn(self._before_stop(ran))
@@ -128,6 +160,7 @@ class ServiceActions:
         self._deps.hear(ServiceLogged(logged(kind, **fields), warning=True))
 
     async def _step(self, what: str, work: Callable[[], T]) -> T | None:
+        """Run `work` in a thread, and return its result. If it fails, log that and return None."""
         done = await call(work)
         if isinstance(done, Exception):
             self._log(Kind.SERVICE_WARNING, because=f"{what} has failed: {done}")
@@ -151,7 +184,12 @@ class ServiceActions:
         self._deps.hear(ran)
 
     def _shut_down(self) -> asyncio.Task[None]:
-        """Begin the stop. The attempts go on after SIGTERM, because a start may take long."""
+        """Start a task that shuts the scheduler down with its own command, and return that task.
+
+        The task retries until the scheduler's module reports success or an error, or until the
+        scheduler has exited. It goes on after SIGTERM was sent, because a scheduler that is still
+        starting may take long to accept the command.
+        """
 
         async def try_until_it_ends(has_ended: asyncio.Event) -> None:
             while not has_ended.is_set():
@@ -167,15 +205,20 @@ class ServiceActions:
         return self._shutting_down
 
     async def _after_stop(self, run: Run) -> None:
-        """Close the ledger's entry if this run of the scheduler has lost nothing.
+        """Run the scheduler-specific step after a stop of the scheduler,
+        then the hook HAD_POST_STOP.
 
-        A scheduler that has failed to start has given no ids, so it does not use them up.
+        In between, mark the ledger of job ids as closed if the scheduler has lost no job ids, so
+        that the next start skips none. That is the case if the scheduler saved its state during the
+        stop. It is also the case if the scheduler failed to start, because it has then given out no
+        ids.
         """
         service, ledger = self._deps.service, self._deps.ledger
         began, ended, self._stopped_at = self._stopped_at, time.time(), None
         was_short = time.monotonic() - self._started_at < FAILED_START_SECONDS
         self._has_ended.set()
-        if self._shutting_down is not None:  # Its last attempt must not meet the next scheduler.
+        # The last attempt to shut down must not reach the next scheduler.
+        if self._shutting_down is not None:
             await asyncio.wait([self._shutting_down])
         await self._step("the step after a stop", service.after_stop)
         saved = await self._last_save(began, ended)
@@ -188,9 +231,12 @@ class ServiceActions:
         self._supervisor.actions.run(run)
 
     async def _last_save(self, began: float | None, ended: float) -> Counter | None:
-        """Return the counter if the scheduler has saved its state since its planned stop began.
+        """Return the next job id from the scheduler's state,
+        if the scheduler saved it when it stopped.
 
-        The administrator may also shut it down by its own command. It then saves everything.
+        Return None otherwise. `began` is when the planned stop began, and `ended` is when the
+        scheduler was gone. `began` is None if hadelect did not stop the scheduler. An administrator
+        may have shut it down with its own command, which also saves everything.
         """
         if began is None and not self._supervisor.has_exited_cleanly:
             return None
@@ -231,9 +277,15 @@ class ServiceActions:
             await call(partial(sync_files, [self._deps.history, *scripts]), seconds=None)
 
     async def _plan(self, given: int) -> StartPlan:
-        """If the module fails, the scheduler starts all the same. The next start tries again."""
+        """Ask the scheduler's module what must be repaired before this start, and return its plan.
+
+        All job ids below `given` are known to be used. If the module fails, return a plan with a
+        warning and no repair. The scheduler then starts all the same, and the next start tries the
+        repair again.
+        """
         service = self._deps.service
-        await self._step("the step after a stop", service.after_stop)  # An earlier daemon's stop.
+        # An earlier daemon may have died during a stop, before it could run this step.
+        await self._step("the step after a stop", service.after_stop)
         plan = await call(partial(service.plan_start, given, is_unplanned=self.follows_crash))
         if not isinstance(plan, Exception):
             self.unrepaired = ""

@@ -1,9 +1,12 @@
-"""Remembers what one member has found, and for how long. The time is an argument, in seconds.
+"""This module remembers which problems one member has found, and how long each has lasted.
 
-1. A finding must last before it counts. So a restart of munge, or a slurm.conf that is being
-   distributed, alarms nobody.
-2. A member that has just started has proved nothing. A difference counts at once there, because
-   that machine may have been off while the files were distributed.
+Such a problem is a finding: the scheduler does not answer, this machine could not serve users, or
+this member's set-up differs from the leader's. The time is always an argument, in seconds.
+
+1. A finding that could move the scheduler is confirmed only when it has lasted for some time. So a
+   restart of munge, or a slurm.conf that is being distributed, alarms nobody.
+2. On a member that has just started, a difference from the leader is confirmed at once. That
+   machine may have been off while the files were distributed.
 """
 
 from collections.abc import Mapping, Sequence
@@ -19,21 +22,28 @@ DIFFERENCE, DISAGREEMENT = "difference", "disagreement"
 
 @frozen_struct
 class Timing:
-    """All times are seconds."""
+    """A Timing says how often the scheduler is checked and how long problems must last,
+    in seconds.
+    """
 
-    ask: float = 10.0  # Between two questions.
-    local_check: float = 5.0  # Between two looks at this machine, and after a question that failed.
-    unserved: float = 25.0  # Without an answer for this long, users count as not served.
+    ask: float = 10.0  # The scheduler is queried at this interval.
+    # This machine is checked at this interval. A failed query is repeated after this time, too.
+    local_check: float = 5.0
+    unserved: float = 25.0  # After this long without an answer, users are taken to be unserved.
     obstacle: float = 9.0  # An obstacle that would move the scheduler must last this long.
+    # A difference from the leader's set-up must last this long.
     difference: float = 45.0
-    # The leader must get answers for this long while two others get none. After a stall, all
-    # members get their answers within this time.
+    # The leader must get answers for this long while two other members get none, before it believes
+    # them. After a stall of the scheduler, all members get their answers within this time.
     disagreement: float = 14.0
-    tend: float = 20.0  # Between two rounds of a module's regular work.
-    clean_up: float = 25.0  # Slurm ignores a missing job for 20 s after its start.
+    tend: float = 20.0  # The regular work of the scheduler's module runs at this interval.
+    # A clean-up waits this long, because Slurm ignores a missing job for 20 s after its start.
+    clean_up: float = 25.0
 
 
 class Match(Enum):
+    """A Match says whether this member's set-up of the scheduler equals the leader's."""
+
     NOT_COMPARED = auto()
     SAME = auto()
     DIFFERENT = auto()
@@ -41,20 +51,33 @@ class Match(Enum):
 
 @frozen_struct
 class Comparison:
+    """A Comparison is the result of comparing this member's set-up with the leader's."""
+
     match: Match = Match.NOT_COMPARED
+    # `difference` describes what differs. It is empty unless `match` is DIFFERENT.
     difference: str = ""
 
 
 class Findings:
+    """A Findings object records the scheduler's answers, and how long each problem has lasted."""
+
     def __init__(self, timing: Timing) -> None:
         self._timing = timing
-        self._served_at: float | None = None  # The run's last answer or start; None if none runs.
-        self._since: dict[str, float] = {}  # When each present finding was made first.
+        # `_served_at` is when the present scheduler last answered, or else when it started. It is
+        # None while no scheduler runs.
+        self._served_at: float | None = None
+        # `_since` says when each present finding was first made.
+        self._since: dict[str, float] = {}
         self._was_served = False  # Some scheduler has answered since this daemon's start.
-        self._has_fitted = False  # At such a time there was no difference, either.
-        self.answer: Answer | None = None  # This is the last one of the present run.
+        # `_has_fitted` is true once a comparison has found no difference from the leader, at a time
+        # when `_was_served` was true.
+        self._has_fitted = False
+        self.answer: Answer | None = None  # This is the present scheduler's last answer.
 
     def begin_run(self, now: float, *, runs: bool) -> None:
+        """Forget the last answer, because a scheduler has started (`runs` is
+        true) or has stopped.
+        """
         self._served_at, self.answer = now if runs else None, None
 
     def note(self, now: float, answer: Answer) -> None:
@@ -63,13 +86,19 @@ class Findings:
             self._served_at, self._was_served = now, True
 
     def is_served(self, now: float) -> bool:
-        """Return whether the last question was answered, and the next answer is not overdue."""
+        """Return whether the scheduler answered the last query,
+        and the next answer is not overdue.
+        """
         if self._served_at is None or self.answer is None:
             return False
         is_recent = now - self._served_at < self._timing.ask + self._timing.local_check / 2
         return is_recent and self.answer.outcome is Outcome.DONE
 
     def unserved(self, now: float) -> str:
+        """Return why the scheduler does not answer, once that has lasted for `Timing.unserved`.
+
+        Return "" before that, and also while no scheduler runs.
+        """
         if self._served_at is None or now - self._served_at < self._timing.unserved:
             return ""
         return (self.answer and self.answer.because) or "the scheduler does not answer"
@@ -77,10 +106,11 @@ class Findings:
     def confirmed(
         self, now: float, obstacles: Sequence[Obstacle], comparison: Comparison, *, others: bool
     ) -> ConfirmedFindings:
-        """Return the findings that have lasted.
+        """Record the problems that were found at `now`,
+        and return those that have lasted long enough.
 
-        `difference` is None if nothing was compared. `others` is true if enough other members agree
-        that they get no answer.
+        `comparison` says whether this member's set-up differs from the leader's. `others` is true
+        if enough other members report that they get no answer from the scheduler.
         """
         timing = self._timing
         self._has_fitted |= self._was_served and comparison.match is Match.SAME

@@ -1,8 +1,9 @@
-"""Remembers which job ids the pool has given, on every member and witness.
+"""This module remembers which job ids the pool has given out, so that no id is given twice.
 
-The leader makes a new entry before each start, when the scheduler has saved further jobs, and after
-a planned stop. The entry travels in its heartbeats, and each member stores the newest that it
-hears. Nobody waits for these writes.
+Every member has this ledger, including the witnesses. The leader makes a new entry before each
+start of the scheduler, when the scheduler has saved further jobs, and after a planned stop. The
+entry travels in the leader's heartbeats, and each member stores the newest entry that it receives.
+Nothing waits for these writes.
 """
 
 import asyncio
@@ -25,6 +26,8 @@ RETRY_SECONDS = 10.0
 
 
 class Ledger:
+    """A Ledger holds the newest record of the job ids in use, and stores it in job-ids.json."""
+
     def __init__(self, state_dir: Path, warn: Callable[[str], None]) -> None:
         self._path = state_dir / FILE
         self._warn = warn
@@ -36,7 +39,9 @@ class Ledger:
             warn(f"{self._path} cannot be read ({error}); the other members know its content")
 
     def hear(self, entry: JobIds) -> bool:
-        """Take another member's entry if it is newer. Return whether it was."""
+        """Adopt another member's entry if it is newer than ours,
+        and return whether it was adopted.
+        """
         is_newer = _rank(entry) > _rank(self.newest)
         if is_newer:
             self.newest = entry
@@ -44,10 +49,11 @@ class Ledger:
         return is_newer
 
     def add(self, entry: JobIds) -> None:
+        """Make `entry` the newest entry, under the next serial number."""
         self.hear(replace(entry, serial=self.newest.serial + 1))
 
     async def keep(self) -> None:
-        """Write each new entry, until cancelled."""
+        """Write the newest entry to the disk whenever it changes, until cancelled."""
         has_warned = False
         while True:
             await self._changed.wait()
@@ -64,7 +70,11 @@ class Ledger:
                 self._changed.set()
 
     def notes(self, now: float) -> list[str]:
-        """Return what `status` says about a loss of the last day. `now` is the wall clock."""
+        """Return a note for `status` if a start of the scheduler has skipped job ids within the
+        last day.
+
+        The list is empty otherwise. `now` is in seconds since 1970.
+        """
         entry = self.newest
         if not entry.lost_at or now - entry.lost_at > MENTIONED_SECONDS:
             return []
@@ -77,7 +87,11 @@ class Ledger:
 
 
 def read(path: Path) -> JobIds:
-    """Raises OSError, ValueError, KeyError, TypeError."""
+    """Return the ledger's entry from the file `path`, or an empty entry if the file does not exist.
+
+    Raises OSError if the file cannot be read. Raises ValueError, KeyError or TypeError if it is
+    damaged, or if a newer release wrote it.
+    """
     if not path.exists():
         return JobIds()
     body = json.loads(path.read_text())
@@ -88,5 +102,9 @@ def read(path: Path) -> JobIds:
 
 
 def _rank(entry: JobIds) -> tuple[int, bool, int]:
-    """Two sides of a split may use one serial. Then the entry that skips more ids wins."""
+    """Return a sort key by which the newer one of two ledger entries is greater.
+
+    The higher serial number wins. Two sides of a split network may use the same serial number. In
+    that case, the entry that makes the next start skip more job ids wins.
+    """
     return (entry.serial, not entry.is_closed, entry.next_id)

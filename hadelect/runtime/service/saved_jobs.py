@@ -1,7 +1,7 @@
-"""Names lost jobs that only the old leader knows.
+"""This module finds the lost jobs that only the old leader knew.
 
-When a leader returns after a power cut, its files are saved as a copy before they are replaced.
-That copy has the jobs that had not reached the next leader.
+When a leader returns after a power cut, its files are put aside as a saved copy before they are
+replaced. That saved copy has the jobs that had not reached the next leader.
 """
 
 import itertools
@@ -14,13 +14,22 @@ MOST_NAMED = 500  # The history has room for this many lost jobs.
 
 
 class SavedJobs:
+    """SavedJobs searches the saved copies for lost jobs.
+    Each copy is searched once for each loss.
+    """
+
     def __init__(self, service: Service, copies: Path) -> None:
         self._service = service
         self._copies = copies
-        self._searched: set[tuple[str, int]] = set()  # A copy's name, and the first void id.
+        # `_searched` has the name of each searched copy, with the first job id of the loss.
+        self._searched: set[tuple[str, int]] = set()
 
     def new_in(self, loss: JobIds) -> list[LostJob]:
-        """Return the jobs of this loss in the copies that were not searched yet. This blocks."""
+        """Return the lost jobs from those saved copies that were not yet searched for this loss.
+
+        `loss` gives the range of job ids that were lost. This method blocks while it reads the
+        disk.
+        """
         found: dict[int, LostJob] = {}
         for why in self._copies.glob("*/why.json"):
             copy = why.parent

@@ -1,15 +1,17 @@
-"""Tells a scheduler that will never answer again from one that is only slow, by its threads.
+"""This module inspects a scheduler's threads, to tell a stuck scheduler from a slow one.
 
 A scheduler is stuck if it is stopped by a signal, or if its threads wait for each other. For the
-second case, all of this must hold in several looks:
+second case, all of the following must be true in several samples of its threads:
 
-1. It uses almost no processor time.
+1. The scheduler uses almost no processor time.
 2. Each thread waits for a lock, sleeps, or waits at a usual place. A place is usual if a thread was
-   mostly found there while the scheduler answered, as where it waits for the next request. So a
-   thread that waits for a disk or for the network excuses the whole scheduler.
+   mostly found there while the scheduler still answered, such as the place where it waits for the
+   next request. So the scheduler is not stuck if one thread waits at an unusual place for a disk or
+   for the network.
 3. One thread waits for a lock without a time limit, at a place that is not usual.
 
-In any doubt, such as without the right to look, the scheduler is not stuck.
+In any doubt, for example without the permission to inspect the threads, the scheduler is not
+treated as stuck.
 """
 
 import contextlib
@@ -20,33 +22,41 @@ from dataclasses import dataclass
 from pathlib import Path
 
 SAMPLES = 3
-BUSY_TICKS = os.sysconf("SC_CLK_TCK") // 4  # Timers alone use less between the first and last look.
-HEALTHY_SAMPLES = 12  # The usual places are taken from the looks after so many answers.
+# A scheduler that uses more processor time than this between the first and the last sample is busy.
+# Timers alone use less.
+BUSY_TICKS = os.sysconf("SC_CLK_TCK") // 4
+# The usual places are learned from the samples after this many recent answers.
+HEALTHY_SAMPLES = 12
 PAGE = os.sysconf("SC_PAGE_SIZE")
-TIMEOUT_ARGUMENT = 4  # Of the system call futex.
+TIMEOUT_ARGUMENT = 4  # The timeout is this argument of the system call futex.
 
-# A place is the kernel's function, the call's first argument, the stack pointer and the instruction
-# pointer. Slurm's workers take turns at one job, so nothing in a place tells two threads apart:
-# an address counts only by its offset in its page.
+# A Place says where a thread waits: the kernel's function, the system call's first argument, the
+# stack pointer and the instruction pointer. Slurm's worker threads take turns at one task, so a
+# Place must not tell two such threads apart. Therefore only the offset within its memory page is
+# used of the argument and of the stack pointer.
 Place = tuple[str | int, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class Thread:
-    state: str  # The letter of `ps`.
-    waits_in: str  # The function of the kernel.
+    """A Thread says where one thread of the scheduler waits, as /proc shows it."""
+
+    state: str  # `state` is the letter that `ps` shows, such as S for a sleeping thread.
+    waits_in: str  # The thread waits in this function of the kernel.
     place: Place
     has_timeout: bool
 
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    ticks: int  # The processor time of the whole process.
+    """A Sample holds the processor time and the threads of a process at one moment."""
+
+    ticks: int  # This is the processor time of the whole process, in clock ticks.
     threads: tuple[Thread, ...]
 
 
 def take_sample(pid: int) -> Sample:
-    """Raises OSError if the process is gone."""
+    """Read a process's processor time and threads from /proc. Raises OSError if it is gone."""
     threads = []
     for task in Path(f"/proc/{pid}/task").iterdir():
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
@@ -72,23 +82,33 @@ def _thread(task: Path) -> Thread:
 
 
 class ThreadWatch:
-    """The looks at one process."""
+    """A ThreadWatch samples the threads of one scheduler process,
+    to find out whether it is stuck.
+    """
 
     def __init__(self, pid: int) -> None:
         self.pid = pid
         self._healthy: deque[set[Place]] = deque(maxlen=HEALTHY_SAMPLES)
         self._usual: set[Place] = set()
-        self._samples: list[Sample] = []  # These were taken since it last answered.
+        self._samples: list[Sample] = []  # These were taken since the scheduler last answered.
 
     def note_answer(self) -> None:
-        """Note where the threads wait just after an answer. Raises OSError."""
+        """Record where the scheduler's threads wait while it is healthy.
+        Call this just after an answer.
+
+        Raises OSError if the process is gone.
+        """
         self._samples = []
         self._healthy.append({thread.place for thread in take_sample(self.pid).threads})
         counts = Counter(place for places in self._healthy for place in places)
         self._usual = {place for place, count in counts.items() if 2 * count >= len(self._healthy)}
 
     def why_stuck(self) -> str:
-        """Look once more. Return why it will never answer, or "" if it may. Raises OSError."""
+        """Take another sample of the scheduler's threads, and return why the scheduler is stuck.
+
+        Return "" if the scheduler may still answer, or if there are too few samples to tell. Raises
+        OSError if the process is gone.
+        """
         samples = self._samples = [*self._samples[1 - SAMPLES :], take_sample(self.pid)]
         if len(samples) < SAMPLES or not all(sample.threads for sample in samples):
             return ""
@@ -108,5 +128,6 @@ class ThreadWatch:
         return thread.state == "S" and (is_inside or thread.place in self._usual)
 
     def _blocked(self, sample: Sample) -> set[Place]:
+        """Return the unusual places at which a thread waits for a lock without a time limit."""
         waiting = (one for one in sample.threads if "futex" in one.waits_in and not one.has_timeout)
         return {thread.place for thread in waiting} - self._usual

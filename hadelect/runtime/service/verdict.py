@@ -1,13 +1,19 @@
-"""Puts a member's own findings and the reports of the others together. Nothing here waits or asks.
+"""This module decides whether a member could serve users, from its findings and its peers' reports.
 
-1. A question that fails on a head node degrades the pool. A witness only gives a second opinion,
-   and only if it has had an answer before: the scheduler's commands need not work there.
-2. If only one standby gets no answer, the fault is taken for its own. If the leader gets none
-   either, or if two members agree, the standby is judged by its local checks alone.
-3. The leader makes way if its own machine cannot serve, or if it gets an answer and two other
-   members do not. A scheduler that answers nobody is not moved: the probe restarts it.
-4. A standby that has just started is not ready until it has had an answer, and has the leader's
-   files. So a primary that returns with an old configuration does not take its place back.
+No function here waits or does I/O. A query is a request to the scheduler, as a user would make it.
+
+1. If the queries of a head node get no answer, the pool is degraded. A witness only gives a second
+   opinion, and only if it has had an answer before, because the scheduler's commands need not work
+   on a witness.
+2. If only one standby gets no answer, the fault is assumed to be on that standby. If the leader
+   gets no answer either, or if two members get none, the standby is judged by its local checks
+   alone.
+3. The leader hands over if its own machine cannot serve users. It also hands over if it gets
+   answers while two other members get none. A scheduler that answers nobody is not moved, because
+   the probe restarts it.
+4. A standby that has just started is not ready until it has had an answer, and its set-up equals
+   the leader's. So a primary that returns with an old configuration does not take the scheduler
+   back.
 """
 
 from collections.abc import Iterable
@@ -25,26 +31,36 @@ UNPROVED = Obstacle(Severity.NOT_READY, "it has had no answer from the scheduler
 
 @frozen_struct
 class ConfirmedFindings:
-    """What this member has found. Each finding has lasted long enough to be believed."""
+    """ConfirmedFindings holds the problems on this member that have lasted long
+    enough to act on.
+    """
 
-    unserved: str = ""
+    unserved: str = ""  # `unserved` says why the scheduler does not answer this member.
     obstacles: tuple[Obstacle, ...] = ()
-    difference: str = ""
+    difference: str = ""  # `difference` says how this member's set-up differs from the leader's.
     serves_only_here: bool = False  # This member gets answers, and two others get none.
-    was_served: bool = True  # It has had an answer since its start.
-    has_fitted: bool = True  # It has also compared itself with a leader, and found no difference.
+    was_served: bool = True  # The scheduler has answered this member since the daemon's start.
+    # After that answer, a comparison with the leader has found no difference.
+    has_fitted: bool = True
 
 
 @frozen_struct
 class Verdict:
-    gravest: Obstacle | None = None  # Why this member is not ready. A leader then makes way.
+    """A Verdict says whether a member is ready to run the scheduler, and what it should report."""
+
+    # `gravest` is the most severe reason why this member is not ready, or None. A leader hands over
+    # if that reason means that it cannot serve users.
+    gravest: Obstacle | None = None
     faults: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
-    unserved: str = ""  # The other members hear this as our opinion.
+    unserved: str = ""  # `unserved` tells the other members why the scheduler does not answer here.
 
 
 def report_of(rules: Rules, state: State, name: Name | None) -> ServiceReport | None:
-    """Return the report of a peer that is heard."""
+    """Return the last report of the peer `name` on whether the scheduler serves users.
+
+    Return None if `name` is not a peer, if the peer is not reachable, or if it has sent no report.
+    """
     peer = state.peer(name) if name in rules.peers and name is not None else None
     return (
         peer.peer_state.service
@@ -54,7 +70,7 @@ def report_of(rules: Rules, state: State, name: Name | None) -> ServiceReport | 
 
 
 def unserved_peers(rules: Rules, state: State) -> list[Name]:
-    """Return the other standbys and witnesses that get no answer from the present leader."""
+    """Return the other standbys and witnesses that get no answer from the present scheduler."""
     reports = {name: report_of(rules, state, name) for name in rules.others if name != state.leader}
     return [
         name for name, one in reports.items() if one and one.unserved and one.term == state.term
@@ -62,6 +78,9 @@ def unserved_peers(rules: Rules, state: State) -> list[Name]:
 
 
 def cannot_reach(leader: Name | None, because: str) -> str:
+    """Return the message that the leader's scheduler answers on the leader,
+    but not on a standby.
+    """
     return (
         f"the scheduler on {leader} serves there, but not here ({because}); compare the"
         " credentials, the clocks and the firewalls of both"
@@ -69,6 +88,8 @@ def cannot_reach(leader: Name | None, because: str) -> str:
 
 
 def verdict_on(rules: Rules, state: State, confirmed: ConfirmedFindings) -> Verdict:
+    """Decide whether this member is ready to serve users, and which faults and warnings it has."""
+
     def named(obstacles: Iterable[Obstacle]) -> list[str]:
         return [f"on {rules.me}: {one.text}" for one in obstacles]
 
@@ -81,7 +102,7 @@ def verdict_on(rules: Rules, state: State, confirmed: ConfirmedFindings) -> Verd
     faults = [unserved] if confirmed.unserved else []
     if state.leading is None:
         obstacles += _standby_obstacles(rules, state, confirmed)
-    else:  # `status` shows no leader as "not ready".
+    else:  # `status` never shows a leader as "not ready", so these become faults.
         faults += named(one for one in obstacles if one.severity is Severity.NOT_READY)
         obstacles += _leader_obstacles(rules, state, confirmed)
         warnings += _without_module(rules, state)
@@ -111,6 +132,7 @@ def _leader_obstacles(rules: Rules, state: State, confirmed: ConfirmedFindings) 
 
 
 def _without_module(rules: Rules, state: State) -> list[str]:
+    """Return a warning for each reachable head node that runs without HAD_SCHEDULER."""
     heads = (peer for peer in state.peers if peer.name in rules.identity.members)
     return [
         f"{peer.name} runs without HAD_SCHEDULER, so it checks and repairs nothing; add that line"

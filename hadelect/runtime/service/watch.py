@@ -1,10 +1,10 @@
-"""Asks all the time whether users are served, and whether this member could serve them.
+"""This module keeps checking whether users are served, and whether this member could serve them.
 
-1. Every member asks the scheduler as a user would, and looks at its own machine. The module's
-   methods run in threads, so they never delay a heartbeat.
-2. A finding must last before it counts (findings.py). Only before a planned move does a fresh
-   finding count at once.
-3. The members tell each other what they find. verdict.py says what follows from that.
+1. Every member queries the scheduler as a user would, and checks its own machine. Both are methods
+   of the scheduler's module (a `Service`). They run in threads, so they never delay a heartbeat.
+2. A problem must last for some time before the member acts on it (findings.py). Only the check
+   before a planned move acts on a new problem at once.
+3. The members tell each other what they find. verdict.py decides what follows from these reports.
 """
 
 import asyncio
@@ -49,22 +49,25 @@ from hadelect.runtime.telemetry import history
 from hadelect.schedulers.service import Answer, Obstacle, Service, Severity
 from hadelect.supervisor import linux
 
-CHECK_SECONDS = 5.0  # A question before a planned move may take this long.
-RECENT_SECONDS = 600  # A leader cleans up after a loss or a failed question of this age.
+CHECK_SECONDS = 5.0  # A query before a planned move may take this long.
+RECENT_SECONDS = 600  # A leader cleans up for this long after a loss of jobs or a failed query.
 
 
 @frozen_struct
 class LocalCheck:
-    """What one look at this machine has found."""
+    """A LocalCheck holds the result of one check whether this machine could run the scheduler."""
 
     obstacles: tuple[Obstacle, ...]
     facts: Facts = ()
     comparison: Comparison = Comparison()
-    next_id: int = 0  # Only the leader reads it. 0 means that it is unknown.
+    # `next_id` is the scheduler's next job id. It is 0 if it is unknown, as on every standby.
+    next_id: int = 0
 
 
 @frozen_struct
 class WatchDeps:
+    """A WatchDeps holds the parts of the daemon that ServiceWatch uses."""
+
     driver: Driver
     config: Callable[[], Config]
     readiness: Callable[[ReadinessChanged], None]
@@ -73,7 +76,12 @@ class WatchDeps:
 
 
 class ServiceWatch(Observer):
-    """Must be created inside a running loop."""
+    """A ServiceWatch queries the scheduler and checks this machine,
+    and tells the core what it finds.
+
+    On the leader, it also hands over if this machine cannot serve users, reports a stuck scheduler,
+    and cleans up after a crash. It must be created inside a running event loop.
+    """
 
     def __init__(self, service: Service, deps: WatchDeps) -> None:
         self._service = service
@@ -82,18 +90,23 @@ class ServiceWatch(Observer):
         self._driver, self._timing = deps.driver, deps.timing
         self.ledger = Ledger(deps.config().state_dir, deps.warn)
         self.actions: ServiceActions | None = None
-        self._runs_on: Name | None = None  # The member whose scheduler runs, as far as we know.
-        self._of_run: list[asyncio.Task[None]] = []  # These tasks end with that run.
+        self._runs_on: Name | None = None  # The scheduler runs on this member, as far as we know.
+        self._of_run: list[asyncio.Task[None]] = []  # These tasks end when that scheduler stops.
         self._killing: asyncio.Task[None] | None = None
         self._threads = ThreadWatch(0)
-        self._trouble_at = -math.inf  # When something last called for a clean-up.
+        # `_trouble_at` is when something last happened that needs a clean-up.
+        self._trouble_at = -math.inf
         self._findings = Findings(deps.timing)
-        self._leaders: tuple[Name, Facts] | None = None  # These are kept while no leader is heard.
-        self._has_news = asyncio.Event()  # The next look shall not wait.
+        # `_leaders` has the last known leader and its facts. It stays while no leader is reachable.
+        self._leaders: tuple[Name, Facts] | None = None
+        self._has_news = asyncio.Event()  # Setting this starts the next local check at once.
         self._report = ServiceReport()
         self._published: ServiceReport | None = None
 
     def attach(self, supervisor: Supervisor) -> ServiceActions:
+        """Create and return the object that runs the scheduler-specific steps at
+        each start and stop.
+        """
         deps = ActionDeps(
             self._service,
             self.ledger,
@@ -109,7 +122,7 @@ class ServiceWatch(Observer):
         return self.actions
 
     async def keep(self) -> None:
-        """Run until cancelled."""
+        """Check this machine, log lost jobs and store the ledger of job ids, until cancelled."""
         try:
             await asyncio.gather(
                 self._check_again_and_again(), self._name_lost_jobs(), self.ledger.keep()
@@ -128,6 +141,9 @@ class ServiceWatch(Observer):
         return self._driver.state.leading is not None
 
     def _publish(self) -> None:
+        """Give this member's report to the core if it has changed.
+        The core sends it to the peers.
+        """
         self._report = replace(self._report, ids=self.ledger.newest)
         if self._report != self._published:
             self._published = self._report
@@ -151,7 +167,12 @@ class ServiceWatch(Observer):
         return state.leader if controllee.state is ControlleeState.RUNNING else None
 
     def _begin_run(self, runs_on: Name | None) -> None:
-        """Forget the answers of the last run. A question to it may hang for half a minute."""
+        """Restart the watching tasks, because the scheduler has started on `runs_on`
+        or has stopped (None).
+
+        The answers of the previous scheduler are forgotten. Its tasks are cancelled, because a
+        query to that scheduler may hang for half a minute.
+        """
         for task in self._of_run:
             task.cancel()
         self._runs_on = runs_on
@@ -221,7 +242,10 @@ class ServiceWatch(Observer):
                     await self._has_news.wait()
 
     def _check_locally(self) -> LocalCheck:
-        """This runs in a thread."""
+        """Check whether this machine could serve users, and compare its set-up with the leader's.
+
+        This method blocks, and so it runs in a thread.
+        """
         service, runs_on, leaders = self._service, self._runs_on, self._leaders
         obstacles = tuple(service.obstacles(leads=self._leads, in_doubt=not self._is_served()))
         if self._driver.rules.never_leads:
@@ -229,6 +253,8 @@ class ServiceWatch(Observer):
         facts = service.facts(leads=self._leads)
         counter = service.counter() if runs_on == self._driver.rules.me else None
         difference = service.difference(facts, leaders[1], leaders[0]) if leaders else ""
+        # While a scheduler runs, the set-up also matches if there are no facts to compare with:
+        # this member leads, or the leader reports no facts.
         match_if_equal = Match.SAME if runs_on else Match.NOT_COMPARED
         comparison = Comparison(Match.DIFFERENT if difference else match_if_equal, difference)
         next_id = counter.next_id if counter else 0
@@ -238,7 +264,12 @@ class ServiceWatch(Observer):
         return LocalCheck((Obstacle(Severity.NOT_READY, because),), self._report.facts)
 
     def _with_ids(self, checked: LocalCheck) -> LocalCheck:
-        """Note the ids that the scheduler has given. Add an obstacle if it gives old ones again."""
+        """Record the scheduler's next job id in the ledger,
+        and add any problem with job ids to `checked`.
+
+        Return the extended result. It gets an obstacle if the scheduler gives out ids that were
+        used before, and a warning if the repair before the last start has failed.
+        """
         known, actions = self.ledger.newest, self.actions
         if actions is not None and actions.unrepaired and self._leads:
             unrepaired = Obstacle(Severity.WARNING, actions.unrepaired)
@@ -255,6 +286,10 @@ class ServiceWatch(Observer):
         return replace(checked, obstacles=(*checked.obstacles, Obstacle(Severity.NOT_READY, text)))
 
     async def _judge(self, checked: LocalCheck) -> None:
+        """Decide from a local check whether this member is ready, and tell the core and the peers.
+
+        A leader that cannot serve users tries to hand over.
+        """
         rules, state = self._driver.rules, self._driver.state
         others = len(unserved_peers(rules, state)) >= AGREEING
         now = time.monotonic()
@@ -277,7 +312,13 @@ class ServiceWatch(Observer):
             await self._make_way(gravest)
 
     async def _make_way(self, obstacle: Obstacle) -> None:
-        """The successor may not have reported a fresh difference yet, so we compare here, too."""
+        """Ask the core to hand over to the best standby,
+        because `obstacle` keeps this leader from serving.
+
+        Do nothing if no standby could lead, or if the best standby's set-up differs from the
+        leader's. The set-ups are compared here, too, because the standby may not have reported a
+        new difference yet.
+        """
         rules, state = self._driver.rules, self._driver.state
         to = best_successor(rules, state, state.now)
         if to is None:
@@ -303,11 +344,20 @@ class ServiceWatch(Observer):
     # --- Before a planned move ---
 
     async def own_facts(self) -> Facts:
+        """Return the facts about this member's set-up that must match between leader and standby.
+
+        If they cannot be read in time, return the facts that were reported last.
+        """
         facts = await call(partial(self._service.facts, leads=self._leads), CHECK_SECONDS)
         return self._report.facts if isinstance(facts, Exception) else facts
 
     async def examine(self, leader: str, leaders: Facts) -> tuple[str, str]:
-        """Return what this standby lacks now, and why it gets no answer from the scheduler."""
+        """Check at once whether this standby could take over from `leader`,
+        whose facts are `leaders`.
+
+        Return two texts. The first says why this standby could not serve users. The second says why
+        the scheduler does not answer this standby. Each text is "" if there is no such problem.
+        """
         checking = call(partial(self._service.obstacles, leads=False, in_doubt=True), CHECK_SECONDS)
         obstacles, facts, answer = await asyncio.gather(
             checking, self.own_facts(), self._ask(CHECK_SECONDS)
@@ -321,7 +371,12 @@ class ServiceWatch(Observer):
     async def harm_at(
         self, to: Name, examine: Callable[[Facts], Awaitable[tuple[str, str]]]
     ) -> str:
-        """Return why the jobs would be harmed on that member, or "" if nothing says so."""
+        """Return why a planned move to the standby `to` would harm the jobs,
+        or "" if no harm is known.
+
+        `examine` sends the leader's facts to that standby. It returns why the standby could not
+        serve users, and why the standby gets no answer from the scheduler.
+        """
         rules, state = self._driver.rules, self._driver.state
         if report_of(rules, state, to) is None:
             return ""
@@ -334,7 +389,11 @@ class ServiceWatch(Observer):
     # --- On the leader ---
 
     async def _tend(self) -> None:
-        """A module's error is not told here: its other checks find the cause."""
+        """Run the regular work of the scheduler's module whenever users are served,
+        until cancelled.
+
+        An error of that work is not logged, because the module's other checks find its cause.
+        """
         while True:
             is_served = self._is_served()
             if is_served:
@@ -342,16 +401,21 @@ class ServiceWatch(Observer):
             await asyncio.sleep(self._timing.tend if is_served else self._timing.local_check / 5)
 
     async def _clean_up(self) -> None:
-        """Run the module's clean-up after an unplanned end, and after a question that has failed.
+        """Run the clean-up of the scheduler's module after a crash or a failed query,
+        until cancelled.
 
-        A scheduler that refused our question may also have refused the news that a job has ended.
-        Some harm shows only later, so the clean-up is repeated for some minutes. A new process, as
-        after `scontrol reconfigure`, may have been too young for it, so it then begins anew.
+        A scheduler that refused our query may also have refused the message that a job has ended.
+        Some harm shows only later, so the clean-up is repeated for RECENT_SECONDS.
+
+        If the scheduler goes on in a new process, as after `scontrol reconfigure`, the clean-up
+        begins anew. That process may have been too young for the earlier clean-up.
         """
         is_recent = time.time() - self.ledger.newest.lost_at < RECENT_SECONDS
         if is_recent or (self.actions is not None and self.actions.follows_crash):
             self._trouble_at = time.monotonic()
-        told, cleaned = "", (-math.inf, 0)  # The last clean-up was for this trouble and process.
+        # `told` is the failure that was logged last. `cleaned` has the time of the trouble and the
+        # pid for which the last clean-up has succeeded.
+        told, cleaned = "", (-math.inf, 0)
         while True:
             await asyncio.sleep(self._timing.local_check)
             if time.monotonic() - self._trouble_at > RECENT_SECONDS or not self._is_served():
@@ -368,13 +432,22 @@ class ServiceWatch(Observer):
                 self._driver.hear(ServiceLogged(warning, warning=True))
 
     def _thread_watch(self) -> ThreadWatch:
-        """A scheduler that reads its configuration again may go on in a new process."""
+        """Return the ThreadWatch for the scheduler's present process,
+        making a new one if the pid changed.
+
+        A scheduler that reads its configuration again may go on in a new process.
+        """
         if self._threads.pid != (pid := self._driver.state.controllee.pid):
             self._threads = ThreadWatch(pid)
         return self._threads
 
     async def _end_if_stuck(self) -> None:
-        """The limits that the administrator has set for a probe win."""
+        """Tell the core when the scheduler does not answer and its threads are stuck,
+        until cancelled.
+
+        This check is skipped if the administrator has set a probe or changed the probe's limits,
+        because those settings take precedence.
+        """
         while True:
             await asyncio.sleep(self._timing.local_check)
             if self._is_served() or self._has_own_probe() or self._deps.config().check.is_tuned:
@@ -388,7 +461,11 @@ class ServiceWatch(Observer):
                 self._driver.hear(SchedulerStuck(state.term, because))
 
     async def _kill_if_stuck(self, watch: ThreadWatch) -> None:
-        """A deadlocked scheduler does not end at SIGTERM. Do not wait for <X>_STOP_TIMEOUT."""
+        """Kill the scheduler with SIGKILL if it is still stuck while the core tries to stop it.
+
+        A deadlocked scheduler does not exit on SIGTERM, so it is useless to wait for
+        <X>_STOP_TIMEOUT.
+        """
         with contextlib.suppress(OSError), contextlib.ExitStack() as opened:
             process = linux.pidfd_open(watch.pid)
             opened.callback(os.close, process)

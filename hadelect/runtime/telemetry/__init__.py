@@ -1,1 +1,4 @@
-"""What a member reports by itself: log, history, metrics, flight recorder, its ad in HTCondor."""
+"""This package records what a member does: its log, history, metrics and flight recorder.
+
+It also reads the history back, and advertises the member in HTCondor.
+"""

@@ -1,6 +1,8 @@
-"""Shows this member in the scheduler's own tools, as in `condor_status -subsystem had`.
+"""This module shows this member in the scheduler's own tools,
+such as `condor_status -subsystem had`.
 
-The scheduler's module sends the ad in a thread, so nothing waits for it.
+An ad is the description of this member that those tools show. The scheduler's module sends the ad
+in a thread, so nothing else waits for it.
 """
 
 import asyncio
@@ -16,11 +18,11 @@ from hadelect.runtime.threads import in_a_daemon_thread
 from hadelect.schedulers.interface import Advertiser
 from hadelect.schedulers.table import advertisers
 
-WITHDRAW_SECONDS = 2.0  # The end of this process waits this long for the withdrawal.
+WITHDRAW_SECONDS = 2.0  # A daemon that stops waits this long for its ad to be withdrawn.
 
 
 class Advertising(Observer):
-    """Observes whether this member leads. `keep` sends the ads."""
+    """Advertising tells the scheduler's own tools that this member runs, and whether it leads."""
 
     def __init__(
         self, in_force: Callable[[], tuple[Config, Rules]], warn: Callable[[str], None]
@@ -29,7 +31,8 @@ class Advertising(Observer):
         self._warn = warn
         self._leads = False
         self._changed = asyncio.Event()
-        self._troubles = dict.fromkeys(advertisers(), "")  # Why the last ad of each was not sent.
+        # `_troubles` says for each advertiser why its last ad was not sent, or has "".
+        self._troubles = dict.fromkeys(advertisers(), "")
 
     def stepped(self, old: State, new: State) -> None:
         leads = new.leading is not None
@@ -38,7 +41,11 @@ class Advertising(Observer):
             self._changed.set()
 
     async def keep(self) -> None:
-        """Send an ad now, after every change and every HAD_UPDATE_INTERVAL."""
+        """Send this member's ad again and again, until cancelled.
+
+        The ad is sent at once, then every HAD_UPDATE_INTERVAL, and whenever this member becomes the
+        leader or stops leading.
+        """
         while True:
             self._changed.clear()
             config, rules = self._in_force()
@@ -49,7 +56,10 @@ class Advertising(Observer):
                     await self._changed.wait()
 
     async def withdraw(self) -> None:
-        """Call this at a clean stop, after `keep` was cancelled."""
+        """Remove this member's ad from the scheduler's tools, waiting at most WITHDRAW_SECONDS.
+
+        Call this at a clean stop of the daemon, after `keep` was cancelled.
+        """
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(WITHDRAW_SECONDS):
                 for one in self._troubles:

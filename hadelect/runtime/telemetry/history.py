@@ -1,6 +1,7 @@
-"""The history: one JSON line per change, with term, cause and reason; `hadelect history` reads it.
+"""This module writes and reads a member's history, which `hadelect history` shows.
 
-Like the log, it is written by a thread of its own and never delays anything else.
+The history is a file with one JSON line for each change, with its term, cause and reason. Like the
+log, it is written by a thread of its own, and never delays anything else.
 """
 
 import asyncio
@@ -19,14 +20,17 @@ from hadelect.core.frozen import frozen_struct
 from hadelect.core.vocabulary import Role
 from hadelect.runtime.telemetry.log import RotatingFile, Writer, ends_a_line, old_name
 
-FILE = "history"  # In the state directory.
-# The format of a line; a line without `format` has this one. The number rises when an existing key
-# changes its meaning. New keys need no new number.
+FILE = "history"  # This file is in HAD_STATE_DIR.
+# FORMAT is the version of a line's format. A line without the key `format` has this version. The
+# number rises when an existing key changes its meaning. New keys need no new number.
 FORMAT = 1
 
 
 def entry_for(effect: Emit, time: str, member: str, operator: str = "") -> dict[str, object]:
-    """A line of the history. Programs read `event`; `because` is its sentence, for people."""
+    """Return the entry of the history for an event that the core has reported.
+
+    The key `event` describes the event for programs. The key `because` is a sentence for people.
+    """
     return {
         "time": time,
         "member": member,
@@ -41,21 +45,27 @@ def entry_for(effect: Emit, time: str, member: str, operator: str = "") -> dict[
 
 
 class History:
-    """Appends to the file `path`, which becomes history.old at `max_bytes` (0 = never).
+    """A History appends entries to the history file `path`, in a thread of its own.
 
-    Raises OSError if the file cannot be opened.
+    When the file reaches `max_bytes`, it is renamed to history.old. If `max_bytes` is 0, that never
+    happens. The constructor raises OSError if the file cannot be opened.
     """
 
     def __init__(self, path: Path, max_bytes: int) -> None:
         sink = RotatingFile(path, max_bytes)
-        if not ends_a_line(path):  # An earlier process died while it wrote: only that line is lost.
+        # An earlier process may have died in the middle of a line. End that line, so that it does
+        # not damage the next one.
+        if not ends_a_line(path):
             with contextlib.suppress(OSError), path.open("ab") as file:  # The disk may be full.
                 file.write(b"\n")
         self._writer = Writer(sink, lambda _: None)
         self._writer.start()
 
     def tell(self, recovered: Callable[[str], None]) -> None:
-        """Call `recovered`, in the writer's thread, when a full disk takes lines again."""
+        """Register `recovered` to be called when the history can be written again after a failure.
+
+        It is called in the writer's thread, with a message that says how many lines were lost.
+        """
         self._writer.recovered = recovered
 
     @property
@@ -64,11 +74,13 @@ class History:
 
     @property
     def trouble(self) -> str:
-        """Why no line can be written now; "" = lines are written."""
+        """Return a warning if the history file cannot be written at present, or else ""."""
         return self._writer.trouble
 
     def append(self, entry: Mapping[str, object]) -> None:
-        """Add one change. Its values must be valid in JSON."""
+        """Queue one entry for the history file.
+        It must be possible to encode its values as JSON.
+        """
         line = dumps(entry, separators=(",", ":"))
         self._writer.entrance.handle(logging.makeLogRecord({"msg": line}))
 
@@ -76,39 +88,42 @@ class History:
         self._writer.stop_within(1.0)
 
 
-# --- Reading the history, from a given place on, even after the file was rotated ---
+# --- Reading the history from a cursor on, even after the file was rotated ---
 #
-# 1. A damaged line is skipped and counted. A line without an end is left for the next read.
-# 2. A place is (inode, offset). It stays valid after a rotation and a restart of the daemon.
-# 3. The daemon reads in a thread of its own, for one reader at a time. So a disk that hangs
-#    delays only readers.
+# 1. A damaged line is skipped and counted. A line without a newline is left for the next read.
+# 2. A cursor consists of an inode and an offset. So it stays valid after a rotation of the file,
+#    and after a restart of the daemon.
+# 3. The daemon reads in a thread of its own, for one reader at a time. So a disk that hangs delays
+#    only the readers.
 
-LIMIT = 1_000_000  # Bytes per read; far less than a gRPC message may hold.
+# One read returns at most this many bytes, far less than a gRPC message may hold.
+LIMIT = 1_000_000
 LINE_START = b'{"time":"'
-WAITING = 8  # Readers that may wait for the thread.
+WAITING = 8  # At most this many readers may wait for the thread.
 ROLES = frozenset(role.value for role in Role)
 
 
 class Busy(Exception):
-    """Too many clients are reading the history now."""
+    """Busy is raised if too many clients are reading the history at the same time."""
 
 
 @frozen_struct
 class Excerpt:
-    """Some lines, the oldest first, and the place to continue."""
+    """An Excerpt holds consecutive lines of the history, and the cursor from which to read on."""
 
-    lines: tuple[str, ...] = ()
+    lines: tuple[str, ...] = ()  # The oldest line comes first.
     cursor: str = ""
-    more: bool = False
-    damaged: int = 0
-    half_written: bool = False
+    more: bool = False  # Another read from `cursor` may return more lines at once.
+    damaged: int = 0  # This many damaged lines were skipped.
+    half_written: bool = False  # The history ends with an incomplete line.
 
 
 def excerpt(path: Path, cursor: str = "", since: str = "", limit: int = LIMIT) -> Excerpt:
-    """Return what `path` and its rotated predecessor hold from `cursor` on.
+    """Return the next lines of the history in `path` and in its rotated file, from `cursor` on.
 
-    `since`: only lines of that time or later (ISO 8601, as in the file). Raises OSError if the file
-    exists but cannot be read. A history that does not exist is empty.
+    An empty cursor means the beginning. At most `limit` bytes are returned. Lines with a time
+    before `since` are left out; that time is in ISO 8601, as in the file. A history that does not
+    exist is empty. Raises OSError if a file exists but cannot be read.
     """
     files = _opened(path)
     try:
@@ -130,7 +145,10 @@ def excerpt(path: Path, cursor: str = "", since: str = "", limit: int = LIMIT) -
 
 
 def entry_of(line: str | bytes) -> dict[str, Any] | None:
-    """Parse one change. None if the line is damaged or has the format of a newer release."""
+    """Parse one line of the history into a dictionary.
+
+    Return None if the line is damaged, or has the format of a newer release.
+    """
     try:
         entry = json.loads(line if isinstance(line, str) else line.decode())
     except (ValueError, RecursionError):
@@ -143,7 +161,7 @@ def entry_of(line: str | bytes) -> dict[str, Any] | None:
 
 
 def _is_text(value: object) -> bool:
-    """Whether it is text that can be shown and sent. Half of a character cannot."""
+    """Return whether `value` is a string that UTF-8 can encode, which excludes lone surrogates."""
     return isinstance(value, str) and not any("\ud800" <= letter <= "\udfff" for letter in value)
 
 
@@ -154,7 +172,9 @@ class _Place:
 
     @classmethod
     def parse(cls, cursor: str) -> "_Place":
-        """An invalid cursor means the beginning."""
+        """Parse a cursor of the form "INODE:OFFSET".
+        An invalid cursor gives the history's beginning.
+        """
         inode, _, offset = cursor.partition(":")
         known = inode.isdecimal() and offset.isdecimal() and len(cursor) < 50
         return cls(int(inode), int(offset)) if known else cls()
@@ -165,10 +185,11 @@ def _inode(file: BinaryIO) -> int:
 
 
 def _opened(path: Path) -> list[BinaryIO]:
-    """Open both files, and return the oldest first.
+    """Open the history file `path` and its rotated file, and return those that exist,
+    the older first.
 
-    The newest is opened first: if a rotation comes in between, the same file is found twice, and
-    none is missed.
+    The newer file is opened first. If a rotation happens between the two calls, the same file is
+    then found twice, and no file is missed.
     """
     files: list[BinaryIO] = []
     for name in (path, old_name(path)):
@@ -184,9 +205,11 @@ def _opened(path: Path) -> list[BinaryIO]:
 
 
 def _first_since(file: BinaryIO, offset: int, since: str) -> int:
-    """Skip the lines that begin with an earlier time, without parsing them.
+    """Skip the history's lines from `offset` on while their time is before `since`.
+    Return the offset.
 
-    No bisection: a clock may have been set back.
+    The lines are compared as bytes, without parsing them. A binary search would be wrong, because
+    the clock may have been set back.
     """
     file.seek(offset)
     earliest = LINE_START + since.encode()
@@ -202,7 +225,7 @@ def _read(file: BinaryIO, offset: int, since: str, limit: int) -> Excerpt:
     file.seek(offset)
     chunk = file.read(limit)
     end = chunk.rfind(b"\n") + 1
-    if not end and len(chunk) == limit:  # No valid line is so long.
+    if not end and len(chunk) == limit:  # No valid line is that long.
         return Excerpt(cursor=f"{_inode(file)}:{offset + limit}", more=True, damaged=1)
     lines, damaged = [], 0
     for line in chunk[:end].splitlines():
@@ -217,7 +240,7 @@ def _read(file: BinaryIO, offset: int, since: str, limit: int) -> Excerpt:
 
 
 class HistoryReader:
-    """Reads the history for clients of this daemon."""
+    """A HistoryReader reads the history for the daemon's clients, in one thread of its own."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -225,7 +248,10 @@ class HistoryReader:
         self._waiting = 0
 
     async def read(self, cursor: str, since: str) -> Excerpt:
-        """Raises Busy, OSError."""
+        """Return the history's next lines from `cursor` on, without those before the time `since`.
+
+        Raises Busy if too many readers wait already, and OSError if the file cannot be read.
+        """
         if self._waiting >= WAITING:
             raise Busy("too many are reading the history; try again")
         self._waiting += 1

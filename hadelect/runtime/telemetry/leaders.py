@@ -1,10 +1,11 @@
-"""Who led when, and when schedulers ran: worked out from the milestones of all members.
+"""This module works out who led when, and when schedulers ran, from the histories of all members.
 
-A leader that crashed or was frozen does not write in time that it has ended. Then the word of the
-others counts: a candidate writes until when it heard the leader.
+Its input is milestones (milestones.py): the lines of a history that mark a start, an end or a
+failure. A leader that crashed or was frozen does not record its end in time. The other members'
+histories then give the end, because a candidate records when it last heard from the leader.
 
-Example: cm1 freezes at 5.0 and writes at 11.0 that it has lost its place. cm2 wrote at 7.6 that it
-had heard nothing for 3 s. So cm1 led until 4.6.
+For example, cm1 freezes at 5.0 s, and records at 11.0 s that it has lost the leadership. cm2
+recorded at 7.6 s that it had received no heartbeat for 3 s. So cm1 led until 4.6 s.
 """
 
 from collections import defaultdict
@@ -16,53 +17,70 @@ from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.vocabulary import Cause
 from hadelect.runtime.telemetry.milestones import Mark, Milestone
 
-# The causes of an election that prove the end of the scheduler before.
+# An election with one of these causes proves that the previous scheduler had stopped.
 PROVEN = frozenset(c.value for c in (Cause.NOTICE, Cause.RESIGN, Cause.HANDOVER, Cause.PRIMARY))
 GAVE_WAY = frozenset((Cause.RESIGN.value, Cause.HANDOVER.value))
-ROUNDING = 0.1  # Seconds: an old history gives a silence with one decimal.
-SHORTEST_RUN = 1.0  # Seconds: a scheduler that ends sooner has failed to start.
+ROUNDING = 0.1  # The history of an old release gives a silence only to this many seconds.
+SHORTEST_RUN = 1.0  # A scheduler that exits within this many seconds has failed to start.
 
 
 @frozen_struct
 class Answers:
-    """What is known of the present."""
+    """An Answers object says which members have just answered, and which of them are active now."""
 
     now: float
-    answered: frozenset[str]  # The members whose histories are read up to now.
-    active: Mapping[str, float]  # The members that lead (or run a scheduler), and since when.
-    last_seen: Mapping[str, float] = {}  # Of members that do not answer.
+    answered: frozenset[str]  # The histories of these members have been read up to now.
+    # `active` says for each member that leads (or runs a scheduler) since when it does so.
+    active: Mapping[str, float]
+    # `last_seen` says for each member that does not answer when it was last known to be up.
+    last_seen: Mapping[str, float] = {}
 
 
 @frozen_struct
 class Span:
-    """A leadership, or one run of a scheduler. `begin` is -inf if it began before all lines."""
+    """A Span is the time for which one member led, or for which one scheduler ran.
+
+    `begin` is -inf if the span began before the oldest line of the histories.
+    """
 
     member: str
     term: int
     begin: float
     end: float
-    exact: bool = True  # Its own member said when it ended, or it goes on.
-    heard: bool = False  # `end` is when the others last heard it. Neither: the latest moment.
+    # `exact` is true if the member itself recorded the end in time, or if the span still lasts.
+    exact: bool = True
+    # `heard` is true if `end` is when the other members last heard from this member. If neither
+    # `exact` nor `heard` is true, `end` is an estimate, usually the latest possible moment.
+    heard: bool = False
+    # `begin` and `end` may be wrong by `doubt` seconds, because the member's clock has changed.
     doubt: float = 0.0
-    after: str = ""  # The member whose scheduler was proven dead before.
-    cold: bool = False  # It began without any leader before.
-    first: Milestone | None = None  # What its member wrote at its begin, …
-    last: Milestone | None = None  # … and at its end.
+    # `after` is the member whose scheduler was proven dead before this span, or "".
+    after: str = ""
+    cold: bool = False  # The member had seen no leader since its start when it was elected.
+    # `first` and `last` are the milestones that the member recorded at the begin and at the end.
+    first: Milestone | None = None
+    last: Milestone | None = None
 
     @property
     def planned_end(self) -> bool:
-        """By a clean stop of the member."""
+        """Return whether this leadership or run of a scheduler ended by a clean stop of HAD."""
         return self.exact and self.last is not None and self.last.cause == Cause.SHUTDOWN.value
 
     @property
     def failed_start(self) -> bool:
+        """Return whether the scheduler exited within SHORTEST_RUN after its start."""
         ended = self.exact and self.last is not None and self.last.kind is Mark.ENDED
         return ended and self.end - self.begin < SHORTEST_RUN
 
 
 def in_order(milestones: Iterable[Milestone]) -> list[Milestone]:
-    """By time. A candidate that stands again repeats its reason: only the first one counts."""
-    lost: dict[str, str] = {}  # Candidate -> the leader that it lost.
+    """Return the milestones sorted by time, without a candidate's repeated reports
+    of a lost leader.
+
+    A candidate repeats that report each time that it stands for election again. Only its first
+    report is returned.
+    """
+    lost: dict[str, str] = {}  # `lost` maps each candidate to the leader that it has lost.
     found = []
     for one in sorted(milestones, key=lambda one: one.at):
         if one.kind is Mark.LOST:
@@ -76,15 +94,17 @@ def in_order(milestones: Iterable[Milestone]) -> list[Milestone]:
 
 
 def scheduler_runs(ordered: Sequence[Milestone], answers: Answers) -> list[Span]:
+    """Return the spans of time in which a scheduler ran on some member, sorted by their begin."""
     return _spans(ordered, answers, Mark.RUNS, {Mark.ENDED, Mark.LEFT, Mark.STARTED})
 
 
 def leaderships(ordered: Sequence[Milestone], answers: Answers) -> list[Span]:
+    """Return the spans of time in which some member was the leader, sorted by their begin."""
     spans = _spans(ordered, answers, Mark.LEADS, {Mark.LEFT, Mark.STARTED})
     lost = next((one for one in ordered if one.kind is Mark.LOST), None)
     if lost is None or (spans and spans[0].begin <= lost.at):
         return spans
-    # The first leader began before all lines: only a candidate names it.
+    # The first leader began before the oldest line, so only a candidate's milestone names it.
     later = [span for span in spans if (span.member, span.term) != (lost.other, lost.term)]
     first = Span(lost.other, lost.term, -inf, later[0].begin if later else answers.now, exact=False)
     heard = _heard_until(first, first.end, ordered)
@@ -92,9 +112,13 @@ def leaderships(ordered: Sequence[Milestone], answers: Answers) -> list[Span]:
 
 
 def reason_for(span: Span, before: Span | None) -> Milestone | None:
-    """The line that says why this leadership began: the last leader's, if that gave way."""
+    """Return the milestone that says why the leadership `span` began, or None if that is unknown.
+
+    `before` is the previous leadership. If its leader resigned or handed over, the result is that
+    leader's last milestone. Otherwise it is the new leader's first milestone.
+    """
     left = before.last if before and before.last and before.last.kind is Mark.LEFT else None
-    if span.first is None:  # Its own history is not read.
+    if span.first is None:  # The new leader's own history has not been read.
         return left if left and left.cause != Cause.LOST_AUTHORITY.value else None
     return left if left and span.first.cause in GAVE_WAY else span.first
 
@@ -114,7 +138,8 @@ def _spans(
     ]
     last_ends = {span.member: span.end for span in spans}
     spans += _from_followers(ordered, by_member, answers)
-    spans += [  # Its begin was not read, or is older than what is kept.
+    # The begin of an active member's span may be unread, or older than the stored milestones.
+    spans += [
         Span(member, 0, since, answers.now)
         for member, since in answers.active.items()
         if since >= last_ends.get(member, -inf)
@@ -123,7 +148,13 @@ def _spans(
 
 
 def _from_own_history(own: Sequence[Milestone], begins: Mark, ends: set[Mark]) -> Iterator[Span]:
-    span: Span | None = Span(own[0].member, 0, -inf, 0)  # Perhaps: only an end shows it.
+    """Yield the spans that one member's own milestones show.
+
+    A span runs from a milestone of the kind `begins` to the next milestone of a kind in `ends`. A
+    span whose end is not recorded has no `last`.
+    """
+    # A span may have begun before the oldest line. It is yielded only if its end is found.
+    span: Span | None = Span(own[0].member, 0, -inf, 0)
     proven, cold = "", False
     for one in own:
         if one.kind is Mark.LOST:
@@ -145,9 +176,11 @@ def _from_own_history(own: Sequence[Milestone], begins: Mark, ends: set[Mark]) -
 def _from_followers(
     ordered: Sequence[Milestone], by_member: Mapping[str, Sequence[Milestone]], answers: Answers
 ) -> Iterator[Span]:
-    """Leaderships that only the followers' histories show. Their schedulers may have run.
+    """Yield the leaderships that only the followers' histories show,
+    as the leader's cannot be read.
 
-    Example: cm2 leads for a minute and is switched off. That minute is no outage.
+    The scheduler of such a leader may have run. For example, if cm2 leads for a minute and is then
+    switched off, that minute is no outage.
     """
     last_terms = {name: max(one.term for one in own) for name, own in by_member.items()}
     for place, one in enumerate(ordered):
@@ -164,7 +197,11 @@ def _from_followers(
 
 
 def _with_corrected_end(span: Span, ordered: Sequence[Milestone]) -> Span:
-    """Correct an end that its member wrote too late: after a crash, or when it was frozen."""
+    """Return the span with an earlier end if its member recorded the end too late.
+
+    That happens after a crash, and if the member was frozen. The end is then the time at which the
+    other members last heard from this member, if that time is known.
+    """
     last = span.last
     assert last is not None
     was_killed = last.kind is Mark.ENDED or last.cause == Cause.LOST_AUTHORITY.value
@@ -175,6 +212,7 @@ def _with_corrected_end(span: Span, ordered: Sequence[Milestone]) -> Span:
 
 
 def _was_overtaken(span: Span, ordered: Sequence[Milestone]) -> bool:
+    """Return whether a leader with a higher term was elected during this span."""
     return any(
         one.kind is Mark.LEADS and one.term > span.term and span.begin < one.at < span.end
         for one in ordered
@@ -182,7 +220,11 @@ def _was_overtaken(span: Span, ordered: Sequence[Milestone]) -> bool:
 
 
 def _with_estimated_end(span: Span, ordered: Sequence[Milestone], answers: Answers) -> Span:
-    """It has not ended, as far as its member has said."""
+    """Return the span with an end filled in, because its member has not recorded one.
+
+    If the member answers, the span lasts until now. Otherwise it ends when the other members last
+    heard from that member, as far as that is known.
+    """
     if span.member in answers.answered or span.member in answers.active:
         return replace(span, end=answers.now)
     if heard := _heard_until(span, answers.now, ordered):
@@ -193,7 +235,12 @@ def _with_estimated_end(span: Span, ordered: Sequence[Milestone], answers: Answe
 
 
 def _heard_until(span: Span, limit: float, ordered: Sequence[Milestone]) -> float | None:
-    """When the other members last heard this leader. A candidate that hears it again was wrong."""
+    """Return when the other members last heard from the leader of `span`,
+    before they stood for election.
+
+    Only milestones up to the time `limit` are used. Return None if no member reports that it lost
+    this leader. A report is ignored if its member followed the leader again afterwards.
+    """
     heard: dict[str, float] = {}
     for one in ordered:
         if one.other == span.member and span.begin - ROUNDING < one.at <= limit:

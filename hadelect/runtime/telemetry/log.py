@@ -1,4 +1,6 @@
-"""The log of one member: lines for people, as text or JSON, and the scheduler's output."""
+"""This module writes a member's log, as text or as JSON,
+and reads the scheduler's output for it.
+"""
 
 import asyncio
 import contextlib
@@ -21,8 +23,8 @@ from hadelect.runtime.clock import stamp_at
 
 # --- Lines that a remote peer can trigger are rate-limited ---
 #
-# The first BURST lines are logged at once, then one every EACH_SECONDS. Lines in between are
-# left out and counted, but the last one is always logged in the end.
+# The first BURST lines are logged at once, and then one line every EACH_SECONDS. The lines in
+# between are left out and counted, but the last line is always logged in the end.
 
 BURST = 8
 EACH_SECONDS = 10.0
@@ -30,7 +32,12 @@ T = TypeVar("T")
 
 
 class RateLimited(Generic[T]):
-    """Calls `say(item, left_out)`, but not too often. Must be used inside a running loop."""
+    """A RateLimited is a callable that passes its items on to `say`, but limits how often.
+
+    The first `burst` items pass at once. After that, one item passes every `each` seconds, and the
+    newest waiting item is chosen. The call is `say(item, left_out)`, where `left_out` is the number
+    of skipped items. A RateLimited must be used inside a running event loop.
+    """
 
     def __init__(
         self, say: Callable[[T, int], None], burst: int = BURST, each: float = EACH_SECONDS
@@ -59,7 +66,9 @@ class RateLimited(Generic[T]):
         loop.call_later((1 - self._room) * self._each, self._later)
 
     def _later(self) -> None:
-        """Log the last line that had to wait."""
+        """Pass on the newest item that the rate limit has delayed,
+        with the number of skipped items.
+        """
         left_out, self._left_out = self._left_out, 0
         self._room, self._filled_at = 0.0, asyncio.get_running_loop().time()
         self._say(self._waiting.pop(), left_out)
@@ -71,17 +80,19 @@ def and_more(text: str, left_out: int) -> str:
 
 # --- The log: one line per change, text or JSON, to stderr or to a file with rotation ---
 #
-# No caller ever waits. Lines go through a queue of limited length to a thread of their own. So
-# a full disk, a hung file system or a slow reader of stderr costs lines (which are counted),
-# not time.
+# No caller ever waits. Lines go through a queue of limited length to a thread of their own. So a
+# full disk, a hung file system or a slow reader of stderr never delays the daemon. Such a fault can
+# only lose lines, and the lost lines are counted.
 
-QUEUED = 2_000  # Lines that may wait for a slow or full disk.
+QUEUED = 2_000  # At most this many lines wait for a slow or full disk.
 SYSLOG_PRIORITIES = {logging.WARNING: 4, logging.INFO: 6, logging.DEBUG: 7}
-AGAIN_SECONDS = 1.0  # Until the next attempt to write a line that failed.
+AGAIN_SECONDS = 1.0  # A line that could not be written is tried again after this time.
 
 
 class DroppingHandler(logging.handlers.QueueHandler):
-    """Passes lines on without waiting; counts the lines for which the queue had no room."""
+    """A DroppingHandler queues log lines without waiting.
+    It drops and counts those that find no room.
+    """
 
     def __init__(self, waiting: "queue.Queue[logging.LogRecord | None]") -> None:
         super().__init__(waiting)
@@ -95,31 +106,33 @@ class DroppingHandler(logging.handlers.QueueHandler):
 
 
 class Sink(logging.Handler):
-    """Where lines are written to."""
+    """A Sink is a destination for log lines, such as a file, that remembers why a write failed."""
 
     place = "standard error"
-    trouble = ""  # Why the last line could not be written; "" = it was written.
+    trouble = ""  # `trouble` says why the last write failed. It is "" if that write worked.
 
 
 class Writer(threading.Thread):
-    """Writes the queued lines, and closes the sink at the end. It never delays the end of the
-    process.
+    """A Writer is a thread that writes the queued log lines to a sink,
+    and closes the sink at the end.
 
-    If the file accepts no line, the writer tries again and again. Meanwhile lines wait in the
-    queue; lines for which there is no room are lost and counted.
+    It is a daemon thread, so the process can exit even if the disk hangs. If a line cannot be
+    written, the Writer tries again and again. Meanwhile, new lines wait in the queue. Lines that
+    find no room in the queue are dropped and counted.
     """
 
     def __init__(self, sink: Sink, recovered: Callable[[str], None]) -> None:
-        """`recovered` gets a text about the lost lines when a full disk takes lines again.
+        """Prepare a thread that writes to `sink`.
 
-        It is called in this thread.
+        When writing works again after a failure, that thread calls `recovered` with a message that
+        says how many lines were lost.
         """
         super().__init__(name="log", daemon=True)
         self._waiting: queue.Queue[logging.LogRecord | None] = queue.Queue(QUEUED)
         self.entrance = DroppingHandler(self._waiting)
         self.sink = sink
         self.recovered = recovered
-        self._stuck = ""  # Why no line can be written now.
+        self._stuck = ""  # `_stuck` says why no line can be written at present, or is "".
         self._dropped_before = 0
         self._ending = threading.Event()
 
@@ -130,13 +143,15 @@ class Writer(threading.Thread):
         self.sink.close()
 
     def _write(self, record: logging.LogRecord) -> str:
-        """Write one line. Returns why that failed; "" = it is written."""
-        sink = self.sink  # A reload may replace it at any time.
+        """Write one log line to the sink. Return why that failed, or "" if the line was written."""
+        sink = self.sink  # A reload may replace the sink at any time.
         sink.handle(record)
         return sink.trouble
 
     def _retry_write(self, record: logging.LogRecord, why: str) -> None:
-        """Try until the line is written or the writer has to end."""
+        """Retry a failed log line every AGAIN_SECONDS,
+        until it is written or the writer must stop.
+        """
         self._dropped_before = self.entrance.dropped
         while why:
             self._stuck = why
@@ -152,13 +167,17 @@ class Writer(threading.Thread):
 
     @property
     def trouble(self) -> str:
-        """A warning for administrators, with the remedy; "" = lines are written."""
+        """Return a warning with the remedy if lines cannot be written at present, or else ""."""
         if not self._stuck:
             return ""
         return f"{self.sink.place} takes no lines: {self._stuck}; lost: {self._lost}; make room"
 
     def stop_within(self, seconds: float) -> None:
-        """Write what is queued. If the disk hangs, give up after `seconds`, or twice that."""
+        """Let the thread write the queued lines and exit, and wait for that.
+
+        If the disk hangs, stop waiting after `seconds`. If the queue is full as well, the wait may
+        be twice as long.
+        """
         self._ending.set()
         with contextlib.suppress(queue.Full):
             self._waiting.put(None, timeout=seconds)
@@ -171,7 +190,11 @@ def fields_of(record: logging.LogRecord) -> Mapping[str, object]:
 
 
 class TextFormat(logging.Formatter):
-    """Makes one line of each message, whatever text the scheduler, a hook or a peer put in it."""
+    """A TextFormat formats a log message as one line of text, with the time and the member's name.
+
+    Unprintable characters are escaped, so text from the scheduler, a hook or a peer cannot break
+    the line.
+    """
 
     def format(self, record: logging.LogRecord) -> str:
         mark = "" if record.levelno < logging.WARNING else "warning: "
@@ -179,7 +202,10 @@ class TextFormat(logging.Formatter):
 
 
 class JournalFormat(logging.Formatter):
-    """systemd takes the priority from the prefix, and adds time and host itself."""
+    """A JournalFormat formats a log message for systemd's journal, with its priority as a prefix.
+
+    The journal adds the time and the host itself.
+    """
 
     def __init__(self, *, as_json: bool) -> None:
         super().__init__()
@@ -191,7 +217,11 @@ class JournalFormat(logging.Formatter):
 
 
 def goes_to_journal(stream: TextIO | None) -> bool:
-    """JOURNAL_STREAM may be inherited by a process whose output goes elsewhere."""
+    """Return whether `stream` is connected to systemd's journal.
+
+    The stream's device and inode must match JOURNAL_STREAM, because a process whose output goes
+    elsewhere may have inherited that variable.
+    """
     try:
         found = os.fstat(stream.fileno()) if stream else None
     except (OSError, ValueError):
@@ -210,16 +240,16 @@ class JsonFormat(logging.Formatter):
 
 class StandardError(Sink, logging.StreamHandler[TextIO]):
     def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802 - inherited name
-        """Ignore the error: nobody reads stderr any more."""
+        """Ignore a failed write to stderr, which means that nobody reads stderr any more."""
 
 
 def old_name(path: Path) -> Path:
-    """The name that a file gets when it is rotated."""
+    """Return the path that a log or history file gets when it is rotated: NAME.old."""
     return path.with_name(f"{path.name}.old")
 
 
 def is_at(path: str, fd: int) -> bool:
-    """Whether `path` is still the name of the open file `fd`."""
+    """Return whether `path` is still the name of the open file `fd`."""
     try:
         return os.path.samestat(os.fstat(fd), Path(path).stat())
     except FileNotFoundError:
@@ -227,7 +257,7 @@ def is_at(path: str, fd: int) -> bool:
 
 
 def ends_a_line(path: Path) -> bool:
-    """Whether the file ends with a complete line. Raises OSError."""
+    """Return whether the file is empty or ends with a newline. Raises OSError."""
     with path.open("rb") as file:
         if not file.seek(0, os.SEEK_END):
             return True
@@ -236,10 +266,12 @@ def ends_a_line(path: Path) -> bool:
 
 
 class RotatingFile(Sink, logging.handlers.RotatingFileHandler):
-    """A log file with HTCondor's rotation: one old file, NAME.old."""
+    """A RotatingFile is a log file that is renamed to NAME.old when it is full, as in HTCondor."""
 
     def __init__(self, path: Path, max_bytes: int) -> None:
-        """Raises OSError."""
+        """Open the log file `path`, which is full at `max_bytes` (0 means never).
+        Raises OSError.
+        """
         self.place = str(path)
         self._failed = ""
         super().__init__(path, maxBytes=max_bytes, backupCount=1, encoding="utf-8")
@@ -250,9 +282,10 @@ class RotatingFile(Sink, logging.handlers.RotatingFileHandler):
         self.trouble = self._failed
 
     def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802 - inherited name
-        """Close the file, as a full disk may have taken half of the line: the rest is dropped.
+        """Remember why a log line could not be written, and close the file.
 
-        A pipe stays open, because opening it would wait for a reader.
+        A full disk may have taken half of the line, and closing the file discards the rest. A pipe
+        stays open, because opening it again would wait for a reader.
         """
         error = sys.exc_info()[1]
         if isinstance(error, OSError):
@@ -264,7 +297,7 @@ class RotatingFile(Sink, logging.handlers.RotatingFileHandler):
                 old.close()
 
     def _open(self) -> TextIOWrapper:
-        """After a failed line, begin with a new line."""
+        """Open the log file. If a failed write has left half a line at its end, add a newline."""
         stream = super()._open()
         path = Path(self.baseFilename)
         if self.trouble and path.is_file() and not ends_a_line(path):
@@ -272,17 +305,21 @@ class RotatingFile(Sink, logging.handlers.RotatingFileHandler):
         return stream
 
     def shouldRollover(self, record: logging.LogRecord) -> int:  # noqa: N802 - inherited name
-        """Several daemons may write to one file. If another one has rotated it, open the new file
-        instead of rotating again.
+        """Return whether the log file must be rotated before `record` is written.
+
+        Several daemons may write to one file. If another daemon has already rotated the file,
+        switch to the new file instead of rotating again.
         """
         if self.stream is not None and not is_at(self.baseFilename, self.stream.fileno()):
-            # This line opens the new file; if that fails, the next one tries.
+            # Writing this log line opens the new file. If that fails, the next line tries again.
             old, self.stream = self.stream, None
             old.close()
         return super().shouldRollover(record)
 
     def close(self) -> None:
-        """Lines that are still buffered may find no room either."""
+        """Close the log file. Ignore an error,
+        because a full disk may refuse the buffered lines.
+        """
         with contextlib.suppress(OSError):
             super().close()
 
@@ -291,7 +328,11 @@ class RotatingFile(Sink, logging.handlers.RotatingFileHandler):
 
 
 def opened(spec: LogSpec) -> Sink:
-    """Open what `spec` names, and set the format. Creates the file's directory. Raises OSError."""
+    """Open the log destination that `spec` names, a file or stderr,
+    and return it with its format set.
+
+    The file's directory is created if it is missing. Raises OSError.
+    """
     sink: Sink = StandardError(sys.stderr)
     if path := spec.path:
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -304,36 +345,46 @@ def opened(spec: LogSpec) -> Sink:
 
 
 class Log:
-    """The daemon's log for administrators. Raises OSError if the file cannot be opened."""
+    """A Log writes a daemon's messages for administrators. Logging a line never blocks.
+
+    The constructor raises OSError if the log file cannot be opened.
+    """
 
     def __init__(self, spec: LogSpec, member: str) -> None:
         self._writer = Writer(opened(spec), self._recovered)
         self._logger = logging.Logger(member, logging.DEBUG)  # noqa: LOG001 - not shared
-        # Not a logging level: a logger that is not shared caches its first one.
+        # `_debug` is not a logging level, because a logger that is not shared caches its first
+        # level.
         self._debug = spec.debug
         self._logger.addHandler(self._writer.entrance)
         self._writer.start()
 
     def reopen(self, sink: Sink, *, debug: bool) -> None:
-        """Write to `sink` from now on. A thread closes the old file: its disk may hang."""
+        """Send all further log lines to `sink`, and turn debug lines on or off.
+
+        The old destination is closed in a thread, because its disk may hang.
+        """
         self._debug = debug
         old, self._writer.sink = self._writer.sink, sink
-        # No thread can be started: the old file stays open.
+        # If no thread can be started, the old file stays open.
         with contextlib.suppress(RuntimeError):
             threading.Thread(target=old.close, daemon=True).start()
 
     @property
     def dropped(self) -> int:
-        """The number of lines lost because the disk was slow or full."""
+        """Return the number of log lines that were lost because the disk was slow or full."""
         return self._writer.entrance.dropped
 
     @property
     def trouble(self) -> str:
-        """Why no line can be written now; "" = lines are written."""
+        """Return a warning if the log cannot be written at present, or else ""."""
         return self._writer.trouble
 
     def _recovered(self, text: str) -> None:
-        """Log this before the lines that have waited. Called in the writer's thread."""
+        """Write the warning that the log works again, ahead of the lines that wait in the queue.
+
+        This runs in the writer's thread.
+        """
         attributes = {"name": self._logger.name, "msg": text, "levelno": logging.WARNING}
         record = logging.makeLogRecord({**attributes, "levelname": "WARNING"})
         self._writer.sink.handle(record)
@@ -353,7 +404,7 @@ class Log:
         self._logger.warning("%s", text, extra={"fields": fields})
 
     def output(self, source: str, line: str) -> None:
-        """Log one line of the scheduler's output, with the name of its source."""
+        """Log one line of the scheduler's output, with the name of its source as a prefix."""
         self._logger.info("%s: %s", source, line, extra={"fields": {"source": source}})
 
     def close(self) -> None:
@@ -364,22 +415,25 @@ class Log:
 
 # --- The scheduler's stdout and stderr, line by line ---
 #
-# 1. However much the scheduler writes, one chunk of each stream is read per turn of the loop. If
-#    the reader falls behind, only the scheduler waits.
-# 2. A line longer than a chunk comes in pieces. The last line may lack its newline.
+# 1. However much the scheduler writes, only one chunk of each stream is read per turn of the event
+#    loop. If the reader falls behind, only the scheduler waits.
+# 2. A line that is longer than a chunk is passed on in pieces. The last line may lack its newline.
 
 CHUNK_BYTES = 4096
-MOST_LEFT = 32  # Chunks: twice what a pipe holds.
+MOST_LEFT = 32  # This many chunks are twice what a pipe holds.
 
 OnOutput = Callable[[str, str], None]
 
 
 class OutputReader:
-    """Reads one stream until its end, then closes the descriptor."""
+    """An OutputReader reads a child's stdout or stderr, and calls `on_output` with each line.
+
+    At the end of the stream, it closes the file descriptor.
+    """
 
     def __init__(self, fd: int, stream: str, on_output: OnOutput) -> None:
         self._fd = fd
-        self._stream = stream  # stdout or stderr.
+        self._stream = stream  # This is "stdout" or "stderr".
         self._on_output = on_output
         self._rest = b""
         os.set_blocking(fd, False)
@@ -397,13 +451,18 @@ class OutputReader:
         self._fd = -1
 
     def read_rest(self) -> None:
-        """Read now what its dead writers have left, at most MOST_LEFT chunks."""
+        """Read the output that is left in the pipe after the writing processes have exited.
+
+        The method does not wait, and reads at most MOST_LEFT chunks.
+        """
         for _ in range(MOST_LEFT):
             if self.is_closed or not self._read():
                 return
 
     def _read(self) -> bool:
-        """Returns whether there was anything."""
+        """Read one chunk from the pipe and pass its lines on.
+        Return whether any bytes were read.
+        """
         try:
             chunk = os.read(self._fd, CHUNK_BYTES)
         except BlockingIOError:
@@ -420,6 +479,8 @@ class OutputReader:
 
 
 def readers(fds: Sequence[int], on_output: OnOutput) -> list[OutputReader]:
-    """Make readers for stdout and stderr, for as many descriptors as there are."""
+    """Return a reader for each descriptor in `fds`. The first is stdout,
+    and the second is stderr.
+    """
     streams = zip(fds, ("stdout", "stderr"), strict=False)
     return [OutputReader(fd, stream, on_output) for fd, stream in streams]

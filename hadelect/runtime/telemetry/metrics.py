@@ -1,9 +1,10 @@
-"""Prometheus metrics of one member. They include its peers, so that one standby alone can raise
-alarms.
+"""This module defines and updates the Prometheus metrics of one member.
 
-1. Counters are increased when something happens; most gauges are read from a snapshot at
-   each scrape.
-2. Users rely on the names and labels: do not change them.
+The metrics also describe the member's peers, so that one standby alone is enough to raise alerts.
+
+1. A counter is increased when its event happens. Most gauges are set from a snapshot of the core's
+   state at each scrape.
+2. Users rely on the names and labels. Do not change them.
 """
 
 from collections.abc import Callable
@@ -47,7 +48,7 @@ FAILOVER_BUCKETS = (0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1, 2, 3, 4, 5, 7.5,
 
 
 class Metrics:
-    """Everything that /metrics shows."""
+    """A Metrics object holds all the counters, gauges and histograms that HAD shows at /metrics."""
 
     def __init__(self) -> None:
         disable_created_metrics()  # type: ignore[no-untyped-call]
@@ -73,7 +74,8 @@ class Metrics:
         self.restarts = counter("controllee_restarts", "Local restarts.", "cause")
         self.check_failures = counter("controllee_check_failures", "Failed health probes.")
         self.hook_failures = counter("hook_failures", "Hooks that failed.", "hook")
-        # Begin with 0: an increase can only be seen from a first value.
+        # Create these series with the value 0, because Prometheus sees an increase only from a
+        # first value.
         for hook in HOOKS:
             self.hook_failures.labels(hook)
         for end in ("exit", "check"):
@@ -136,7 +138,10 @@ class Metrics:
         info.labels(__version__).set(1)
 
     def _peer_gauges(self, gauge: Callable[..., Gauge]) -> None:
-        """Values that each peer last reported about itself; 0 while the peer is not reached."""
+        """Create the gauges that show what each peer last reported about itself.
+
+        They are 0 while the peer is not reachable.
+        """
         self.peer_leads = gauge("peer_is_leader", "1 if the peer says that it leads.", "peer")
         self.peer_term = gauge("peer_term", "The term that the peer leads or follows.", "peer")
         self.peer_fit = gauge("peer_fit", "1 if the peer could lead.", "peer")
@@ -150,10 +155,13 @@ class Metrics:
         self._messages(kind, direction, result).inc()
 
     def lag(self, seconds: float) -> None:
+        """Record by how many seconds the event loop woke up too late."""
         self.loop_lag.observe(max(0.0, seconds))
 
     def count_event(self, emit: Emit) -> None:
-        """Count what the core reports to people."""
+        """Count the change of role, the election or the split brain that an event
+        of the core reports.
+        """
         if emit.cause is None:
             return
         cause = emit.cause.value
@@ -166,8 +174,10 @@ class Metrics:
             self.elections.labels(cause).inc()
 
     def stepped(self, old: State, new: State) -> None:
-        """After every step, count the scheduler's restarts and failures, and measure the time
-        without a leader.
+        """Update the metrics after a step of the core from the state `old` to the state `new`.
+
+        This counts the scheduler's restarts, failed probes and failed hooks, and measures how long
+        a failover takes.
         """
         if new.controllee.restarts > self._restarts and new.leading is not None:
             cause = "check" if old.check.hung else "exit"
@@ -190,7 +200,9 @@ class Metrics:
     # --- read at each scrape ---
 
     def text(self, rules: Rules, state: State, now: Millis) -> bytes:
-        """The text for Prometheus, from one snapshot."""
+        """Set the gauges from this snapshot of the core,
+        and return all metrics in Prometheus's format.
+        """
         self._own(state, now)
         self.paused.set(rules.hold is not None)
         self.paused_until.clear()
@@ -235,20 +247,24 @@ class Metrics:
 
 
 def cannot_be_killed(state: State) -> bool:
-    """Whether our scheduler, or one of an earlier process, cannot be killed."""
+    """Return whether a scheduler on this member cannot be killed,
+    even one left by an earlier HAD.
+    """
     stuck = state.controllee.state is ControlleeState.STOP_FAILED
     return stuck or bool(state.fitness.leftover)
 
 
 # --- Metrics of replicated state: our copy, the peers' copies, the replication daemon's counts ---
 #
-# Users rely on the names. Gauges are read from a snapshot; an unknown value is NaN, not 0. The
-# replication daemon counts from its own start; the counters here go on when it restarts.
+# Users rely on the names. Gauges are set from a snapshot, and an unknown value is NaN, not 0. The
+# replication daemon counts from its own start, but the counters here go on when it restarts.
 
 NOTHING = Replica()
 
 
 class ReplicaMetrics:
+    """ReplicaMetrics holds HAD's metrics about the copies of the state, here and on the peers."""
+
     def __init__(self, registry: CollectorRegistry) -> None:
         def gauge(name: str, help_: str, *labels: str) -> Gauge:
             return Gauge(f"hadelect_{name}", help_, labels, registry=registry)
@@ -292,11 +308,15 @@ class ReplicaMetrics:
             registry=registry,
         )
         for direction in ("in", "out"):
-            self._bytes.labels(direction)  # Begin with 0: an alert needs a first value.
+            self._bytes.labels(direction)  # Begin with 0, because an alert needs a first value.
         self._counted = Counts()
 
     def count(self, counts: Counts) -> None:
-        """Add the replication daemon's counts. If a number has fallen, the daemon has restarted."""
+        """Update HAD's metrics from the totals that the replication daemon has reported.
+
+        If a total has fallen, the replication daemon has restarted, and the whole new total is
+        added.
+        """
         last, self._counted = self._counted, counts
         self._bytes.labels("in").inc(increase(last.bytes_in, counts.bytes_in))
         self._bytes.labels("out").inc(increase(last.bytes_out, counts.bytes_out))
@@ -326,4 +346,5 @@ class ReplicaMetrics:
 
 
 def increase(before: int, now: int) -> int:
+    """Return by how much a counter has grown. A counter that has fallen has restarted from 0."""
     return now - before if now >= before else now

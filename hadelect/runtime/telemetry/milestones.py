@@ -1,7 +1,11 @@
-"""The lines of a history that `monitor`, the page and `history --moves` reason about.
+"""This module turns lines of a member's history into milestones.
 
-Times are seconds since 1970 by this machine's clock: a member's clock is corrected by what it was
-ahead when its history was read. A line comes from another machine, so no field is trusted.
+A milestone is a line that marks a start, an end or a failure. `hadelect monitor`, the web page and
+`hadelect history --moves` work with milestones.
+
+Times are in seconds since 1970, on this machine's clock. So each time from a member is corrected by
+how far that member's clock was ahead when its history was read. No field of a line is trusted,
+because the line comes from another machine.
 """
 
 from collections.abc import Mapping
@@ -14,45 +18,51 @@ from hadelect.core.vocabulary import MAX_TERM, Cause, Role
 from hadelect.runtime.clock import seconds_of
 from hadelect.runtime.telemetry import old_sentences
 
-LONGEST_TEXT = 4000  # Only against a faulty member: a reason with a program's output is shorter.
+# LONGEST_TEXT only guards against a faulty member. A real reason is shorter, even if it includes a
+# program's output.
+LONGEST_TEXT = 4000
 LONGEST_NAME = 255
 LONGEST_SILENCE_MS = 10**12
 
 
 class Mark(Enum):
-    """What a milestone means. monitor.json stores these values."""
+    """A Mark is the kind of a milestone. The values are stored in monitor.json,
+    so they must stay.
+    """
 
-    # The member and its leadership.
+    # These marks concern the member and its leadership. `other` is a field of Milestone.
     STARTED = "started"
-    READY = "ready"  # Nothing of an earlier run is left.
+    READY = "ready"  # No process of an earlier scheduler is left on the member.
     LEADS = "leads"
-    LEFT = "left"  # It leads no more. `other`: the leader that it met.
+    LEFT = "left"  # The member stops leading. `other` is the rival leader that it met, if any.
     NAMED = "named"  # A leader begins to resign and names its successor (`other`).
-    RIVAL = "rival"  # It met the leader `other`, and stays.
-    FOLLOWS = "follows"  # It hears the leader `other`.
-    LOST = "lost"  # It stands for election: the leader `other` was there until then.
-    # What the pool agreed on.
-    PAUSED = "paused"  # `other` keeps the scheduler.
+    RIVAL = "rival"  # The member met the rival leader `other`, and goes on leading.
+    FOLLOWS = "follows"  # The member follows the leader `other`.
+    LOST = "lost"  # The member stands for election. The leader `other` was there until this time.
+    # These marks concern what the pool has agreed on.
+    PAUSED = "paused"  # The pool is paused, and the scheduler stays on `other`.
     UNPAUSED = "unpaused"  # The pool is not paused, or not any more.
-    GIVEN_UP = "given_up"  # An operator ended the wait for a dead holder, with --lost.
-    # The scheduler.
+    # An operator has ended a pause or a disable with --lost, because its head node is dead.
+    GIVEN_UP = "given_up"
+    # These marks concern the scheduler.
     RUNS = "runs"
-    SERVES = "serves"  # It has answered as it answers a user.
+    SERVES = "serves"  # The scheduler has answered a query such as a user would make.
     ENDED = "ended"
     JOBS_LOST = "jobs_lost"
-    STUCK = "stuck"  # It cannot be killed.
+    STUCK = "stuck"  # The scheduler cannot be killed.
     PROBE_FAILED = "probe_failed"
     PROBE_PASSED = "probe_passed"
-    # What stands beside it.
+    # These marks concern the hooks, the member's disk and its copy of the state.
     HOOK_FAILED = "hook_failed"  # `other` is the hook.
     DISK_FAILED = "disk_failed"
     DISK_WORKS = "disk_works"
-    STATE_BEHIND = "state_behind"  # Its copy of the replicated state.
+    STATE_BEHIND = "state_behind"  # The member's copy of the state has a problem.
     STATE_WELL = "state_well"
-    STATE_LOST = "state_lost"  # The last changes may be nowhere else.
+    STATE_LOST = "state_lost"  # The leader's last changes may exist on no other member.
 
 
-# For each kind of event that is a milestone: its mark, and the field that gives `other`.
+# MARKS has each kind of event that is a milestone. It gives the mark, and the name of the event's
+# field that becomes `Milestone.other`.
 MARKS: dict[Kind | None, tuple[Mark, str]] = {
     Kind.RESIGNS_TO: (Mark.NAMED, "successor"),
     Kind.STAYS: (Mark.RIVAL, "rival"),
@@ -92,6 +102,8 @@ MARKS: dict[Kind | None, tuple[Mark, str]] = {
 
 @frozen_struct
 class Milestone:
+    """A Milestone is a line of a member's history that marks a start, an end or a failure."""
+
     at: float
     member: str
     kind: Mark
@@ -99,27 +111,30 @@ class Milestone:
     text: str = ""
     cause: str = ""
     other: str = ""
-    doubt: float = 0.0  # Seconds by which `at` may be wrong: its clock was corrected meanwhile.
+    # `at` may be wrong by `doubt` seconds, because the member's clock has changed since the last
+    # read.
+    doubt: float = 0.0
     operator: str = ""
-    # A leader's scheduler had ended this many seconds before it left. Releases before 0.4.0 did not
-    # write that down, which gives None.
+    # `ended_before` says how many seconds before the end of a leadership its scheduler had stopped.
+    # It is None for releases before 0.4.0, which did not record that.
     ended_before: float | None = 0.0
 
 
 @frozen_struct
 class Source:
-    """The member whose history was read, and its clock."""
+    """A Source names the member whose history was read, and says how far its clock is ahead."""
 
     member: str
-    now: float  # This machine's clock.
-    ahead: float = 0.0  # Seconds.
-    doubt: float = 0.0  # By how much `ahead` has changed since the last run.
+    now: float  # `now` is the time on this machine's clock.
+    ahead: float = 0.0  # The member's clock is this many seconds ahead of this machine's.
+    doubt: float = 0.0  # `ahead` has changed by this many seconds since the last read.
 
 
 def event_of(entry: Mapping[str, Any]) -> tuple[Kind | None, Mapping[str, object]]:
-    """The kind and the fields of a line that `history.entry_of` has checked.
+    """Return the kind and the fields of the event in an entry of the history.
 
-    No kind: this release does not know it.
+    `history.entry_of` must have checked the entry. The kind is None if this release does not know
+    it.
     """
     event = entry.get("event")
     if not isinstance(event, dict):
@@ -128,6 +143,10 @@ def event_of(entry: Mapping[str, Any]) -> tuple[Kind | None, Mapping[str, object
 
 
 def milestone_of(entry: Mapping[str, Any], source: Source) -> Milestone | None:
+    """Convert an entry of the history into a milestone, with its time on this machine's clock.
+
+    Return None if the entry is no milestone, or if its time is invalid.
+    """
     at, (kind, fields) = seconds_of(entry["time"]), event_of(entry)
     found = _change_of_role(entry) or _mark_of(kind, fields)
     if at is None or found is None:
@@ -137,7 +156,7 @@ def milestone_of(entry: Mapping[str, Any], source: Source) -> Milestone | None:
     is_older = kind is Kind.RESIGNED and "ended_ms" not in fields
     return Milestone(
         at=min(at - source.ahead, source.now) - _seconds(fields.get("silence_ms")),
-        member=source.member,  # What a line claims does not count.
+        member=source.member,  # The member's name in the line itself is not trusted.
         kind=mark,
         term=max(0, min(entry["term"], MAX_TERM)),
         text=reason or _text(entry["because"]),
@@ -171,6 +190,9 @@ def _seconds(length_ms: object) -> float:
 
 
 def _text(value: object) -> str:
-    """Half of a character could be neither stored nor sent."""
+    """Return `value` as a text of limited length, or "" if it is not a string.
+
+    Lone surrogates are replaced, because they could be neither stored nor sent.
+    """
     text = value[:LONGEST_TEXT] if isinstance(value, str) else ""
     return text.encode(errors="replace").decode()

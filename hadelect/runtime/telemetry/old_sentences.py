@@ -1,15 +1,17 @@
-"""Releases up to 0.2.0 wrote only a sentence into their histories. This finds the event in it.
+"""This module recognises the event in a line of the history that an old release has written.
 
-The patterns describe those releases, so they never change.
+Releases up to 0.2.0 wrote only a sentence, and no structured event. The patterns describe the
+sentences of those releases, so they never change.
 """
 
 import re
 
 from hadelect.core.texts.log_events import Kind
 
-NOBODY_FIT = "no leader: no member that is reachable is fit"  # A warning in their status.
+# The old releases show this warning in their status.
+NOBODY_FIT = "no leader: no member that is reachable is fit"
 
-# The first that matches the whole sentence counts.
+# The first pattern that matches the whole sentence is used.
 PATTERNS = tuple(
     (kind, re.compile(pattern, re.DOTALL))
     for kind, pattern in (
@@ -52,7 +54,11 @@ PATTERNS = tuple(
 
 
 def event_in(sentence: str) -> tuple[Kind | None, dict[str, int | str]]:
-    """Its kind, and the fields that readers need. No kind: no reader needs this sentence."""
+    """Return the kind of event that a sentence of an old release describes, and the event's fields.
+
+    Only the kinds and fields that readers of the history need are recognised. Any other sentence
+    gives None and no fields.
+    """
     for kind, pattern in PATTERNS:
         if match := pattern.fullmatch(sentence):
             fields = dict[str, int | str](match.groupdict())

@@ -1,12 +1,15 @@
-"""The flight recorder: keeps what the core was told and what it decided, in a ring of files of
-limited size.
+"""This module is the flight recorder. It records each event of the core, and what the core decided.
+
+The record is a ring of files of limited size, which `hadelect replay` reads.
 
 1. The event loop only appends to a list. A thread encodes, compresses and writes.
-2. Only whole blocks are written. A block covers some seconds, less after a change of role. It
-   is a gzip member of JSON lines: `zcat` reads a file, and a damaged end costs only the last
-   block.
-3. If a block cannot be kept (a full or hung disk), it is dropped and nobody waits. The next
-   file begins with everything that the member knows, so that each file can be replayed alone.
+2. Events are written only in whole blocks. A block covers some seconds, or less after a change of
+   role. Each block is a gzip member with JSON lines. So `zcat` can read a file, and a damaged end
+   of the file loses only the last block.
+3. If a block cannot be written, because the disk is full or hangs, the block is dropped and nothing
+   waits.
+4. Each file begins with the member's start or with its whole state, so that each file can be
+   replayed alone. A new file begins after a dropped block.
 """
 
 import errno
@@ -44,36 +47,41 @@ from hadelect.core.vocabulary import Millis, Role, Rules
 from hadelect.runtime.clock import boottime_ms, wall_clock
 from hadelect.runtime.driver import Observer
 
-DIRECTORY = "flight"  # In the state directory.
+DIRECTORY = "flight"  # This directory is in HAD_STATE_DIR.
 ENDING = ".jsonl.gz"
 BLOCK_EVENTS = 256
 BLOCK_MS = 10_000
-AFTER_A_CHANGE_MS = 500  # Not at once: the CPU is busy with the change.
-# Blocks that may wait for a slow disk: a minute, or some megabytes in a flood of events.
+# After a change of role, the block is written this much later, because the CPU is busy at first.
+AFTER_A_CHANGE_MS = 500
+# At most this many blocks wait for a slow disk. They cover a minute, or some megabytes in a flood
+# of events.
 WAITING = 8
-FILES = 8  # The ring has so many files, when they are full.
+FILES = 8  # The ring has this many files when each of them is full.
 MOST_FILES = 64  # Many short runs of the daemon make many small files.
-LINES_AT_A_TIME = 4  # After so many lines the thread sleeps, so that the event loop can run.
+LINES_AT_A_TIME = 4  # After this many lines the thread sleeps, so that the event loop can run.
 NAP_SECONDS = 0.001
 LAST_SECONDS = 1.0
 
 
 @dataclass(slots=True)
 class Entry:
+    """An Entry holds one event of the core, its time, and the effects that the core returned."""
+
     now: Millis
     event: Event
-    effects: tuple[Effect, ...] | None = None  # None = the step has not returned.
+    # `effects` is None until the core's step has returned.
+    effects: tuple[Effect, ...] | None = None
 
 
 @dataclass(slots=True)
 class Block:
-    """Some consecutive events, and what the member knew before the first one."""
+    """A Block holds consecutive events of the core, and the core's state before the first one."""
 
     rules: Rules
     state: State
     begun: Millis
     beginning: Beginning | None = None
-    continues: bool = True  # The previous block was kept.
+    continues: bool = True  # `continues` is false if the previous block was dropped.
     entries: list[Entry] = field(default_factory=list)
 
     def lines(self) -> Iterator[RecordLine]:
@@ -84,13 +92,18 @@ class Block:
 
 
 class FlightRecorder(Observer):
-    """Notes each event before the core decides: so an event that crashes the core is kept."""
+    """A FlightRecorder collects the core's events and decisions in blocks,
+    and has the Ring write them.
+
+    Each event is noted before the core handles it. So the record includes an event that crashes the
+    core.
+    """
 
     def __init__(self, ring: "Ring") -> None:
         self._ring = ring
         self._block: Block | None = None
-        self._until = Millis(0)  # When this block goes to the thread.
-        self._role = Role.PRE  # The role before the present event.
+        self._until = Millis(0)  # The present block goes to the thread at this time.
+        self._role = Role.PRE  # The member had this role before the present event.
 
     def booted(
         self, rules: Rules, found: Record | None, decision: Decision, *, same_boot: bool
@@ -120,17 +133,21 @@ class FlightRecorder(Observer):
 
     @property
     def dropped(self) -> int:
-        """The number of blocks that could not be kept."""
+        """Return the number of blocks of events that were lost because the disk
+        was slow or full.
+        """
         return self._ring.dropped
 
     def hand_over(self) -> None:
-        """Pass the present block to the thread."""
+        """Finish the present block of events, and pass it to the thread that writes the files."""
         if self._block is not None:
             self._ring.put(self._block)
             self._block = None
 
     def close(self) -> None:
-        """Write the last block too, but do not wait for a hung disk."""
+        """Write the remaining events and stop the writing thread.
+        Wait at most LAST_SECONDS for that.
+        """
         self.hand_over()
         self._ring.close()
 
@@ -141,7 +158,10 @@ class FlightRecorder(Observer):
 
 
 class Ring:
-    """The files, and the thread that writes them."""
+    """A Ring writes the flight recorder's blocks to numbered files, in a thread of its own.
+
+    It deletes the oldest files, so that all files together take about `max_bytes` at most.
+    """
 
     def __init__(self, directory: Path, max_bytes: int) -> None:
         self._directory = directory
@@ -151,7 +171,8 @@ class Ring:
         self._lost = False  # The queue had no room for the last block.
         self.dropped = 0
         self._file: BinaryIO | None = None
-        self._rules: Rules | None = None  # Of the last block in the present file.
+        # These are the rules of the last block in the present file.
+        self._rules: Rules | None = None
         self._kept = True  # The last block was written.
         self._thread = threading.Thread(target=self._write_all, name="flight", daemon=True)
         self._thread.start()
@@ -166,7 +187,10 @@ class Ring:
             self.dropped += 1
 
     def close(self) -> None:
-        """Wait even if the queue is full: the disk may be slow and not hung."""
+        """Let the thread write the queued blocks and exit, and wait at most LAST_SECONDS for that.
+
+        The method waits even if the queue is full, because the disk may only be slow.
+        """
         self._closing = True
         last = time.monotonic() + LAST_SECONDS
         try:
@@ -191,7 +215,10 @@ class Ring:
     # Files have no buffer: after write() the data is in the kernel, even if this process is killed.
 
     def _write(self, block: Block) -> None:
-        """Raises OSError. In that case the next block begins a new file."""
+        """Append a block of events to the present file, or begin a new file if one is needed.
+
+        Raises OSError. The next block then begins a new file.
+        """
         file = self._file
         opening: list[RecordLine] = []
         if file is None or not block.continues or self._is_full(file):
@@ -226,7 +253,9 @@ class Ring:
             file.close()
 
     def _next_file(self) -> BinaryIO:
-        """Remove the oldest files until there is room for a full one, and open the next."""
+        """Delete the oldest files until a full new file has room,
+        then create and return that file.
+        """
         self._directory.mkdir(mode=0o750, exist_ok=True)
         names = files_in(self._directory)
         room = self._max_bytes - self._max_bytes // FILES
@@ -239,13 +268,13 @@ class Ring:
 
 
 def files_in(directory: Path) -> list[Path]:
-    """The files of the ring, the oldest first."""
+    """Return the flight recorder's files in `directory`, the oldest first."""
     found = (path for path in directory.iterdir() if path.name.endswith(ENDING))
     return sorted(path for path in found if path.name.removesuffix(ENDING).isdecimal())
 
 
 def recorder_of(config: Config) -> FlightRecorder | None:
-    """None = the flight recorder is off."""
+    """Create the flight recorder for this configuration. Return None if it is turned off."""
     if not config.max_flight:
         return None
     return FlightRecorder(Ring(config.state_dir / DIRECTORY, config.max_flight))
@@ -258,18 +287,25 @@ CHUNK = 65_536
 
 
 class Unreadable(Exception):
-    """The file is no flight record, or a newer release wrote it; the text names the line."""
+    """Unreadable is raised for a file that is no flight record, or that a newer release wrote."""
 
 
 class Flight:
-    """One file: gzip members of JSON lines, or plain JSON lines. `torn`: why its end is missing."""
+    """A Flight reads one file of the flight recorder, which holds JSON lines, plain or gzipped.
+
+    After the lines have been read, `torn` says why the end of the file is missing or damaged. It is
+    "" if the file is complete.
+    """
 
     def __init__(self, path: Path) -> None:
         self.path = path
         self.torn = ""
 
     def lines(self) -> Iterator[tuple[int, RecordLine | Foreign]]:
-        """Raises Unreadable, OSError."""
+        """Yield each decoded line of the flight record, with its line number.
+
+        Raises Unreadable if a line cannot be decoded, and OSError if the file cannot be read.
+        """
         rest, number = b"", 0
         for piece in self._pieces():
             *whole, rest = (rest + piece).split(b"\n")
@@ -295,7 +331,10 @@ class Flight:
             yield from self._unpacked(every) if first.startswith(GZIP) else every
 
     def _unpacked(self, chunks: Iterator[bytes]) -> Iterator[bytes]:
-        """Unpack all gzip members. If one is cut short, give its readable part and stop."""
+        """Yield the decompressed data of all gzip members in `chunks`.
+
+        If a member is damaged or incomplete, yield what could be read, set `torn`, and stop.
+        """
         unpacker, inside = zlib.decompressobj(wbits=31), False
         for chunk in chunks:
             data = chunk
