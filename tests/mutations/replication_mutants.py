@@ -157,8 +157,8 @@ REPLICATION = (
     Mutant(
         "an old leader speaks of its files, not of what it holds",
         "core/replication/reports.py",
-        "complete = sure and not state.orphaned and",
-        "complete = not state.orphaned and",
+        "complete = sure and not state.awaits_had and",
+        "complete = not state.awaits_had and",
         "its disk was full: others take its last version for all that it wrote",
         test("core/replication/test_lag.py::test_an_old_leader_that_could_take_no_version"),
     ),
@@ -192,7 +192,7 @@ REPLICATION = (
     Mutant(
         "what is not whole here is not asked for",
         "core/replication/lineages.py",
-        "        mends = state.torn and holder is None and theirs == lineage\n",
+        "        mends = state.held_is_damaged and holder is None and theirs == lineage\n",
         "        mends = False\n",
         "a copy that was written to is never the leader's again",
         test(
@@ -258,7 +258,7 @@ REPLICATION = (
     Mutant(
         "a leader asks nobody for a state that it lost",
         "core/replication/prepare.py",
-        "    elif state.writes and not (state.torn and must_repair(state)):\n",
+        "    elif state.writes and not (state.held_is_damaged and must_repair(state)):\n",
         "    elif state.writes:\n",
         "it leads without a scheduler until an operator comes, though others have the state",
         test(

@@ -3,12 +3,30 @@
 HAD waits for the answer for at most REPLICATION_FLUSH_TIMEOUT.
 """
 
-from hadelect.core.frozen import replace
+from enum import Enum, auto
+
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication import lineages, provenance
 from hadelect.core.replication.effects import ActionDone, Matter
 from hadelect.core.replication.events import Flush
 from hadelect.core.replication.state import Draft, Flushing, ReplicationRules, State
 from hadelect.core.vocabulary import Name
+
+
+class FlushStatus(Enum):
+    WAITING = auto()
+    DONE = auto()
+    FAILED = auto()
+
+
+@frozen_struct
+class FlushOutcome:
+    status: FlushStatus
+    because: str = ""
+
+
+def failed(because: str) -> FlushOutcome:
+    return FlushOutcome(FlushStatus.FAILED, because)
 
 
 def on_flush(state: Draft, asked: Flush) -> None:
@@ -24,34 +42,37 @@ def continue_flush(rules: ReplicationRules, state: Draft) -> None:
     if flushing is None:
         return
     outcome = flush_outcome(rules, state, flushing)
-    if outcome is None:
+    if outcome.status is FlushStatus.WAITING:
         return
-    version = state.version
-    if outcome:
-        state.warn(Matter.FLUSHED, f"{version} is not known to be elsewhere: {outcome}", version)
+    version, because = state.version, outcome.because
+    if outcome.status is FlushStatus.FAILED:
+        state.warn(Matter.FLUSHED, f"{version} is not known to be elsewhere: {because}", version)
     else:
         where = flushing.successor or "another member"
         state.tell(Matter.FLUSHED, f"{version} is at {where}", version)
     state.had = replace(state.had, flushing=None)
-    state.do(ActionDone(flushing.id, ok=not outcome, because=outcome))
+    state.do(ActionDone(flushing.id, ok=outcome.status is FlushStatus.DONE, because=because))
 
 
-def flush_outcome(rules: ReplicationRules, state: State, flushing: Flushing) -> str | None:
+def flush_outcome(rules: ReplicationRules, state: State, flushing: Flushing) -> FlushOutcome:
     """Return why the Flush has failed, or "" if it is done, or None while it goes on."""
     if not lineages.may_write(state, flushing.term):
-        return f"here is {state.version} of a later leadership: nothing is taken"
+        return failed(f"here is {state.version} of a later leadership: nothing is taken")
     lasted, wanted = state.now - flushing.since, flushing.successor
     if not flushing.snapped:
-        if state.live.missing or (state.live.looked and not provenance.are_ours(state)):
-            return f"nothing is left to take: {state.live.missing or 'the files were replaced'}"
-        return (state.job.trouble or "it takes too long") if lasted >= rules.flush_ms else None
+        if state.live.missing or (state.live.scanned and not provenance.may_become_version(state)):
+            why = state.live.missing or "the files were replaced"
+            return failed(f"nothing is left to take: {why}")
+        if lasted >= rules.flush_ms:
+            return failed(state.job.trouble or "it takes too long")
+        return FlushOutcome(FlushStatus.WAITING)
     if state.held is None or wanted in state.shares_with or is_elsewhere(rules, state, wanted):
-        return ""
+        return FlushOutcome(FlushStatus.DONE)
     if lasted >= rules.flush_ms:
-        return f"{wanted or 'nobody'} has not confirmed {state.version} in time"
+        return failed(f"{wanted or 'nobody'} has not confirmed {state.version} in time")
     if not may_be_reached(rules, state, flushing):
-        return f"the replication daemon of {wanted or 'any other member'} cannot be reached"
-    return None
+        return failed(f"the replication daemon of {wanted or 'any other member'} cannot be reached")
+    return FlushOutcome(FlushStatus.WAITING)
 
 
 def may_be_reached(rules: ReplicationRules, state: State, flushing: Flushing) -> bool:

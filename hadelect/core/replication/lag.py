@@ -149,14 +149,14 @@ def parted_ms(rules: ReplicationRules, state: State, lineage: Lineage) -> Millis
     times = [
         match.current_until
         for match in state.lag.matches
-        if match.holds is not None and is_on_the_way(match.holds, ends)
+        if match.holds is not None and is_within_any(match.holds, ends)
     ]
     if lineage == state.held:
         times.append(state.lag.match(rules.me).copied_until)
     return bounded(state.now - max(times, default=LONG_AGO))
 
 
-def is_on_the_way(version: TermEnd, ends: tuple[TermEnd, ...]) -> bool:
+def is_within_any(version: TermEnd, ends: tuple[TermEnd, ...]) -> bool:
     return any(within(version, end) for end in ends)
 
 
@@ -177,7 +177,7 @@ def at_boot(rules: ReplicationRules, found: Found, now: Millis) -> LagRecord:
         matches = [Match(name, copied_until=at) for name in rules.members]
         return LagRecord(Confirmation(at, found.highest_foreign), matches=tuple(matches))
     record, held = shifted(found.lag, now), found.held
-    if found.lag_of is None or (held and is_on_the_way(found.lag_of, (*held.ends, held.end))):
+    if found.lag_of is None or (held and is_within_any(found.lag_of, (*held.ends, held.end))):
         return record
     return without_times(record)
 
@@ -202,7 +202,7 @@ def on_started(rules: ReplicationRules, state: Draft) -> None:
     at = update.since or LONG_AGO  # A new run may find a scheduler that has run since then.
     if state.clean and state.provenance.phase is not Phase.RUNNING:
         at = max(at, state.live.checked_at)
-    elif provenance.are_ours(state):
+    elif provenance.may_become_version(state):
         at = state.lag.match(rules.me).copied_until
     mine = replace(state.lag.match(rules.me), led=update.term, copied_until=at)
     state.lag = with_match(
@@ -226,7 +226,7 @@ def on_taken(rules: ReplicationRules, state: Draft, until: Millis) -> None:
     This is called after a snapshot, and after each check that finds the files unchanged.
     """
     mine, confirmed = state.lag.match(rules.me), state.lag.confirmed
-    if not provenance.are_ours(state) or until <= mine.copied_until:
+    if not provenance.may_become_version(state) or until <= mine.copied_until:
         return
     state.lag = with_match(state.lag, replace(mine, copied_until=until))
     at = until if state.writes else min(until, state.writer.own_end)

@@ -38,7 +38,7 @@ def unreachable(rules: ReplicationRules, state: State) -> tuple[tuple[Name, str]
     )
 
 
-def best(
+def newest_reachable(
     rules: ReplicationRules, state: State, without: tuple[Name, ...] = ()
 ) -> tuple[Lineage | None, Peer | None]:
     """Return the newest reachable line and the peer to fetch it from, preferably a leader.
@@ -50,7 +50,7 @@ def best(
         if theirs is None or peer.name in without or state.now < peer.avoid_until:
             continue
         mine = lineage.version if lineage else None
-        mends = state.torn and holder is None and theirs == lineage
+        mends = state.held_is_damaged and holder is None and theirs == lineage
         if newer(theirs.version, mine) or mends:
             lineage, holder = theirs, peer
         elif holder and theirs == lineage and peer.advert and peer.advert.leads:

@@ -84,7 +84,7 @@ from hadelect.core.vocabulary import NO_TERM, Millis, Term
 def boot(rules: ReplicationRules, found: Found, now: Millis) -> Decision:
     """Return the first state of a run, built from what the previous run has stored."""
     held, received, record = found.held, found.received, provenance.at_boot(rules, found)
-    look_due = Millis(now + rules.interval_ms)
+    scan_due = Millis(now + rules.interval_ms)
     known = newest([one.version if one else None for one in (held, received)] + [found.known])
     last_start = max(found.highest_foreign, record.term, known.term if known else NO_TERM)
     state = Draft(
@@ -95,30 +95,32 @@ def boot(rules: ReplicationRules, found: Found, now: Millis) -> Decision:
         received=received,
         known=known,
         provenance=record,
-        lag=provenance.with_bound_of_cut(lag.at_boot(rules, found, now), record),
+        lag=provenance.with_power_cut_bound(lag.at_boot(rules, found, now), record),
         terms=Terms(last_start, planned_end=found.planned_end),
         unflushed=found.unflushed,
-        live=Live(look_due=look_due, cut_before=provenance.cut_before(record, found, now)),
+        live=Live(scan_due=scan_due, cut_before=provenance.cut_before(record, found, now)),
         had=Had(away_until=Millis(now + rules.young_ms)),
         writer=Writer(lost_at=now),
         sent=Sent(provenance=found.provenance),
     )
-    return go_on(rules, state)
+    return finish_step(rules, state)
 
 
 def step(rules: ReplicationRules, state: State, event: Event, now: Millis) -> Decision:
     draft = Draft.of(state)
     draft.now = now
-    if state.orphaned and now > wake_at(rules, state) + rules.beat_ms:
+    if state.awaits_had and now > wake_at(rules, state) + rules.beat_ms:
         # We were frozen, and HAD's words of that time are still queued.
         draft.had = replace(state.had, away_until=Millis(state.had.away_until + now - state.now))
     handle_event(rules, draft, event)
-    if how_it_ended(draft) != how_it_ended(state):  # The machine may be shutting down.
+    if facts_about_last_end(draft) != facts_about_last_end(
+        state
+    ):  # The machine may be shutting down.
         reports.note_at_once(rules, draft)
-    return go_on(rules, draft)
+    return finish_step(rules, draft)
 
 
-def how_it_ended(state: State) -> tuple[Term, Term, Term, Millis, bool]:
+def facts_about_last_end(state: State) -> tuple[Term, Term, Term, Millis, bool]:
     """Return what we know of the end of the last scheduler. The next run must know it, too."""
     left = state.lag.left
     final = left.term if left.is_final else NO_TERM
@@ -126,7 +128,7 @@ def how_it_ended(state: State) -> tuple[Term, Term, Term, Millis, bool]:
     return final, state.terms.planned_end, state.unflushed, state.lag.cut_ms, is_crashed
 
 
-def go_on(rules: ReplicationRules, state: Draft) -> Decision:
+def finish_step(rules: ReplicationRules, state: Draft) -> Decision:
     """Continue HAD's requests, begin the next work, and send reports. This follows each event."""
     reports.persist(state)
     if not late_leader.delays_prepare(rules, state):
@@ -156,7 +158,7 @@ def handle_event(rules: ReplicationRules, state: Draft, event: Event) -> None:
         case Scanned() | TermOpened() | Snapped() | Fetched() | Installed() | Restored() | Failed():
             results.on_result(rules, state, event)
         case LeaderUpdate() | HadGone() | Prepare() | Flush() | Unwanted():
-            on_word_of_had(rules, state, event)
+            on_had_event(rules, state, event)
         case PeerUp() | PeerDown():
             on_stream_changed(state, event)
         case Accept():
@@ -174,8 +176,8 @@ def on_set_up_changed(
 ) -> None:
     match event:
         case Reloaded():
-            due = Millis(min(state.live.look_due, state.now + rules.interval_ms))
-            state.live = replace(state.live, look_due=due)
+            due = Millis(min(state.live.scan_due, state.now + rules.interval_ms))
+            state.live = replace(state.live, scan_due=due)
             state.peers = tuple([state.peer(name) or Peer(name) for name in rules.peers])
             terms.update_writer(state)
         case SharesFiles():
@@ -189,7 +191,7 @@ def on_set_up_changed(
 # --- What HAD says: who leads, and whether its scheduler runs ---
 
 
-def on_word_of_had(
+def on_had_event(
     rules: ReplicationRules,
     state: Draft,
     event: LeaderUpdate | HadGone | Prepare | Flush | Unwanted,
@@ -268,8 +270,8 @@ def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
     else:
         on_controllee_started(state)
     state.received, state.consent = None, replace(state.consent, loss="", empty="")
-    due = Millis(min(state.live.look_due, state.now + rules.soon_ms))
-    state.live = replace(state.live, look_due=due)
+    due = Millis(min(state.live.scan_due, state.now + rules.soon_ms))
+    state.live = replace(state.live, scan_due=due)
     reports.note_at_once(rules, state)  # After a power cut, it tells how old the version is.
     words = f"takes versions under term {term}, from {state.version or 'what is there'} on"
     if not lineages.may_write(state, term):
@@ -298,9 +300,9 @@ def on_controllee_ended(state: Draft) -> None:
     if state.shares_with and not state.writes:
         state.provenance = Provenance()
     elif state.provenance.phase is Phase.RUNNING:
-        looked = lineages.may_write(state, state.provenance.term)
+        scanned = lineages.may_write(state, state.provenance.term)
         state.live = replace(
-            state.live, looked=looked, dirty=True, due=True, touched=True, missing=""
+            state.live, scanned=scanned, dirty=True, due=True, touched=True, missing=""
         )
 
 
@@ -314,9 +316,9 @@ def on_changed(state: Draft, event: Changed) -> None:
     start.
     """
     live = state.live
-    looked = live.looked and state.activity is Activity.WRITING
+    scanned = live.scanned and state.activity is Activity.WRITING
     due = live.due or event.settled
-    state.live = replace(live, looked=looked, dirty=True, due=due, touched=True)
+    state.live = replace(live, scanned=scanned, dirty=True, due=due, touched=True)
 
 
 def on_checked(rules: ReplicationRules, state: Draft, event: Checked) -> None:
@@ -338,7 +340,7 @@ def lag_at(rules: ReplicationRules, state: State, now: Millis) -> Millis:
 def wake_at(rules: ReplicationRules, state: State) -> Millis:
     """Return when the next Tick is due."""
     sent, had = state.sent, state.had
-    due: list[int] = [sent.advert_due, sent.report_due, state.live.look_due, state.job.again_at]
+    due: list[int] = [sent.advert_due, sent.report_due, state.live.scan_due, state.job.again_at]
     due += [state.began + rules.young_ms, had.away_until]
     due += [peer.avoid_until for peer in state.peers]
     if not state.writes:

@@ -43,7 +43,7 @@ def on_prepare(rules: ReplicationRules, state: Draft, asked: Prepare) -> None:
     until = Millis(max(state.now + rules.patience_ms, state.began + rules.young_ms))
     preparing = Preparing(asked.id, state.sent.asks + 1, until, state.job.serial)
     if state.writes:  # Its scheduler ended, or found nothing to start on.
-        state.live = replace(state.live, looked=False)
+        state.live = replace(state.live, scanned=False)
     state.peers = tuple([replace(peer, avoid_until=state.now, owed=True) for peer in state.peers])
     state.had = replace(state.had, preparing=preparing)
     state.sent = replace(state.sent, asks=preparing.ask)
@@ -76,12 +76,12 @@ def continue_prepare(rules: ReplicationRules, state: Draft) -> None:
         refuse_prepare(state, preparing, f"{preparing.broken}{how_to_go_on(state)}")
     elif lag.shares_newest(rules, state):
         finish_prepare(rules, state, preparing.id, "")
-    elif not state.live.looked:
-        work.begin(state, work.look(state))
+    elif not state.live.scanned:
+        work.begin(state, work.scan(state))
     elif not preparing.snapped and must_take_own_files(rules, state):
         work.begin(state, work.snapshot(rules, state, full=True))
-    elif state.writes and not (state.torn and must_repair(state)):
-        start_on_ours(rules, state, preparing)
+    elif state.writes and not (state.held_is_damaged and must_repair(state)):
+        start_on_own_copy(rules, state, preparing)
     elif not waits_for_peers(rules, state, preparing):
         get_newest(rules, state, preparing)
 
@@ -93,13 +93,13 @@ def must_take_own_files(rules: ReplicationRules, state: State) -> bool:
 
 
 def get_newest(rules: ReplicationRules, state: Draft, preparing: Preparing) -> None:
-    lineage, holder = lineages.best(rules, state, preparing.without)
+    lineage, holder = lineages.newest_reachable(rules, state, preparing.without)
     got = state.received
     theirs = state.writes and lineage != state.held  # A leader never changes to another line.
     if got and not state.writes and newer(got.version, lineage.version if lineage else None):
         work.begin(state, work.install(rules, state, got))  # Its sender is gone.
     elif lineage is None or holder is None or theirs:
-        start_on_ours(rules, state, preparing)
+        start_on_own_copy(rules, state, preparing)
     elif got == lineage:
         work.begin(state, work.install(rules, state, lineage))
     else:
@@ -112,7 +112,7 @@ def cancel_useless_fetch(rules: ReplicationRules, state: Draft, preparing: Prepa
     if not isinstance(doing, Fetch):
         return
     source = state.peer(doing.source)
-    lineage, _ = lineages.best(rules, state, preparing.without)
+    lineage, _ = lineages.newest_reachable(rules, state, preparing.without)
     if source is None or not source.up or lineage != doing.lineage:
         work.cancel(state)
 
@@ -120,7 +120,7 @@ def cancel_useless_fetch(rules: ReplicationRules, state: Draft, preparing: Prepa
 def waits_for_peers(rules: ReplicationRules, state: State, preparing: Preparing) -> bool:
     if state.now >= preparing.until:
         return False
-    lineage, _ = lineages.best(rules, state, preparing.without)
+    lineage, _ = lineages.newest_reachable(rules, state, preparing.without)
     here = newest([lineage.version if lineage else None, lineages.received_version(state)])
     lacks = here is None or newer(state.known, here) or here.term < terms.foreign_term(state)
     young = state.now < state.began + rules.young_ms
@@ -130,7 +130,7 @@ def waits_for_peers(rules: ReplicationRules, state: State, preparing: Preparing)
     )
 
 
-def start_on_ours(rules: ReplicationRules, state: Draft, preparing: Preparing) -> None:
+def start_on_own_copy(rules: ReplicationRules, state: Draft, preparing: Preparing) -> None:
     """Repair our files, permit the start, or refuse it.
 
     This is called when our version is the newest one that is available.
@@ -140,7 +140,7 @@ def start_on_ours(rules: ReplicationRules, state: Draft, preparing: Preparing) -
         return
     lost = what_would_be_lost(rules, state, preparing)
     refused = (
-        state.held is None or lag.too_old(rules, state) or may_be_had_later(rules, state, preparing)
+        state.held is None or lag.too_old(rules, state) or may_fetch_later(rules, state, preparing)
     )
     if lost and refused and not state.consent.loss:
         refuse_prepare(state, preparing, f"{lost}; {how_to_get_it(rules, state)}")
@@ -157,7 +157,9 @@ def may_start_unrepaired(state: State) -> bool:
     """
     if state.live.missing:
         return bool(state.consent.empty) or began_empty(state)
-    return state.torn and (bool(state.consent.loss) or state.provenance.phase is Phase.CRASHED)
+    return state.held_is_damaged and (
+        bool(state.consent.loss) or state.provenance.phase is Phase.CRASHED
+    )
 
 
 def began_empty(state: State) -> bool:
@@ -165,7 +167,7 @@ def began_empty(state: State) -> bool:
     return state.writes and state.provenance.gap is BreakCause.EMPTY_START
 
 
-def may_be_had_later(rules: ReplicationRules, state: State, preparing: Preparing) -> bool:
+def may_fetch_later(rules: ReplicationRules, state: State, preparing: Preparing) -> bool:
     """Return whether to refuse, so that a retry or another leader can use the newest version."""
     failing = [peer for peer in state.peers if peer.name in preparing.without]
     hopeless = all(peer.failures >= work.TRIES for peer in failing)

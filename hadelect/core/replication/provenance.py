@@ -28,7 +28,7 @@ OURS = (Phase.RUNNING, Phase.ENDED, Phase.EDITED)
 # --- Questions ---
 
 
-def are_ours(state: State) -> bool:
+def may_become_version(state: State) -> bool:
     """Return whether the live files may become a version.
 
     Edited files may do so only on the member that led last.
@@ -39,7 +39,7 @@ def are_ours(state: State) -> bool:
     return phase in OURS and not state.live.other_directory
 
 
-def are_remains(state: State) -> bool:
+def are_remains_of_deletion(state: State) -> bool:
     """Whether the live files hold only what a scheduler wrote at its end into a deleted state."""
     record = state.provenance
     return record.phase is Phase.REPLACED and record.gap is BreakCause.VANISHED
@@ -52,15 +52,15 @@ def has_unsaved_writes(state: State) -> bool:
     """
     live, got, term = state.live, state.received, state.provenance.term
     overtaken = got is not None and got.version.term > term
-    ours = are_ours(state) and lineages.may_write(state, term) and not overtaken
-    return ours and live.looked and live.dirty and not live.missing
+    ours = may_become_version(state) and lineages.may_write(state, term) and not overtaken
+    return ours and live.scanned and live.dirty and not live.missing
 
 
 def complete_term(state: State) -> Term:
     """Return the term in which we wrote last, if all of its writes are still on this machine."""
     record = state.provenance
     out_of_reach = record.phase is Phase.RUNNING and state.live.other_directory
-    return NO_TERM if out_of_reach or are_remains(state) else record.term
+    return NO_TERM if out_of_reach or are_remains_of_deletion(state) else record.term
 
 
 # --- A new run ---
@@ -85,7 +85,7 @@ def at_boot(rules: ReplicationRules, found: Found) -> Provenance:
     return record
 
 
-def with_bound_of_cut(lag: LagRecord, record: Provenance) -> LagRecord:
+def with_power_cut_bound(lag: LagRecord, record: Provenance) -> LagRecord:
     """Return the lag record with a bound for the loss of a power cut that is not repaired yet.
 
     The provenance is always stored, but a full disk or a second power cut may have lost the note.
@@ -155,7 +155,7 @@ def on_stop_begun(state: Draft) -> None:
 def on_scanned(state: Draft, event: Scanned) -> None:
     record, cut = state.provenance, state.live.cut_before
     if record.phase is Phase.COPY:
-        on_copy_looked(state, event)
+        on_copy_scanned(state, event)
     elif event.other_directory:
         if state.activity is Activity.WRITING:  # The scheduler writes there, too.
             state.provenance = replace(record, gap=BreakCause.OTHER_DIRECTORY)
@@ -169,7 +169,7 @@ def on_scanned(state: Draft, event: Scanned) -> None:
         state.provenance = Provenance(record.term, Phase.EDITED, record.gap or BreakCause.EDITED)
 
 
-def on_copy_looked(state: Draft, event: Scanned) -> None:
+def on_copy_scanned(state: Draft, event: Scanned) -> None:
     """Note whether a copy was edited after its member was elected.
 
     A changed copy is repaired before a start, unless it changes after that last check.
@@ -255,7 +255,11 @@ def on_installed(state: Draft, lineage: Lineage) -> None:
     if state.writes:  # A repair, or the scheduler has started since.
         phase = Phase.RUNNING if state.activity is Activity.WRITING else Phase.ENDED
         state.provenance = Provenance(state.had.update.term, phase)
-    elif lineage != state.held or record.phase in {Phase.COPY, Phase.RUNNING} or are_remains(state):
+    elif (
+        lineage != state.held
+        or record.phase in {Phase.COPY, Phase.RUNNING}
+        or are_remains_of_deletion(state)
+    ):
         state.provenance = Provenance()  # The last writes of our own scheduler are not in it.
     else:
         state.provenance = Provenance(record.term, Phase.ENDED)

@@ -50,12 +50,12 @@ def announce(rules: ReplicationRules, state: Draft) -> None:
 
 def advert_of(rules: ReplicationRules, state: State) -> Advert:
     """Return our advert without the fields that change all the time, such as the ages."""
-    new = state.orphaned and state.now < state.began + rules.young_ms  # HAD will connect soon.
-    settled = state.live.looked and not provenance.has_unsaved_writes(state)
+    new = state.awaits_had and state.now < state.began + rules.young_ms  # HAD will connect soon.
+    settled = state.live.scanned and not provenance.has_unsaved_writes(state)
     sure = (settled or bool(state.shares_with)) and not (state.writes or new)
     # A power cut may have left writes that the held version lacks.
     is_cut = state.provenance.phase is Phase.CRASHED or state.lag.cut_ms > 0
-    complete = sure and not state.orphaned and not is_cut
+    complete = sure and not state.awaits_had and not is_cut
     # A restore may take a term that nobody has led yet. Our scheduler can still run in that term.
     mark, record = state.had.update.mark, state.provenance
     is_spent = mark is not None and mark.term >= record.term

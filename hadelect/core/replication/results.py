@@ -65,7 +65,7 @@ def on_result(rules: ReplicationRules, state: Draft, event: Result) -> None:
             assert isinstance(work, Install)
             on_installed(rules, state, work, event)
         case Restored():
-            hold(state, event.lineage)
+            set_held(state, event.lineage)
             on_switched(state, event.saved)
             orders.on_restored(rules, state, event)
             terms.on_started(rules, state, event.lineage.version.term)
@@ -86,21 +86,21 @@ def on_scanned(rules: ReplicationRules, state: Draft, event: Scanned) -> None:
         provenance.on_scanned(state, event)
     dirty = event.dirty or old.touched
     state.live = Live(
-        looked=event.dirty or writing or not old.touched,
+        scanned=event.dirty or writing or not old.touched,
         dirty=dirty,
         due=event.dirty or old.due,
         missing=event.missing,
         other_directory=event.other_directory and not writing,
         checked_at=max(old.checked_at, state.job.since),
-        look_due=Millis(state.now + rules.interval_ms),
+        scan_due=Millis(state.now + rules.interval_ms),
     )
-    state.torn = state.torn and dirty
+    state.held_is_damaged = state.held_is_damaged and dirty
     if not event.dirty:
         lag.on_taken(rules, state, state.job.since)
-    look_again_if_in_use(rules, state)
+    scan_again_if_in_use(rules, state)
 
 
-def look_again_if_in_use(rules: ReplicationRules, state: Draft) -> None:
+def scan_again_if_in_use(rules: ReplicationRules, state: Draft) -> None:
     """Plan another Scan soon if our last scheduler is still dying.
 
     We must see its end to know who made later changes.
@@ -110,15 +110,15 @@ def look_again_if_in_use(rules: ReplicationRules, state: Draft) -> None:
         and state.activity is not Activity.WRITING
         and state.clean
     ):
-        due = min(state.live.look_due, state.now + rules.slow_beat_ms)
-        state.live = replace(state.live, look_due=Millis(due))
+        due = min(state.live.scan_due, state.now + rules.slow_beat_ms)
+        state.live = replace(state.live, scan_due=Millis(due))
 
 
 def on_snapped(rules: ReplicationRules, state: Draft, work: Snapshot, event: Snapped) -> None:
     old, had = state.live, state.had
-    look_due = Millis(state.now + rules.interval_ms) if work.full else old.look_due
-    looked = state.activity is Activity.WRITING or not old.touched
-    state.live = Live(looked, old.touched, old.due, checked_at=old.checked_at, look_due=look_due)
+    scan_due = Millis(state.now + rules.interval_ms) if work.full else old.scan_due
+    scanned = state.activity is Activity.WRITING or not old.touched
+    state.live = Live(scanned, old.touched, old.due, checked_at=old.checked_at, scan_due=scan_due)
     state.live = replace(state.live, idle=old.idle and event.lineage is None)
     if work.gap is state.provenance.gap:  # Otherwise the break is still to come.
         in_use = event.in_use or not work.full
@@ -126,7 +126,7 @@ def on_snapped(rules: ReplicationRules, state: Draft, work: Snapshot, event: Sna
     lag.on_taken(
         rules, state, state.job.covers if old.touched else max(state.job.covers, old.checked_at)
     )
-    look_again_if_in_use(rules, state)
+    scan_again_if_in_use(rules, state)
     if had.preparing is not None:
         state.had = replace(had, preparing=replace(had.preparing, snapped=True))
     if had.flushing is not None and event.id > had.flushing.before:
@@ -141,11 +141,11 @@ def on_snapped(rules: ReplicationRules, state: Draft, work: Snapshot, event: Sna
 
 def on_version_taken(state: Draft, lineage: Lineage) -> None:
     state.tell(Matter.VERSION, f"version {lineage.version} is taken", lineage.version)
-    hold(state, lineage)
+    set_held(state, lineage)
 
 
-def hold(state: Draft, lineage: Lineage) -> None:
-    state.held, state.torn = lineage, False
+def set_held(state: Draft, lineage: Lineage) -> None:
+    state.held, state.held_is_damaged = lineage, False
     state.job = replace(state.job, whole=None)
     lineages.learn_version(state, lineage.version)
 
@@ -163,7 +163,7 @@ def tell_of_saved(state: Draft, saved: tuple[Saved, ...]) -> None:
 
 def on_fetched(state: Draft, work: Fetch) -> None:
     state.received = work.lineage
-    if state.torn:  # The repair need not wait for the backoff.
+    if state.held_is_damaged:  # The repair need not wait for the backoff.
         state.job = replace(state.job, again_at=state.now)
     if source := state.peer(work.source):  # Else it was removed from the pool meanwhile.
         state.update_peer(replace(source, failures=0, because=""))
@@ -172,9 +172,9 @@ def on_fetched(state: Draft, work: Fetch) -> None:
 def on_switched(state: Draft, saved: tuple[Saved, ...]) -> None:
     """Note that the live files were switched, and so equalled the held version a moment ago."""
     old = state.live
-    looked = state.activity is Activity.WRITING or not old.touched
+    scanned = state.activity is Activity.WRITING or not old.touched
     at = max(old.checked_at, state.job.since)
-    state.live = Live(looked, old.touched, old.touched, checked_at=at, look_due=old.look_due)
+    state.live = Live(scanned, old.touched, old.touched, checked_at=at, scan_due=old.scan_due)
     tell_of_saved(state, saved)
 
 
@@ -187,7 +187,7 @@ def on_installed(rules: ReplicationRules, state: Draft, work: Install, event: In
     provenance.on_installed(state, lineage)
     terms.on_started(rules, state, lineage.version.term)
     state.received = None
-    hold(state, lineage)
+    set_held(state, lineage)
     on_switched(state, event.saved)
     lag.on_installed(state, continues_last=continues_last)
     if not continues_last:  # The stored lag is about the line that is gone.
@@ -222,15 +222,17 @@ def on_failed(rules: ReplicationRules, state: Draft, work: Work, event: Failed) 
     wait = rules.retry_ms if event.failure is Failure.LOCKED else backoff(rules, failures)
     again_at = Millis(state.now + wait)
     state.job = replace(state.job, failures=failures, trouble=because, again_at=again_at)
-    was_torn = state.torn
+    was_damaged = state.held_is_damaged
     learn_from_failure(state, work, event)
-    if was_torn or not state.torn:  # Otherwise a peer or an operator's consent may still help.
+    if (
+        was_damaged or not state.held_is_damaged
+    ):  # Otherwise a peer or an operator's consent may still help.
         fail_preparation(state, work, event)
 
 
 def learn_from_failure(state: Draft, work: Work, event: Failed) -> None:
     if event.failure is Failure.EMPTY:
-        state.live = replace(state.live, missing=event.because, looked=True, dirty=True)
+        state.live = replace(state.live, missing=event.because, scanned=True, dirty=True)
         state.job = replace(state.job, whole=event.whole or state.job.whole)
         provenance.on_missing(state)
     elif isinstance(work, Snapshot):
@@ -238,7 +240,7 @@ def learn_from_failure(state: Draft, work: Work, event: Failed) -> None:
         if after_end or event.failure is not Failure.UNSTABLE:  # Else our scheduler may still run.
             provenance.on_snapshot_failed(state)
     elif isinstance(work, Install) and event.failure is Failure.GONE:
-        state.torn = state.torn or work.lineage == state.held
+        state.held_is_damaged = state.held_is_damaged or work.lineage == state.held
         if work.lineage == state.received:
             state.received = None
 
@@ -257,7 +259,7 @@ def fail_preparation(state: Draft, work: Work, event: Failed) -> None:
     is_repaired = event.failure in {Failure.EMPTY, Failure.NO_ROOM_TO_SAVE}  # They come later.
     if isinstance(work, Snapshot) and (work.gap is not BreakCause.POWER_CUT or is_repaired):
         state.had = replace(state.had, preparing=replace(preparing, snapped=True))
-        state.live = replace(state.live, looked=event.failure is Failure.EMPTY)
+        state.live = replace(state.live, scanned=event.failure is Failure.EMPTY)
     else:
         state.had = replace(state.had, preparing=replace(preparing, broken=state.job.trouble))
 

@@ -49,7 +49,7 @@ def before_break(cause: BreakCause) -> Save:
     return Save(CAUSES[cause], Concern.KEPT if cause in HARMLESS else Concern.ALARM)
 
 
-def of_held(rules: ReplicationRules, state: State, lineage: Lineage) -> Save | None:
+def how_to_save_held(rules: ReplicationRules, state: State, lineage: Lineage) -> Save | None:
     """Return how to save the held version before `lineage` replaces it.
 
     Return None if it need not be saved.
@@ -90,7 +90,7 @@ def missed_term(lineage: Lineage, held: Lineage) -> bool:
     return terms[0] < held.version.term and held.version.term not in terms
 
 
-def of_live(rules: ReplicationRules, state: State, lineage: Lineage) -> Save | None:
+def how_to_save_live(rules: ReplicationRules, state: State, lineage: Lineage) -> Save | None:
     """Return how to save the live files before `lineage` replaces them.
 
     Return None if they equal the held version.
@@ -101,12 +101,12 @@ def of_live(rules: ReplicationRules, state: State, lineage: Lineage) -> Save | N
     if state.provenance.phase is Phase.CRASHED:
         because = f"a power cut left these files; {lineage.version} is whole"
         return left_behind(rules, state, lineage, because)
-    if continue_held(state) and mine is not None:
+    if live_files_continue_held(state) and mine is not None:
         because = (
             f"the scheduler wrote here after {mine}, and {lineage.version} went on without that"
         )
         return left_behind(rules, state, lineage, because)
-    if provenance.are_remains(state):
+    if provenance.are_remains_of_deletion(state):
         because = (
             "the scheduler wrote these files at its end, into a deleted state. They are only a"
             " fragment, and the last whole version was put back: do not restore this copy"
@@ -122,11 +122,11 @@ def of_live(rules: ReplicationRules, state: State, lineage: Lineage) -> Save | N
     return Save(because, Concern.KEPT if begins_with_adoption(lineage) else Concern.ALARM)
 
 
-def continue_held(state: State) -> bool:
+def live_files_continue_held(state: State) -> bool:
     """Return whether the live files are the held version plus our scheduler's last writes."""
     record = state.provenance
     unbroken = record.gap in {None, BreakCause.UNWATCHED} and not state.live.missing
-    return provenance.are_ours(state) and record.phase is Phase.RUNNING and unbroken
+    return provenance.may_become_version(state) and record.phase is Phase.RUNNING and unbroken
 
 
 def begins_with_adoption(lineage: Lineage) -> bool:

@@ -127,7 +127,7 @@ class Live:
 
     # `looked` means that the files were compared fully in this run. On a standby, that comparison
     # must be later than the last write.
-    looked: bool = False
+    scanned: bool = False
     dirty: bool = False  # `dirty` means that the files differ from `held`, or may differ.
     due: bool = False  # `due` means that it is time for a snapshot.
     # `touched` means that the files were written since the running work began.
@@ -138,7 +138,7 @@ class Live:
     other_directory: bool = False
     checked_at: Millis = LONG_AGO  # Every write before `checked_at` has been noticed.
     idle: bool = False  # `idle` means that a check after the last new version has found no write.
-    look_due: Millis = LONG_AGO  # `look_due` is when the next full comparison is due.
+    scan_due: Millis = LONG_AGO  # `scan_due` is when the next full comparison is due.
     # Changes before `cut_before` count as those of a power cut. The field is set only until the
     # first Scan after a reboot.
     cut_before: Millis | None = None
@@ -316,7 +316,7 @@ class State(Frozen):
     sent: Sent
     job: Job = Job()
     # `torn` means that the held version can no longer be rebuilt from this disk.
-    torn: bool = False
+    held_is_damaged: bool = False
     proofs: tuple[LagProof, ...] = ()  # `proofs` are about versions that we may still install.
     consent: Consent = Consent()
     # `restoring` is an operator's request, which is answered when it is done.
@@ -350,14 +350,14 @@ class State(Frozen):
         return self.had.update.leads and self.had.update.started
 
     @property
-    def orphaned(self) -> bool:
+    def awaits_had(self) -> bool:
         """Return whether HAD is away, but a scheduler may still write to the live files."""
         return self.now < self.had.away_until
 
     @property
     def clean(self) -> bool:
         """Return whether the live files are known to equal the held version."""
-        return self.live.looked and not self.live.dirty
+        return self.live.scanned and not self.live.dirty
 
     @property
     def version(self) -> Version | None:

@@ -102,7 +102,7 @@ def idle_ms(state: State) -> Millis:
     writer = state.writer
     if writer.exists:
         return Millis(0)
-    seen = writer.end_seen and not state.orphaned
+    seen = writer.end_seen and not state.awaits_had
     return Millis(max(0, state.now - writer.lost_at)) if seen else UNKNOWN_MS
 
 

@@ -34,27 +34,26 @@ def judge_start(rules: ReplicationRules, state: State) -> tuple[bool, str]:
         )
     if state.writes:
         ready = state.activity is Activity.WRITING or state.clean
-        return ready, "" if lineages.may_write(
-            state, state.had.update.term
-        ) else later_state_problem(state)
+        may_write = lineages.may_write(state, state.had.update.term)
+        return ready, "" if may_write else later_state_problem(state)
     return verdict_on_copy(rules, state)
 
 
 def verdict_on_copy(rules: ReplicationRules, state: State) -> tuple[bool, str]:
     """Return the verdict of a member on which no scheduler was started in this leadership."""
-    if not state.live.looked or provenance.has_unsaved_writes(state) or state.restoring:
+    if not state.live.scanned or provenance.has_unsaved_writes(state) or state.restoring:
         return False, ""
     if is_written_by_stranger(rules, state):  # A start repairs the files all the same.
         return False, ""
-    lineage, holder = lineages.best(rules, state)
+    lineage, holder = lineages.newest_reachable(rules, state)
     if holder is not None or any(peer.failures for peer in state.peers if is_needed(state, peer)):
         lost = terms.is_abandoned(rules, state) and not lag.too_old(rules, state)
-        return False, "" if lost else unfetched(state)  # Some member has to lead.
+        return False, "" if lost else fetch_problem(state)  # Some member has to lead.
     if state.held is None:  # A silent peer may have a state that we never had, or have lost.
         return may_start_without_copy(rules, state) and all_sure(rules, state), ""
     if lag.too_old(rules, state):
         lacks = newer(state.known, lineage.version if lineage else None)
-        return False, stale(state, lacks=lacks) + way_out(state)
+        return False, too_old_problem(state, lacks=lacks) + too_old_remedy(state)
     heard = state.now >= state.began + rules.young_ms or all_sure(rules, state)
     heard = heard and late_leader.awaited(rules, state) is None
     return heard and not state.live.dirty and not terms.others_led_since(state), ""
@@ -75,7 +74,7 @@ def may_start_without_copy(rules: ReplicationRules, state: State) -> bool:
 
 def must_repair(state: State) -> bool:
     """Return whether a version is held, but the live files are not the state."""
-    changed = state.live.dirty and not provenance.are_ours(state)
+    changed = state.live.dirty and not provenance.may_become_version(state)
     return state.held is not None and bool(changed or state.live.missing)
 
 
@@ -90,7 +89,7 @@ def is_written_by_stranger(rules: ReplicationRules, state: State) -> bool:
 def is_needed(state: State, peer: Peer) -> bool:
     """Return whether the peer has a newer version, or the one that is damaged here."""
     lineage = peer.advert.lineage if peer.advert else None
-    mends = state.torn and lineage == state.held
+    mends = state.held_is_damaged and lineage == state.held
     return lineage is not None and (mends or newer(lineage.version, state.version))
 
 
@@ -115,7 +114,7 @@ def later_state_problem(state: State) -> str:
     return f"its state, {state.version}, is of a later leadership than {term}: it is not replicated"
 
 
-def unfetched(state: State) -> str:
+def fetch_problem(state: State) -> str:
     holders = [peer for peer in state.peers if is_needed(state, peer)]
     if any(peer.failures < work.TRIES for peer in holders):
         return ""
@@ -123,7 +122,7 @@ def unfetched(state: State) -> str:
     return f"the newest state cannot be had from {names}: {holders[0].because}"
 
 
-def stale(state: State, *, lacks: bool) -> str:
+def too_old_problem(state: State, *, lacks: bool) -> str:
     if lag.is_other_state(state):
         return f"{state.version} here belongs to another state than the one that the pool ran on"
     if lacks:
@@ -131,7 +130,7 @@ def stale(state: State, *, lacks: bool) -> str:
     return f"{state.version} here is too old: nobody confirms for long that it is the newest"
 
 
-def way_out(state: State) -> str:
+def too_old_remedy(state: State) -> str:
     """Return the remedy for a copy that is too old, or "" if a leader could update the copy."""
     if state.writer.exists:
         return ""
@@ -151,7 +150,7 @@ def how_to_go_on(state: State) -> str:
         return f"; `{HADELECT} state restore {whole} --reason WHY` brings it back"
     if state.live.missing:
         return f"; bring it back, or `{HADELECT} state accept --accept-empty-state --reason WHY`"
-    if state.torn and must_repair(state):
+    if state.held_is_damaged and must_repair(state):
         return (
             f"; start a member that has {state.version}, or take the files here: `{HADELECT} state"
             " adopt --reason WHY`"

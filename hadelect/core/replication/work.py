@@ -64,12 +64,12 @@ def begin_next(rules: ReplicationRules, state: Draft) -> None:
     """Begin the next piece, if none is under way and there is one."""
     running = state.job.work
     if running is None:
-        if state.now >= state.live.look_due and may_compare_in_background(rules, state):
-            state.live = replace(state.live, look_due=Millis(state.now + rules.interval_ms))
+        if state.now >= state.live.scan_due and may_compare_in_background(rules, state):
+            state.live = replace(state.live, scan_due=Millis(state.now + rules.interval_ms))
             state.do(CompareInBackground(is_written=state.activity is Activity.WRITING))
         if make := next_work(rules, state):
             begin(state, make)
-    elif isinstance(running, Fetch) and state.writes and not state.torn:
+    elif isinstance(running, Fetch) and state.writes and not state.held_is_damaged:
         cancel(state)  # A leader needs no fetch, unless its own state is damaged.
 
 
@@ -79,7 +79,7 @@ def may_compare_in_background(rules: ReplicationRules, state: State) -> bool:
     Otherwise its result decides something, such as a break or a repair. Then it is a piece of work.
     """
     live, record = state.live, state.provenance
-    is_in_order = live.looked and not (live.missing or record.gap or state.job.failures)
+    is_in_order = live.scanned and not (live.missing or record.gap or state.job.failures)
     if not rules.compares_in_background or state.held is None or not is_in_order:
         return False
     if state.activity is Activity.WRITING:
@@ -106,8 +106,8 @@ def next_work(rules: ReplicationRules, state: State) -> Make | None:
             return own or fetch_newer(rules, state)
         case Activity.ELECTED:  # After the start, an edit would pass for the scheduler's.
             at_rest = state.provenance.phase in {Phase.ENDED, Phase.COPY}
-            changed = state.live.dirty and not state.live.looked
-            return look(state) if rested and at_rest and changed else None
+            changed = state.live.dirty and not state.live.scanned
+            return scan(state) if rested and at_rest and changed else None
         case Activity.PREPARING:
             return None
         case Activity.WRITING:
@@ -122,7 +122,7 @@ def next_work(rules: ReplicationRules, state: State) -> Make | None:
             assert_never(activity)
 
 
-def look(state: State) -> Make:
+def scan(state: State) -> Make:
     dated = state.live.cut_before is not None
     exact = dated or state.provenance.phase is Phase.RUNNING
     return lambda number: Scan(number, exact, dated)
@@ -132,12 +132,14 @@ def look(state: State) -> Make:
 
 
 def next_version(rules: ReplicationRules, state: State) -> Make | None:
-    if not lineages.may_write(state, state.had.update.term) or provenance.are_remains(state):
+    if not lineages.may_write(state, state.had.update.term) or provenance.are_remains_of_deletion(
+        state
+    ):
         return None
-    full = state.held is None or state.now >= state.live.look_due
+    full = state.held is None or state.now >= state.live.scan_due
     full = full or state.provenance.gap is BreakCause.EMPTY_START
     take = full or state.live.due
-    return mark(rules, state) or (snapshot(rules, state, full=full) if take else None)
+    return open_term(rules, state) or (snapshot(rules, state, full=full) if take else None)
 
 
 def version_of_stopped(rules: ReplicationRules, state: State) -> Make | None:
@@ -145,22 +147,22 @@ def version_of_stopped(rules: ReplicationRules, state: State) -> Make | None:
 
     In a pause, an administrator may work on the leader's files.
     """
-    if not state.live.looked or state.now >= state.live.look_due:
-        return look(state)
+    if not state.live.scanned or state.now >= state.live.scan_due:
+        return scan(state)
     take = provenance.has_unsaved_writes(state) and state.live.due
     return snapshot(rules, state, full=True) if take else None
 
 
 def last_version(rules: ReplicationRules, state: State) -> Make | None:
     """Return the next work towards a full snapshot of what the ended scheduler has left."""
-    if not state.live.looked and state.provenance.phase is not Phase.RUNNING:
-        return look(state)
-    if not provenance.are_ours(state):
+    if not state.live.scanned and state.provenance.phase is not Phase.RUNNING:
+        return scan(state)
+    if not provenance.may_become_version(state):
         return None
-    return mark(rules, state) or snapshot(rules, state, full=True)
+    return open_term(rules, state) or snapshot(rules, state, full=True)
 
 
-def mark(rules: ReplicationRules, state: State) -> Make | None:
+def open_term(rules: ReplicationRules, state: State) -> Make | None:
     """Return the OpenTerm that is due, or None.
 
     It makes the first version of a leadership, or the first one after those that an earlier run
@@ -191,11 +193,11 @@ def snapshot(rules: ReplicationRules, state: State, *, full: bool) -> Make:
 def work_on_own_files(rules: ReplicationRules, state: State) -> Make | None:
     if state.shares_with:
         return None  # Another member's scheduler may be writing to them.
-    if not state.live.looked or state.now >= state.live.look_due:
-        return look(state)
+    if not state.live.scanned or state.now >= state.live.scan_due:
+        return scan(state)
     if state.live.due and should_take_own_files(rules, state):
         return snapshot(rules, state, full=True)
-    mends = state.torn and state.received == state.held
+    mends = state.held_is_damaged and state.received == state.held
     if state.received is not None and (mends or newer(state.received.version, state.version)):
         return install_unless_in_use(rules, state, state.received)
     return repair(rules, state)
@@ -208,14 +210,17 @@ def should_take_own_files(rules: ReplicationRules, state: State) -> bool:
     """
     if not provenance.has_unsaved_writes(state):
         return False
-    superseded = lineages.best(rules, state)[1] is not None
+    superseded = lineages.newest_reachable(rules, state)[1] is not None
     if state.provenance.gap is not None:
         return lineages.has_heard_all(rules, state) and not superseded
     return not (superseded and state.job.failures >= TRIES)
 
 
 def install(rules: ReplicationRules, state: State, lineage: Lineage) -> Make:
-    live, held = saving.of_live(rules, state, lineage), saving.of_held(rules, state, lineage)
+    live, held = (
+        saving.how_to_save_live(rules, state, lineage),
+        saving.how_to_save_held(rules, state, lineage),
+    )
     is_owed = lacks_planned_end(state, lineage)
     if live and (is_owed or state.provenance.term == state.terms.planned_end != NO_TERM):
         live = after_planned_end(live)
@@ -231,7 +236,7 @@ def lacks_planned_end(state: State, lineage: Lineage) -> bool:
     ours = (*held.ends, held.end) if held else ()
     term = state.terms.planned_end
     is_too_old_to_tell = len(lineage.ends) >= ENDS_KEPT and term < theirs[0].term
-    lacking = [end.term for end in ours if not lag.is_on_the_way(end, theirs)]
+    lacking = [end.term for end in ours if not lag.is_within_any(end, theirs)]
     return term in lacking and not is_too_old_to_tell
 
 
@@ -251,8 +256,10 @@ def install_unless_in_use(rules: ReplicationRules, state: State, lineage: Lineag
     An installation that has to save something waits while a leader may be about to go on with our
     files, or while a stranger keeps writing to them.
     """
-    loses = saving.of_live(rules, state, lineage) or saving.of_held(rules, state, lineage)
-    may_go_on = state.orphaned and not state.live.missing
+    loses = saving.how_to_save_live(rules, state, lineage) or saving.how_to_save_held(
+        rules, state, lineage
+    )
+    may_go_on = state.awaits_had and not state.live.missing
     again = state.live.dirty and saves_too_often(rules, state)
     return None if loses and (may_go_on or again) else install(rules, state, lineage)
 
@@ -268,16 +275,16 @@ def repair(rules: ReplicationRules, state: State) -> Make | None:
     While nobody leads, changed files stay: an operator may be about to adopt them.
     """
     crashed = state.provenance.phase is Phase.CRASHED and lineages.has_heard_all(rules, state)
-    changed = state.live.dirty and not provenance.are_ours(state)
+    changed = state.live.dirty and not provenance.may_become_version(state)
     damaged = state.live.missing or (changed and (state.writer.exists or crashed))
-    lineage, holder = lineages.best(rules, state)
+    lineage, holder = lineages.newest_reachable(rules, state)
     if lineage is None or holder is not None or not damaged:
         return None
     return install_unless_in_use(rules, state, lineage)
 
 
 def fetch_newer(rules: ReplicationRules, state: State) -> Make | None:
-    lineage, holder = lineages.best(rules, state)
+    lineage, holder = lineages.newest_reachable(rules, state)
     if lineage is None or holder is None or state.shares_with:
         return None
     if state.received is not None and not newer(lineage.version, state.received.version):

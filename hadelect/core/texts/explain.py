@@ -83,11 +83,11 @@ def headline(rules: Rules, state: State, now: Millis) -> Reason:
             why = str(state.candidacy.reason) if state.candidacy else ""
             return reason(Topic.STANDS, member=me, because=why)
         case Role.PASSIVE:
-            return followed(rules, state, now)
+            return passive_headline(rules, state, now)
     assert_never(state.role)
 
 
-def followed(rules: Rules, state: State, now: Millis) -> Reason:
+def passive_headline(rules: Rules, state: State, now: Millis) -> Reason:
     if state.leader is None or not leader_lives(state, now):
         return reason(Topic.NO_LEADER, member=rules.me)
     named: dict[str, str | int] = {
@@ -111,15 +111,15 @@ def details(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
         yield hindrance(Topic.WITNESS)
     else:
         found = tuple(obstacles(rules, state, now))
-        yield from (line for line in found if not passes(state, line))
+        yield from (line for line in found if not is_promise_to_leader(state, line))
         if unready := unready_because(state):
             yield hindrance(Topic.NOT_READY, because=unready)
-        yield from waiting(rules, state, now)
-        yield from (line for line in found if passes(state, line))
+        yield from waiting_lines(rules, state, now)
+        yield from (line for line in found if is_promise_to_leader(state, line))
         yield from voters_lines(rules, state, now)
         yield from what_would_help(rules, state, now)
     yield from peer_lines(rules, state, now)
-    yield from lines(rules, state)
+    yield from state_lines(rules, state)
     yield from lasting_rules(rules, state)
 
 
@@ -169,7 +169,7 @@ def leader_lines(rules: Rules, state: State, leading: LeaderState, now: Millis) 
         )
     if leading.higher_term is not None:
         yield reason(Topic.HIGHER_TERM, term=leading.higher_term[0])
-    yield from authority(rules, leading, now)
+    yield from authority_lines(rules, leading, now)
 
 
 def recent_ends(rules: Rules, state: State, now: Millis) -> int:
@@ -177,7 +177,7 @@ def recent_ends(rules: Rules, state: State, now: Millis) -> int:
     return sum(now - at < rules.restart_window_ms for at in state.exits)
 
 
-def authority(rules: Rules, leading: LeaderState, now: Millis) -> Iterator[Reason]:
+def authority_lines(rules: Rules, leading: LeaderState, now: Millis) -> Iterator[Reason]:
     if rules.uses_lock:
         yield reason(Topic.HAS_LOCK)
     elif rules.counts_votes:
@@ -211,7 +211,7 @@ def successor_lines(rules: Rules, state: State, now: Millis) -> Iterator[Reason]
 # --- A member that does not lead ---
 
 
-def waiting(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
+def waiting_lines(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
     stands = state.candidacy or state.wanted
     if stands and stands.silent and stands.fence_failures:
         silent = stands.silent.leader
@@ -291,14 +291,18 @@ def voters_lines(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
 
 
 def what_would_help(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
-    over = [because(line) for line in obstacles(rules, state, now) if not passes(state, line)]
+    over = [
+        because(line)
+        for line in obstacles(rules, state, now)
+        if not is_promise_to_leader(state, line)
+    ]
     if over:
         yield reason(Topic.WOULD_LEAD_THEN, because="; ".join(over))
     elif state.leader is not None and leader_lives(state, now):
         yield reason(Topic.WOULD_LEAD, leader=state.leader, member=rules.me)
 
 
-def passes(state: State, obstacle: Reason) -> bool:
+def is_promise_to_leader(state: State, obstacle: Reason) -> bool:
     """Whether this is the promise to our leader: it ends with the leader's silence or end."""
     return obstacle.topic is Topic.PROMISED and dict(obstacle.facts)["leader"] == state.leader
 
@@ -336,12 +340,12 @@ def lasting_rules(rules: Rules, state: State) -> Iterator[Reason]:
 
 def peer_lines(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
     for peer in state.peers:
-        yield from presence(rules, peer, now)
+        yield from absence_lines(rules, peer, now)
         if reaches(rules, peer, now):
-            yield from usefulness(rules, state, peer, now)
+            yield from fitness_lines(rules, state, peer, now)
 
 
-def presence(rules: Rules, peer: PeerView, now: Millis) -> Iterator[Reason]:
+def absence_lines(rules: Rules, peer: PeerView, now: Millis) -> Iterator[Reason]:
     """Why a peer is not reached."""
     if peer.refused_because:
         yield refused(peer.name, peer.refused_because)
@@ -354,7 +358,7 @@ def presence(rules: Rules, peer: PeerView, now: Millis) -> Iterator[Reason]:
         yield reason(Topic.PEER_SILENT, peer=peer.name, silence_seconds=silence)
 
 
-def usefulness(rules: Rules, state: State, peer: PeerView, now: Millis) -> Iterator[Reason]:
+def fitness_lines(rules: Rules, state: State, peer: PeerView, now: Millis) -> Iterator[Reason]:
     peer_state = peer.peer_state
     if peer_state is None:
         return
@@ -400,11 +404,11 @@ def peer_headline(rules: Rules, peer: PeerView, now: Millis) -> Reason:
 
 
 def peer_details(rules: Rules, state: State, peer: PeerView, now: Millis) -> Iterator[Reason]:
-    for line in presence(rules, peer, now):
+    for line in absence_lines(rules, peer, now):
         yield Reason(line.topic, line.facts, holds_back=True)
     if peer.name in rules.identity.witnesses:
         yield hindrance(Topic.WITNESS)
-    for line in usefulness(rules, state, peer, now):
+    for line in fitness_lines(rules, state, peer, now):
         yield Reason(line.topic, line.facts, holds_back=True)
     if state.leader not in (None, peer.name) and (
         state.role is Role.LEADER or leader_lives(state, now)
@@ -419,12 +423,12 @@ def peer_details(rules: Rules, state: State, peer: PeerView, now: Millis) -> Ite
 # --- Replicated state: how old our copy is, what a start waits for, which peers are behind ---
 
 
-def lines(rules: Rules, state: State) -> Iterator[Reason]:
+def state_lines(rules: Rules, state: State) -> Iterator[Reason]:
     mine = copy_now(state, state.now)
     if mine is None or rules.witness:
         return
     if state.role is Role.LEADER:
-        yield from of_leader(rules, state, mine)
+        yield from leader_state_lines(rules, state, mine)
     if mine.version is None:
         yield reason(Topic.STATE_NONE)
     else:
@@ -441,7 +445,7 @@ def lines(rules: Rules, state: State) -> Iterator[Reason]:
             yield hindrance(Topic.PEER_STATE_BEHIND, peer=peer.name, behind=behind)
 
 
-def of_leader(rules: Rules, state: State, mine: Replica) -> Iterator[Reason]:
+def leader_state_lines(rules: Rules, state: State, mine: Replica) -> Iterator[Reason]:
     """Lines for a leader only: a standby with a problem is already reported as unfit."""
     run = state.gate.run
     if run is not None and run.action is ActionKind.FLUSH_STATE:

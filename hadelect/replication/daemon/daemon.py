@@ -304,7 +304,7 @@ class Daemon:
         self._finder = CopyFinder(exchange, deps, lambda: self.driver.rules)
         self.unsent = UnsentMessages(self.config.state_dir, self._warn)
         self.local = LocalHad(
-            self.config.pool, rules.me, self._on_word_of_had, self._counts, self.unsent
+            self.config.pool, rules.me, self._on_had_event, self._counts, self.unsent
         )
         self.local.note, self.local.follow_members = self.note, self._follow
         self.local.compare = self._compare
@@ -340,8 +340,8 @@ class Daemon:
     def _obstacle(self, replaces: bool) -> str:
         return self.setup.obstacle(replaces) or self.view.obstacle(replaces)
 
-    def _on_word_of_had(self, event: Event) -> None:
-        self.view.on_word_of_had()
+    def _on_had_event(self, event: Event) -> None:
+        self.view.on_had_event()
         self.driver.submit(event)
 
     def _view_deps(self) -> ViewDeps:

@@ -473,9 +473,9 @@ class FileWork:
     def _work(self, effect: effects.Work) -> Awaitable[Event]:
         match effect:
             case effects.Scan():
-                return self._look(effect)
+                return self._scan(effect)
             case effects.OpenTerm():
-                return self._mark(effect)
+                return self._open_term(effect)
             case effects.Snapshot():
                 return self._snapshot(effect)
             case effects.Fetch():
@@ -487,11 +487,11 @@ class FileWork:
 
     # --- Pieces of work ---
 
-    async def _look(self, effect: effects.Scan) -> Event:
+    async def _scan(self, effect: effects.Scan) -> Event:
         store = self._tools.store
         self._tools.trigger.begin()
 
-        def look() -> Scanned:
+        def scan() -> Scanned:
             in_use, found = store.is_in_use(), store.look(exact=effect.exact)
             in_use = in_use or store.is_in_use()  # The scheduler may have started meanwhile.
             missing = found.missing or ("all that the state held is gone" if found.empty else "")
@@ -501,11 +501,11 @@ class FileWork:
                 effect.id, found.dirty, missing, in_use, found.other_directory, changed_ms
             )
 
-        looked = await self._tools.worker.do(look)
+        scanned = await self._tools.worker.do(scan)
         self._warn(store.warnings)
-        return looked
+        return scanned
 
-    async def _mark(self, effect: effects.OpenTerm) -> Event:
+    async def _open_term(self, effect: effects.OpenTerm) -> Event:
         lineage_of = self._next(effect)
         marked = await self._tools.worker.do(lambda: self._tools.store.mark(lineage_of))
         return TermOpened(effect.id, marked)

@@ -71,7 +71,7 @@ class StateView:
         self.asides: Sequence[SavedCopy] = ()
         self.warnings: tuple[str, ...] = ()
         self._alarms: tuple[str, ...] = ()
-        self._looking: asyncio.Task[None] | None = None
+        self._reading: asyncio.Task[None] | None = None
         self._again = False
         self._closed = False
         self._changed = asyncio.Event()
@@ -81,21 +81,21 @@ class StateView:
         if self._closed:
             return
         self._again = True
-        if self._looking is None or self._looking.done():
-            self._looking = asyncio.get_running_loop().create_task(self._look())
+        if self._reading is None or self._reading.done():
+            self._reading = asyncio.get_running_loop().create_task(self._read_store())
 
     def close(self) -> None:
         """Stop reading the store."""
         self._closed = True
-        if self._looking is not None:
-            self._looking.cancel()
+        if self._reading is not None:
+            self._reading.cancel()
 
     async def refreshed(self) -> None:
         self.refresh()
-        assert self._looking is not None
-        await asyncio.shield(self._looking)
+        assert self._reading is not None
+        await asyncio.shield(self._reading)
 
-    async def _look(self) -> None:
+    async def _read_store(self) -> None:
         store = self._sources.store
         while self._again:
             self._again = False

@@ -108,7 +108,7 @@ class ViewWatch:
 
     # --- What HAD says, and the end of this daemon ---
 
-    def on_word_of_had(self) -> None:
+    def on_had_event(self) -> None:
         """Call this before the policy hears of it: the scheduler may have started or ended."""
         self._end_run_if_over()
         if self._deps.local.update.leads:

@@ -883,7 +883,7 @@ def test_reload() -> None:
     assert isinstance(pool.daemons[B].work[0], Fetch)
     for name in (A, B):
         pool.daemons[name].feed(events.Reloaded())
-        assert pool.daemons[name].state.live.look_due <= pool.now + 20_000
+        assert pool.daemons[name].state.live.scan_due <= pool.now + 20_000
     assert not pool.daemons[B].cancelled
     pool.run()
     assert pool.live(B) == [1, 2]
