@@ -51,15 +51,16 @@ class ElectionServicer:
     """Missing associated documentation comment in .proto file."""
 
     def Connect(self, request_iterator, context):
-        """One lasting stream per pair of members. The member with the lower priority dials. Both sides
-        begin with a Hello.
+        """Connect is the one lasting stream between a pair of members. The member with the lower priority
+        dials. Both sides begin with a Hello.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Operate(self, request, context):
-        """An operator's command, forwarded by the member that received it. It is never forwarded again.
+        """Operate forwards an operator's command from the member that received it. The command is never
+        forwarded again.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -49,7 +49,7 @@ class LocalServicer:
     """
 
     def Follow(self, request_iterator, context):
-        """One stream, which HAD opens. It lasts as long as both processes run.
+        """HAD opens this one stream. It lasts as long as both processes run.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -174,8 +174,8 @@ class StateServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Follow(self, request, context):
-        """The reply of List at once, and again after every change; several times a second during a
-        transfer.
+        """Follow sends the reply of List at once, and again after every change. During a transfer it
+        replies several times a second.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -206,7 +206,7 @@ class StateServicer:
         raise NotImplementedError('Method not implemented!')
 
     def Save(self, request, context):
-        """A saved copy of the newest version, before a drill.
+        """Save makes a saved copy of the newest version, before a drill.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -219,7 +219,8 @@ class StateServicer:
         raise NotImplementedError('Method not implemented!')
 
     def FetchCopy(self, request, context):
-        """Before a Restore: look for a copy on all members, bring it here, and verify it.
+        """FetchCopy comes before a Restore. It looks for a copy on all head nodes, brings it here, and
+        verifies it.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -574,37 +575,39 @@ class ReplicationServicer:
     """
 
     def Watch(self, request_iterator, context):
-        """One stream per pair of daemons. The daemon with the lower priority dials. Both sides begin with
-        a Greeting.
+        """Watch is the one stream between a pair of daemons. The daemon with the lower priority dials.
+        Both sides begin with a Greeting.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Changes(self, request, context):
-        """The entries of a version, or only those that differ from `base`. In the replies of Changes and
-        Blocks an empty message means that the next one is being prepared.
+        """Changes lists the entries of a version, or only those that differ from `base`. In the replies
+        of Changes and Blocks, an empty message means that the next one is being prepared.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def Blocks(self, request, context):
-        """The contents of blocks, in the order of the request.
+        """Blocks sends the contents of blocks, in the order of the request.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def DescribeCopy(self, request, context):
-        """What a name means there to `hadelect state restore`: a kept version, or a saved copy.
+        """DescribeCopy describes the stored version or saved copy that a name of `hadelect state restore`
+        means on the asked head node.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def ReadCopy(self, request, context):
-        """The whole content of that copy. An empty message means that the next one is being prepared.
+        """ReadCopy sends the whole content of that copy. An empty message means that the next one is
+        being prepared.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
