@@ -1,11 +1,16 @@
-"""The process of `hadelect replication`: signals, priority, exit codes.
+"""This file runs the process of `hadelect replication`. It handles the signals, the priority and
+the exit codes.
 
-1. Configuration errors stop the start with exit code 78. All are reported, one line each.
-2. A bug ends this process at once with 70, and systemd restarts it. The disk is consistent at
-   every instant, and the leader does not change.
-3. It yields the processor to HAD: lower priority, batch scheduling.
-4. HAD may run it as a stand-in for the last copy. The real daemon then waits for its end.
-5. If it is asked to stop while its HAD leaves the leadership, it finishes the last copy first.
+1. Errors in the configuration stop the start with exit code 78. All errors are reported, one on
+   each line.
+2. A bug makes this process exit at once with code 70, and systemd restarts it. The disk is
+   consistent at every instant, and the leader does not change.
+3. The process leaves the processor to HAD. It has a lower priority, and uses batch scheduling.
+4. If no replication daemon runs when the leader leaves, HAD runs this program as a stand-in, to
+   copy the scheduler's last writes. A real daemon that starts meanwhile waits until the stand-in
+   has exited.
+5. If the process is asked to stop while its head node hands over, it first finishes copying the
+   scheduler's last writes.
 """
 
 import asyncio
@@ -35,14 +40,16 @@ from hadelect.runtime.startup_checks import Arguments, UsageError, is_passing, p
 from hadelect.schedulers.table import append_only_of
 from hadelect.supervisor.linux import Notifier
 
-TRANSIENT = 75  # EX_TEMPFAIL: no name server answers, a disk is full, a scheduler runs.
-USAGE = 64  # EX_USAGE
+# This is EX_TEMPFAIL. It is used, for example, if no name server answers, if a disk is full, or if
+# a scheduler runs.
+TRANSIENT = 75
+USAGE = 64  # This is EX_USAGE.
 FULL = {sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR, sqlite3.SQLITE_BUSY}
 FIRST_ENVIRONMENT = dict(os.environ)
 NICE = 5
-M_TRIM_THRESHOLD, M_MMAP_THRESHOLD, M_ARENA_MAX = -1, -3, -8  # Of malloc.h.
-KEPT = 32 << 20  # Bytes.
-STOP_SECONDS = 5.0  # Then a clean stop is given up: a disk hangs.
+M_TRIM_THRESHOLD, M_MMAP_THRESHOLD, M_ARENA_MAX = -1, -3, -8  # These are from malloc.h.
+KEPT = 32 << 20  # malloc may keep this many free bytes instead of returning them to the kernel.
+STOP_SECONDS = 5.0  # A clean stop is abandoned after this time, because a disk may hang.
 LAST_COPY_SECONDS = 20.0  # With STOP_SECONDS, this stays below the unit's TimeoutStopSec.
 WAITS = "hadelect: HAD's stand-in or another daemon starts or runs here: waiting for it\n"
 NOT_NEEDED = "the stand-in for the last copy does not start: a replication daemon runs here"
@@ -68,11 +75,13 @@ def main(argv: list[str]) -> NoReturn:
     tune_malloc()
     started = (lambda: None) if had_pid else turn.give_back
     asyncio.run(Process(prepared, arguments).live(started))
-    os._exit(BUG)  # Not reached: live() ends the process.
+    os._exit(BUG)  # This is not reached, because live() ends the process.
 
 
 def read(arguments: Arguments) -> Config:
-    """Raises ConfigError."""
+    """Return the configuration, with the replication daemon's log settings in place of HAD's. Raise
+    ConfigError if it is invalid.
+    """
     config = load_replication(
         arguments.config, arguments.sets, port=arguments.port, member=arguments.member
     )
@@ -81,28 +90,39 @@ def read(arguments: Arguments) -> Config:
 
 
 def start_anew() -> None:
-    """Replace this process by a new daemon, also where no systemd would. Returns if that fails."""
-    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # A reload must not end it while it starts.
+    """Replace this process by a new replication daemon with exec, so that a restart also works
+    without systemd. Return only if the exec fails.
+    """
+    # A reload must not kill the new process while it starts.
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)
     with contextlib.suppress(OSError):
         os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], FIRST_ENVIRONMENT)  # noqa: S606
 
 
 def is_transient(error: Exception) -> bool:
-    """Whether a later start may succeed: is_passing(), extended to the errors of the store."""
-    code = getattr(error.__cause__, "sqlite_errorcode", 0) & 0xFF  # Without the details.
+    """Return whether this error at the daemon's start may go away by itself, so that a later start
+    may succeed. A full disk is an example.
+    """
+    # The low byte is SQLite's primary result code.
+    code = getattr(error.__cause__, "sqlite_errorcode", 0) & 0xFF
     return isinstance(error, LockedError | EmptyStateError) or code in FULL or is_passing(error)
 
 
 def lower_priority() -> None:
-    """Before any thread is started, so that all inherit it."""
+    """Lower the CPU priority of this process, so that it does not delay HAD.
+
+    Call this before any thread is started, so that all threads inherit the priority.
+    """
     with contextlib.suppress(OSError):
         os.nice(NICE)
         os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
 
 
 def tune_malloc() -> None:
-    """Make malloc reuse message buffers: new pages cost as much as copying the message."""
-    with contextlib.suppress(AttributeError):  # Another libc.
+    """Configure glibc's malloc to reuse the buffers of messages. Getting new pages from the kernel
+    costs as much as copying the message.
+    """
+    with contextlib.suppress(AttributeError):  # Another libc may have no mallopt.
         for name, value in (
             (M_ARENA_MAX, 2),
             (M_MMAP_THRESHOLD, 8 << 20),
@@ -112,6 +132,10 @@ def tune_malloc() -> None:
 
 
 class Process:
+    """A Process runs one replication daemon, and connects it with signals, systemd and the exit
+    code.
+    """
+
     def __init__(self, prepared: Prepared, arguments: Arguments) -> None:
         self._prepared = prepared
         self._read = lambda: read(arguments)
@@ -121,7 +145,10 @@ class Process:
         self._stopping = False
 
     async def live(self, started: Callable[[], None]) -> NoReturn:
-        """`started` is called when the daemon has its port, its socket and its store."""
+        """Start the replication daemon, run it until it is stopped, and then exit the process.
+
+        `started` is called as soon as the daemon has opened its port, its socket and its store.
+        """
         loop = asyncio.get_running_loop()
         loop.set_exception_handler(self._unexpected)
         process = MemberDeps(

@@ -1,6 +1,7 @@
-"""The metrics at REPLICATION_HTTP_ADDRESS: this member's copy, and the work done for it.
+"""This file defines the Prometheus metrics at REPLICATION_HTTP_ADDRESS. They describe this head
+node's copy of the state, and the work that is done for it.
 
-A metric that HAD also has means the same in both.
+If HAD has a metric of the same name, the two have the same meaning.
 """
 
 import resource
@@ -32,7 +33,7 @@ class Metrics:
         disable_created_metrics()  # type: ignore[no-untyped-call]
         self.registry = CollectorRegistry()
         self.bytes_in = self.bytes_out = self.conflicts = 0
-        self.alarming_asides = 0  # Saved copies that may hold lost changes.
+        self.alarming_asides = 0  # This counts the saved copies that have an alarm.
         self.refusals = dict.fromkeys(REFUSED, 0)
         self._counters()
         self._gauges()
@@ -49,7 +50,8 @@ class Metrics:
         self._refused = counter("replica_refused", "Words and blocks that are none.", "what")
         self._work = counter("replica_work", "Work on files.", "work", "result")
         for direction in ("in", "out"):
-            self._bytes.labels(direction)  # Shown as 0: an alert needs a first value.
+            # This shows the counter as 0. An alert needs a first value.
+            self._bytes.labels(direction)
         for what in REFUSED:
             self._refused.labels(what)
         self._seconds = Histogram(
@@ -102,6 +104,7 @@ class Metrics:
         self._bytes.labels("in").inc(size)
 
     def kept_aside(self) -> None:
+        """Count one saved copy that was made before files were replaced."""
         self.conflicts += 1
         self._conflicts.inc()
 
@@ -117,11 +120,15 @@ class Metrics:
         self._seconds.labels(work).observe(seconds)
 
     def late(self, seconds: float) -> None:
+        """Record how many seconds too late the event loop has run a timer."""
         self._loop_lag.observe(max(0.0, seconds))
 
     # --- Read at each scrape ---
 
     def text(self, replica: Replica, connected: Mapping[Name, bool]) -> bytes:
+        """Update the gauges from the report `replica` and the peers' connections, and return all
+        metrics in Prometheus's text format.
+        """
         version = replica.version
         self._term.set(version.term if version else 0)
         self._sequence.set(version.sequence if version else 0)
@@ -130,7 +137,7 @@ class Metrics:
         self._problem.set(bool(replica.problem))
         self._warnings.set(len(replica.warnings))
         self._alarming_asides.set(self.alarming_asides)
-        self.peer_up.clear()  # Members may have been removed.
+        self.peer_up.clear()  # Head nodes may have been removed from the pool.
         for name, up in connected.items():
             self.peer_up.labels(name).set(up)
         self.memory.set(peak_memory())
@@ -138,5 +145,5 @@ class Metrics:
 
 
 def peak_memory() -> int:
-    """Bytes of resident memory at the peak of this process."""
+    """Return the most resident memory that this process has ever used, in bytes."""
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024

@@ -1,12 +1,14 @@
-"""These rules tell an accident under a running scheduler from the scheduler's own work.
+"""These rules guess whether a large loss of files under a running scheduler is an accident or the
+scheduler's own work.
 
-Nobody can see who changed a file, so these rules are guesses. A version that loses much of the
-state is saved whatever they say. They only choose between two kinds of saved copy:
+Nobody can see who changed a file. So whenever a new version loses much of the state, the version
+before it becomes a saved copy. The rules only choose between two kinds of saved copy:
 
-- After an accident the new version is a break. Every member saves the version before it, and
-  raises an alarm.
-- After what looks like the scheduler's work, the leader saves a precaution: a copy without an
-  alarm. Rotated logs, a compacted journal and a queue that runs empty are such work.
+- After an accident, every head node saves the previous version and raises an alarm. The new version
+  is marked as a break, which means that no scheduler made it.
+- After what looks like the scheduler's work, only the leader saves a copy, without an alarm. Such a
+  copy is called a precaution. Rotated logs, a compacted journal and a queue that runs empty are
+  such work.
 """
 
 from collections.abc import Iterable
@@ -18,15 +20,17 @@ MOST_GONE = 3 / 4  # A mass deletion removes at least this share of the entries.
 FEW = 20  # A mass deletion also removes at least so many entries.
 MANY_EMPTIED = 5  # A scheduler may empty fewer files than this, in order to write them anew.
 ALARMING_SHARE = 1 / 2  # Emptied files that held more of the state's bytes are an accident.
-NOTABLE_SHARE = 1 / 4  # One file counts by its size if it holds this share of the state's bytes.
+NOTABLE_SHARE = 1 / 4  # A file's size is examined if it has this share of the state's bytes.
 LARGE = 1 << 20  # A file of so many bytes is large.
-HABIT = 20  # With so many alarms of one guessed cause, the cause is the scheduler's habit.
+HABIT = 20  # After this many alarms with one guessed cause, it is the scheduler's habit.
 GUESSED = (BreakCause.VANISHED, BreakCause.ROLLED_BACK)
 
 
 @frozen_struct
 class Shrunk:
-    """This describes a file that is empty now, or that has lost most of its length."""
+    """Shrunk describes one file of the state that has become empty, or has lost most of its
+    length.
+    """
 
     share: float  # `share` is the part of the state's bytes that the file held.
     # `is_new` means that the file shrank since the held version, not in the seconds before.
@@ -40,11 +44,14 @@ class Shrunk:
 
 @frozen_struct
 class Losses:
-    """This describes what a new version lacks, compared with the versions of the last seconds."""
+    """Losses describes which files a new version has lost, compared with the versions of the last
+    seconds.
+    """
 
     entries: int  # `entries` is the number of entries in the fullest of those versions.
     gone: int = 0  # `gone` says how many fewer entries the new version has.
-    # `is_top_gone` means that a top directory is gone, or most entries at the top are.
+    # `is_top_gone` means that a directory directly below STATE_FILE is gone, or that most entries
+    # at that level are gone.
     is_top_gone: bool = False
     shrunk: tuple[Shrunk, ...] = ()
     # `is_rolled_back` means that a file has other content and an older time.
@@ -52,21 +59,27 @@ class Losses:
 
 
 def is_mass_deletion(entries: int, gone: int) -> bool:
+    """Return whether the loss of `gone` out of `entries` files and directories is a mass
+    deletion.
+    """
     return gone >= max(FEW, MOST_GONE * entries)
 
 
 def has_collapsed(before: int, now: int, *, is_only: bool) -> bool:
-    """Return whether a file that is no journal counts as cut, by its sizes before and now.
+    """Return whether a file has shrunk suspiciously, from `before` bytes to `now` bytes.
 
-    A scheduler may well rewrite a small file in place, unless that is the only file of its state.
+    It must have lost more than nine tenths of its size. It must also have been large, or be the
+    only file of the state (`is_only`), because a scheduler may well rewrite a small file in place.
     """
     return 10 * now < before and (is_only or before >= LARGE)
 
 
 def accident_in(losses: Losses) -> BreakCause | None:
-    """Return the cause of the accident that these losses look like, or None.
+    """Return the kind of accident that these losses of files look like, or None if they look like
+    the scheduler's own work.
 
-    Example: `scancel` of 10,000 jobs empties Slurm's hash.0 to hash.9. `rm -rf *` removes them.
+    Example: `scancel` of 10,000 jobs empties Slurm's directories hash.0 to hash.9, which is no
+    accident. `rm -rf *` removes these directories, which is an accident.
     """
     lost = [one for one in losses.shrunk if not one.is_rotated]
     cut = [one for one in lost if one.is_new and (one.is_empty or not one.is_replaced)]
@@ -80,15 +93,19 @@ def accident_in(losses: Losses) -> BreakCause | None:
 
 
 def has_shrunk_much(losses: Losses) -> bool:
-    """Return whether so much has just shrunk that the held version is worth a precaution."""
+    """Return whether so many files or bytes have just been emptied or cut that the previous version
+    should be saved, although without an alarm.
+    """
     new = [one.share for one in losses.shrunk if one.is_new]
     return bool(new) and (len(losses.shrunk) >= MANY_EMPTIED or sum(new) >= NOTABLE_SHARE)
 
 
 def is_habit(cause: BreakCause | None, alarms: Iterable[BreakCause | None]) -> bool:
-    """Return whether one more copy with this cause is only a precaution.
+    """Return whether this kind of supposed accident has happened so often that it must be the
+    scheduler's normal behaviour.
 
-    `alarms` has the cause of each saved copy that has an alarm. Such a copy is never deleted, so a
-    scheduler that looks like an accident every second would otherwise use up all the room.
+    The next saved copy then gets no alarm. `alarms` has the cause of each saved copy that has an
+    alarm. hadelect never deletes such a copy, so a scheduler that looks like an accident every
+    second would otherwise fill the disk.
     """
     return cause in GUESSED and sum(one is cause for one in alarms) >= HABIT

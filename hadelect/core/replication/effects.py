@@ -1,8 +1,8 @@
-"""These values are everything that the policy can tell a replication daemon to do.
+"""This file defines the effects: everything that the replication policy can tell the daemon to do.
 
-Work on files (Scan, OpenTerm, Snapshot, Fetch, Install, Restore) is asked for one piece at a time.
-Each piece is answered exactly once: by the event that it names, or by Failed with its `id`. All
-other effects are carried out at once, and get no answer.
+The policy asks for work on files (Scan, OpenTerm, Snapshot, Fetch, Install, Restore) one piece at a
+time. Each piece is answered exactly once, either by the event that its docstring gives or by
+Failed, with the same `id`. All other effects are carried out at once, and get no answer.
 """
 
 from collections.abc import Iterable
@@ -24,21 +24,29 @@ from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 # --- What is saved before it is replaced ---
 
-LEFTOVER_MS = Millis(30_000)  # This covers a lease, the usual lag, and the time between two notes.
+# A failover is expected to leave behind the writes of at most this time. It covers a lease, the
+# usual lag, and the time between two notes.
+LEFTOVER_MS = Millis(30_000)
 
 
 class Concern(Enum):
-    """A concern says how much a saved copy should worry an operator. The values are stored."""
+    """A Concern says how much a saved copy should worry an operator. The values are stored on
+    disk.
+    """
 
     # The copy has the last seconds before a failover. Only the newest few such copies are kept.
     LEFTOVER = "leftover"
     # The files were replaced on purpose, or by a state that most likely continues them.
     KEPT = "kept"
-    ALARM = "alarm"  # The copy may hold changes that the state has lost, so the pool is not OK.
+    ALARM = "alarm"  # The copy may have changes that the state has lost. The pool is degraded.
 
 
 @frozen_struct
 class Save:
+    """A Save says why files must become a saved copy before they are replaced, and whether that
+    copy gets an alarm.
+    """
+
     because: str
     concern: Concern
     # `parted_ms` says how long ago the replacing state last had everything that the saved files
@@ -52,7 +60,11 @@ class Save:
 
 @frozen_struct
 class Scan:
-    """Compare the live files with `held`, by stat(). The answer is Scanned."""
+    """A Scan tells the daemon to compare the scheduler's files with the last version that was taken
+    or installed here.
+
+    By default the comparison uses only stat(). The answer is Scanned.
+    """
 
     id: int
     # `exact` asks to read all files, because mapped writes and a power cut do not show in stat().
@@ -62,11 +74,11 @@ class Scan:
 
 @frozen_struct
 class OpenTerm:
-    """Make a new version with the content of the held one, as `continued(onto, …)`.
+    """OpenTerm tells the daemon to make the first version of `term`, with the same content as the
+    last version here.
 
-    No file is read.
-
-    A leader does this first, so that its line differs from all others. The answer is TermOpened.
+    No file is read. A new leader does this first, so that its lineage differs from all others. The
+    new version follows `onto`. The answer is TermOpened.
     """
 
     id: int
@@ -77,11 +89,15 @@ class OpenTerm:
 
 @frozen_struct
 class Snapshot:
-    """Take the live files as the next version, `continued(onto, term, …)`. The answer is Snapped.
+    """A Snapshot tells the daemon to record the scheduler's files as a new version of `term`, which
+    follows `onto`.
 
-    If the version is a break, by `gap` or because the store finds most files gone or older, the
-    held version is saved first (saving.py). Before a break by POWER_CUT, files that the cut has
-    emptied get their content back. If no version is held, any state is accepted.
+    The new version is a break (it is not just the scheduler's work) if `gap` is set, or if the
+    store finds that most files are gone or that files were replaced by older ones. The previous
+    version then becomes a saved copy first (saving.py). If `gap` is POWER_CUT, files that the power
+    cut has emptied first get their content back.
+
+    If there is no version here yet, the files are accepted as they are. The answer is Snapped.
     """
 
     id: int
@@ -99,9 +115,11 @@ class Snapshot:
 
 @frozen_struct
 class Fetch:
-    """Fetch that version from `source`, relative to `held`, or resume such a fetch.
+    """A Fetch tells the daemon to download the version `lineage` from the head node `source`, or to
+    resume that download.
 
-    The answer is Fetched.
+    Only the differences from the version that is installed here are transferred. The answer is
+    Fetched.
     """
 
     id: int
@@ -111,17 +129,17 @@ class Fetch:
 
 @frozen_struct
 class Install:
-    """Switch the live files to a fetched version, or to `held` as a repair.
+    """An Install tells the daemon to replace the scheduler's files by the version `lineage`.
 
-    The answer is Installed.
-
-    It takes the lock, so that no scheduler starts meanwhile, and fails with LOCKED if one runs.
+    That is a fetched version, or the version that was installed before, to repair the files. The
+    daemon takes state.lock, so that no scheduler starts meanwhile. The work fails with LOCKED if a
+    scheduler runs. The answer is Installed.
     """
 
     id: int
     lineage: Lineage
-    # `save_live` says how to save the live files. They are not saved if they have nothing that
-    # `lineage` or a saved `held` lacks.
+    # `save_live` says how to save the live files first. They are not saved if everything in them is
+    # also in `lineage`, or in a saved copy of `held`.
     save_live: Save | None = None
     save_held: Save | None = None
     unsaved: bool = False  # `unsaved` has the same meaning as in Snapshot.
@@ -129,9 +147,12 @@ class Install:
 
 @frozen_struct
 class Restore:
-    """Make the content of `source` live as a break, `continued(onto, term, …)`.
+    """A Restore tells the daemon to make the content of `source` the scheduler's files, and to
+    record it as a new version of `term`.
 
-    This happens under the lock, and the replaced files are saved. The answer is Restored.
+    The new version follows `onto`, and is marked as restored or adopted. The daemon takes
+    state.lock, so that no scheduler starts meanwhile, and makes a saved copy of what it replaces.
+    The answer is Restored.
     """
 
     id: int
@@ -148,14 +169,21 @@ class Restore:
 
 @frozen_struct
 class Cancel:
-    """Cancel that piece of work. It is still answered, with CANCELLED or with its result."""
+    """Cancel tells the daemon to cancel the piece of work on files that has this id.
+
+    The work is still answered, either with the failure CANCELLED or with its normal result.
+    """
 
     id: int
 
 
 @frozen_struct
 class CompareInBackground:
-    """Compare all files with `held`, between the pieces of work. A difference comes as Changed."""
+    """CompareInBackground tells the daemon to compare all of the scheduler's files with their last
+    version, without blocking other work.
+
+    A difference reaches the policy as a Changed event.
+    """
 
     # `is_written` means that our scheduler runs. Then the files are read, as in a full Snapshot.
     is_written: bool
@@ -168,7 +196,11 @@ Work = Scan | OpenTerm | Snapshot | Fetch | Install | Restore
 
 @frozen_struct
 class Announce:
-    """Send an advert, if the peer is connected. A newer one replaces one that still waits."""
+    """Announce tells the daemon to send its status message to the head node `to`, if that node is
+    connected.
+
+    A newer message replaces one that has not been sent yet.
+    """
 
     to: Name
     advert: Advert
@@ -176,16 +208,20 @@ class Announce:
 
 @frozen_struct
 class Report:
-    """Report to the local HAD. The last report is repeated when HAD connects."""
+    """A Report tells the daemon to send the local HAD this report about the copy of the state.
+
+    The daemon repeats the last report whenever HAD connects.
+    """
 
     replica: Replica
 
 
 @frozen_struct
 class ActionDone:
-    """Answer HAD's Prepare or Flush.
+    """ActionDone tells the daemon to answer HAD's Prepare or Flush request with this id.
 
-    `because` says why the request failed, or what a human should know about its success.
+    `because` says why the request failed. After a success it may have a remark for people, such as
+    an accepted loss.
     """
 
     id: int
@@ -195,12 +231,14 @@ class ActionDone:
 
 @frozen_struct
 class Waive:
-    """Allow the next start without the state files: an operator has accepted that."""
+    """Waive tells the daemon to allow the next start of the scheduler although the state files are
+    missing. An operator has accepted that.
+    """
 
 
 @frozen_struct
 class Answer:
-    """Answer an operator's command."""
+    """An Answer tells the daemon to reply to the operator's command with this id."""
 
     id: int
     ok: bool
@@ -209,17 +247,23 @@ class Answer:
 
 @frozen_struct
 class Persist:
-    """Store this for the next run (Found), before any later work touches a file."""
+    """Persist tells the daemon to write the provenance (who last wrote the scheduler's files) to
+    disk, for the daemon's next run.
+
+    The write must be done before any later work touches a file.
+    """
 
     provenance: Provenance
 
 
 @frozen_struct
 class Note:
-    """Store this for the next run (Found), with the time, so that the age keeps growing.
+    """A Note tells the daemon to store how current its copy of the state is, for the daemon's next
+    run.
 
-    `known` is the newest version that we have heard of. `highest_foreign` is the term of the last
-    start, unless our live files have what was written in that term.
+    The daemon also stores the time, so that the next run can add the time that has passed. `known`
+    is the newest version that the daemon has learned of. `highest_foreign` is the term in which a
+    scheduler was last started, or NO_TERM if that scheduler ran on the files here.
     """
 
     known: Version | None
@@ -232,9 +276,10 @@ class Note:
 
 
 class Matter(Enum):
-    """A matter says what an Emit is about.
+    """A Matter is the category of a log message of the replication policy.
 
-    It is the label in metrics and the field in the history.
+    The daemon writes it into the field `matter` of its log. It also decides which messages are
+    passed on to HAD.
     """
 
     ROLE = "role"
@@ -251,7 +296,9 @@ class Matter(Enum):
 
 @frozen_struct
 class Emit:
-    """Record an event for the log, the history, metrics and traces. No decision depends on it."""
+    """Emit tells the daemon to write a message to its log, and for some categories to HAD's
+    history. No decision depends on it.
+    """
 
     matter: Matter
     because: str
@@ -278,9 +325,10 @@ Effect = (
 
 
 class Decided(Protocol):
-    """This is the policy's answer: its next state and the effects to carry out.
+    """Decided is the result of one step of the policy, as the daemon sees it: the next state, and
+    the effects to carry out.
 
-    Only the policy understands that state.
+    The daemon only stores that state and passes it to the next step.
     """
 
     @property
@@ -290,9 +338,11 @@ class Decided(Protocol):
 
 
 class ReplicationEffectHandler(Protocol):
-    """A handler carries out the effects of the policy.
+    """A ReplicationEffectHandler carries out the effects of the policy, with one method for each
+    kind.
 
-    hadelect/replication and tests/simulator/replication.py each implement one.
+    The real daemon (replication/daemon/driver.py) and the simulator
+    (tests/simulator/replication.py) each implement one.
     """
 
     def begin(self, effect: Work) -> None: ...

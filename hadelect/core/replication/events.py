@@ -1,7 +1,8 @@
-"""This file defines the events of a replication daemon, and the advert that it sends to peers.
+"""This file defines the events that the replication policy handles, and the advert, which is the
+status message between replication daemons.
 
-Messages carry ages, never instants, so the clocks of two hosts are never compared. `sent_at`
-is compared only with earlier values of the same sender, to see how late an advert is.
+Messages carry ages, never instants, so the clocks of two hosts are never compared. An advert's
+`sent_at` is compared only with earlier values of the same sender, to see how late the advert is.
 """
 
 from enum import Enum
@@ -16,28 +17,28 @@ UNKNOWN_MS = Millis(366 * 86_400_000)  # A year stands for "unknown".
 
 @frozen_struct
 class Advert:
-    """An advert has all that the other daemons need to know of its sender.
+    """An Advert is the status message that a replication daemon sends to the daemons on the other
+    head nodes.
 
-    A newer advert replaces the older one completely.
-
-    It is the heartbeat, announces a new version, and confirms that one is installed.
+    It serves as the heartbeat, announces a new version, and confirms that a version is installed. A
+    newer advert replaces the older one completely.
     """
 
     lineage: Lineage | None = None  # `lineage` is the version that the sender holds and serves.
     known: Version | None = None  # `known` is the newest version that the sender has ever heard of.
-    # `leads` is the term that the sender's member leads, once it has started a scheduler in that
-    # term.
+    # `leads` is the term that the sender's head node leads. It is NO_TERM until the scheduler has
+    # been started in that term.
     leads: Term = NO_TERM
-    # `sure` means that the sender has compared its files, and nothing newer than `lineage` is in
-    # them.
+    # `sure` means that the sender has compared its live files, and has found no writes that it
+    # still has to make a version of. A leader that has started its scheduler is never sure.
     sure: bool = False
     # `age_ms` says how long ago `lineage` contained all of the leader's state.
     age_ms: Millis = Millis(0)
     # `idle_ms` says for how long the sender has known of no leader. It is 0 while there is a
     # leader.
     idle_ms: Millis = UNKNOWN_MS
-    # `highest_foreign` is the term of the last start that the sender knows of, unless the sender's
-    # live files have what was written in that term.
+    # `highest_foreign` is the term of the last start of a scheduler that the sender knows of. It is
+    # NO_TERM if that scheduler ran on the sender's own live files.
     highest_foreign: Term = NO_TERM
     # `wrote` is the last term that the sender led, if `lineage` has all writes of that term.
     wrote: Term = NO_TERM
@@ -52,13 +53,17 @@ class Advert:
     # `is_final` means that the scheduler of `leads` or `wrote` is gone, and `lineage` has all its
     # writes.
     is_final: bool = False
-    # `planned_end` is the sender's last planned stop, as its HAD remembers it. It is NO_TERM while
-    # that HAD is not connected.
+    # `planned_end` is the last term in which the sender's scheduler was stopped on purpose, as its
+    # HAD remembers it. It is NO_TERM while that HAD is not connected.
     planned_end: Term = NO_TERM
 
     @property
     def lag_ms(self) -> Millis:
-        """Return the sender's lag, for `state list`. `status` shows `lag.lag_ms` instead."""
+        """Return the lag of the sender's copy as this message gives it, or UNKNOWN_MS.
+
+        `hadelect state list` shows this value. `hadelect status` shows the lag that the sender
+        computes itself (`lag.lag_ms`).
+        """
         if self.age_ms >= UNKNOWN_MS:
             return UNKNOWN_MS
         still = 0 if self.idle_ms >= UNKNOWN_MS else self.idle_ms
@@ -75,7 +80,7 @@ class Advert:
 
 @frozen_struct
 class Tick:
-    """Time went by: it is `wake_at` or later."""
+    """A Tick tells the policy that the time has come for which it asked to be woken (`wake_at`)."""
 
 
 # --- The local HAD ---
@@ -83,36 +88,48 @@ class Tick:
 
 @frozen_struct
 class LeaderUpdate:
-    """HAD names the leader. It does so on every change, and when it connects."""
+    """A LeaderUpdate is HAD's message about who leads, and whether the scheduler runs on this head
+    node.
+
+    HAD sends it to the local replication daemon when it connects, and after every change.
+    """
 
     leader: Name | None
     term: Term = NO_TERM  # On a leader, `term` is the term that its versions carry.
-    leads: bool = False  # `leads` means that this member leads `term`.
+    leads: bool = False  # `leads` means that this head node leads `term`.
     started: bool = False  # `started` means that its scheduler was started on the live files.
     # `stopped` means that the scheduler has ended since, and does not start again at once.
     stopped: bool = False
-    since: Millis | None = None  # `since` is when the leadership began, on this machine's clock.
+    # `since` is when this head node became the leader, on this machine's clock.
+    since: Millis | None = None
     # `leaving` means that HAD stops the scheduler, or resigns. A Flush or a start may follow.
     leaving: bool = False
-    # `mark` is that of the last start that HAD knows of. A HAD of an earlier release sends none.
+    # `mark` is the state mark of the last start that HAD knows of. A HAD of an earlier release
+    # sends no mark.
     mark: StateMark | None = None
     # `is_certain` means that a majority of the voters says that nobody has started since `mark`.
     is_certain: bool = False
     # `planned_end` is our last term whose scheduler was stopped on purpose.
     planned_end: Term = NO_TERM
-    # `unflushed` is another member's last term whose planned stop could not copy its last writes.
-    # Only a leader is told.
+    # `unflushed` is the last term of another head node whose planned stop could not copy its last
+    # writes. Only a leader is told.
     unflushed: Term = NO_TERM
 
 
 @frozen_struct
 class HadGone:
-    """The stream of the local HAD ended. As far as we know, this member no longer leads."""
+    """HadGone says that the connection to the local HAD has ended. The policy then assumes that
+    this head node does not lead.
+    """
 
 
 @frozen_struct
 class Prepare:
-    """Prepare the live files for a scheduler of this term. The answer is ActionDone."""
+    """A Prepare is HAD's request to make the files ready, so that the scheduler of `term` can start
+    on the newest state.
+
+    The policy answers with ActionDone.
+    """
 
     id: int
     term: Term
@@ -122,20 +139,24 @@ class Prepare:
 
 @frozen_struct
 class Flush:
-    """Copy the last writes of the ended scheduler to the successor. The answer is ActionDone."""
+    """A Flush is HAD's request to copy the last writes of the ended scheduler to the next leader.
+
+    The policy answers with ActionDone.
+    """
 
     id: int
     term: Term
-    successor: Name | None = None  # If `successor` is None, any reachable member will do.
-    # `patience_ms` says how long to wait for a daemon that is away
-    # (core/scheduler/planned_stop.py). It is
-    # None if HAD does not say.
+    successor: Name | None = None  # If `successor` is None, any head node will do.
+    # `patience_ms` says how long to wait for a replication daemon that is not connected
+    # (core/scheduler/planned_stop.py). It is None if HAD does not say.
     patience_ms: Millis | None = None
 
 
 @frozen_struct
 class Unwanted:
-    """HAD no longer wants that Prepare or Flush; it is not answered."""
+    """Unwanted says that HAD has cancelled its Prepare or Flush request with this id. The request
+    gets no answer.
+    """
 
     id: int
 
@@ -145,14 +166,17 @@ class Unwanted:
 
 @frozen_struct
 class PeerUp:
-    """The stream to that peer is open in both directions."""
+    """PeerUp says that the stream to the replication daemon on the head node `name` is open."""
 
     name: Name
 
 
 @frozen_struct
 class PeerDown:
-    """There is no stream to that peer. This event is repeated when the reason changes."""
+    """PeerDown says that there is no stream to the replication daemon on the head node `name`.
+
+    The event is repeated when the reason changes.
+    """
 
     name: Name
     because: str = ""
@@ -160,6 +184,10 @@ class PeerDown:
 
 @frozen_struct
 class Heard:
+    """Heard says that a status message (an advert) has arrived from the replication daemon on the
+    head node `sender`.
+    """
+
     sender: Name
     advert: Advert
 
@@ -169,11 +197,13 @@ class Heard:
 
 @frozen_struct
 class Changed:
-    """The live files were written.
+    """Changed says that somebody has written to the scheduler's files.
 
-    `settled` is False at the first write after a Scan or a Snapshot began: from then on a crash
-    loses something. `settled` True means that a snapshot is due: after REPLICATION_SETTLE without a
-    write or 1 s of writes, but not too soon after a costly snapshot.
+    The event comes with `settled` False at the first write after a Scan or a Snapshot began. From
+    then on, a crash loses something.
+
+    It comes with `settled` True when a snapshot is due. That is after REPLICATION_SETTLE without a
+    write, or after 1 s of continuous writes, but not too soon after a costly snapshot.
     """
 
     settled: bool
@@ -181,10 +211,12 @@ class Changed:
 
 @frozen_struct
 class Checked:
-    """Every write to the live files before `at` has been reported by Changed.
+    """Checked says that every write to the scheduler's files before the time `at` has been reported
+    to the policy.
 
-    Silence proves nothing: a leader's lag counts from the last Checked. It comes twice a second
-    while a scheduler may run, or as often as the files can be checked.
+    The absence of a Changed event proves nothing, so the lag is measured from the leader's last
+    Checked. The event comes twice a second while a scheduler may run, or as often as the files can
+    be checked.
     """
 
     at: Millis  # `at` is a time on the clock of `step`.
@@ -192,14 +224,19 @@ class Checked:
 
 @frozen_struct
 class SharesFiles:
-    """Our live files are also those of these members: STATE_FILE is on a disk that they share."""
+    """SharesFiles says that the head nodes `peers` use the very same files as this one, because
+    STATE_FILE is on a shared disk.
+    """
 
     peers: tuple[Name, ...]
 
 
 @frozen_struct
 class Warned:
-    """An operator must look at these texts. They replace earlier warnings about the same topic."""
+    """Warned brings the current warnings about one topic, which the daemon then shows to operators.
+
+    `texts` replaces all earlier warnings about that topic. An empty `texts` ends them.
+    """
 
     topic: str
     texts: tuple[str, ...]
@@ -210,7 +247,7 @@ class Warned:
 
 @frozen_struct
 class Saved:
-    """This describes a copy that a piece of work has saved before it replaced something."""
+    """Saved describes a saved copy that was made of some files before they were replaced."""
 
     name: str  # `name` is what `hadelect state restore` takes as its argument.
     because: str
@@ -219,15 +256,18 @@ class Saved:
 
 @frozen_struct
 class Scanned:
-    """This answers Scan. It says exactly how the live files compare with `held`."""
+    """Scanned is the answer to a Scan. It says whether and how the scheduler's files differ from
+    the last version that was taken or installed here.
+    """
 
     id: int
     # `dirty` means that the files differ from `held`. If no version is held, it means that some
     # files are there.
     dirty: bool = False
-    # `missing` is a message if the state or a root is missing or empty, unlike in `held`.
+    # `missing` is a message if the state or one entry of STATE_FILE is missing or empty, although
+    # it has content in `held`.
     missing: str = ""
-    in_use: bool = False  # `in_use` means that a scheduler held the lock.
+    in_use: bool = False  # `in_use` means that a scheduler was running, and so had state.lock.
     # `other_directory` means that the files differ, and are not in the directory where `held` was.
     other_directory: bool = False
     # After `Scan.dated`, `changed_ms` says how long ago files that differ were last changed.
@@ -236,7 +276,9 @@ class Scanned:
 
 @frozen_struct
 class TermOpened:
-    """This answers OpenTerm. The new version is durable."""
+    """TermOpened is the answer to OpenTerm. `lineage` is the first version of the new term, and is
+    safely on disk.
+    """
 
     id: int
     lineage: Lineage
@@ -244,29 +286,31 @@ class TermOpened:
 
 @frozen_struct
 class Snapped:
-    """This answers Snapshot.
+    """Snapped is the answer to a Snapshot. `lineage` is the new version, or None if no file had
+    changed.
 
-    The new version is durable, and is served from now on. `lineage` is None if nothing had changed.
+    The new version is safely on disk, and other head nodes can fetch it from now on.
     """
 
     id: int
     lineage: Lineage | None
-    in_use: bool = False  # `in_use` means that a scheduler held the lock when the snapshot began.
+    in_use: bool = False  # `in_use` means that a scheduler had state.lock when the snapshot began.
     saved: tuple[Saved, ...] = ()
 
 
 @frozen_struct
 class Fetching:
-    """This comes every second during a Fetch, and says how much of the missing content is here."""
+    """Fetching reports every second how much of a version has arrived from another head node."""
 
     percent: int
 
 
 @frozen_struct
 class Fetched:
-    """This answers Fetch.
+    """Fetched is the answer to a Fetch. The whole version has arrived, is verified, and is safely
+    on disk.
 
-    The whole version is here, verified and durable. The live files are untouched.
+    The version is not installed yet, so the scheduler's files are unchanged.
     """
 
     id: int
@@ -274,7 +318,9 @@ class Fetched:
 
 @frozen_struct
 class Installed:
-    """This answers Install. The live files are now that version."""
+    """Installed is the answer to an Install. The scheduler's files have the content of the
+    requested version.
+    """
 
     id: int
     saved: tuple[Saved, ...] = ()
@@ -282,7 +328,9 @@ class Installed:
 
 @frozen_struct
 class Restored:
-    """This answers Restore. The live files have the wanted content, which is a new version."""
+    """Restored is the answer to a Restore. The scheduler's files have the content that the operator
+    chose, and `lineage` is the new version with that content.
+    """
 
     id: int
     lineage: Lineage
@@ -290,13 +338,13 @@ class Restored:
 
 
 class Failure(Enum):
-    """A failure says why a piece of work was not done.
+    """A Failure says why a piece of work on the files, such as a snapshot or a fetch, was not done.
 
-    In every case the live files and `held` are as they were.
+    In every case the scheduler's files and the held version are as they were before.
     """
 
     UNSTABLE = "unstable"  # The files change faster than they can be read.
-    EMPTY = "empty"  # Nothing is there, or a root is missing, where something was held.
+    EMPTY = "empty"  # The state or an entry of STATE_FILE has vanished.
     LOCKED = "locked"  # A scheduler runs on the live files.
     GONE = "gone"  # The source does not keep that version any more.
     PEER = "peer"  # The source does not answer, or sent invalid data.
@@ -307,6 +355,8 @@ class Failure(Enum):
 
 @frozen_struct
 class Failed:
+    """Failed is the answer to a piece of work on the files that was not done, or was cancelled."""
+
     id: int
     failure: Failure
     because: str
@@ -318,10 +368,11 @@ class Failed:
 
 @frozen_struct
 class Accept:
-    """An operator gives consent.
+    """Accept says that an operator has accepted a risk with `hadelect state accept`.
 
-    `loss` lets the next start here lose changes that are out of reach. `empty` lets that start go
-    on without a state. `unsaved` allows once to replace files that there is no room to save.
+    `loss` lets the next start on this head node lose changes that cannot be fetched. `empty` lets
+    that start go on without any state. `unsaved` allows once to replace files although there is no
+    room for a saved copy.
     """
 
     id: int
@@ -333,7 +384,9 @@ class Accept:
 
 @frozen_struct
 class AskRestore:
-    """Make other content the newest version."""
+    """AskRestore is an operator's request (`state restore` or `state adopt`) to make the content of
+    `source` the newest version of the state.
+    """
 
     id: int
     # `source` is a kept version or the name of a saved copy. None stands for the live files
@@ -344,18 +397,18 @@ class AskRestore:
 
 @frozen_struct
 class Reloaded:
-    """REPLICATION_INTERVAL, REPLICATION_MAX_LAG, REPLICATION_FLUSH_TIMEOUT or the members may have
-    changed.
+    """Reloaded says that the configuration or the list of head nodes may have changed.
 
-    The new rules are the argument of this step and of every later one.
+    The event carries no data. The new rules are the argument of this step and of every later one.
     """
 
 
 @frozen_struct
 class Found:
-    """This tells `boot` what the store had when it was opened.
+    """Found holds what a starting replication daemon has found on its disk. The policy builds its
+    first state from it.
 
-    An interrupted installation has been brought to an end before.
+    The store has dealt with any interrupted installation before these values are read.
     """
 
     held: Lineage | None = None
@@ -365,7 +418,7 @@ class Found:
     highest_foreign: Term = NO_TERM  # `highest_foreign` comes from the last Note.
     # `received` is a version that is whole on this disk, but not installed.
     received: Lineage | None = None
-    store: int = 0  # `store` is the number by which lines name this store.
+    store: int = 0  # `store` is the number by which lineages refer to this store.
     # `lag` comes from the last Note. Its times are on a clock that shows 0 now.
     lag: LagRecord | None = None
     lag_of: TermEnd | None = None  # `lag_of` is the version that `lag` describes.
@@ -374,7 +427,7 @@ class Found:
     # `provenance_ms` says how long ago `provenance` was written.
     provenance_ms: Millis = UNKNOWN_MS
     rebooted: bool = False  # `rebooted` means that `provenance` was written in another boot.
-    in_use: bool = False  # `in_use` means that a scheduler holds the lock.
+    in_use: bool = False  # `in_use` means that a scheduler is running, and so has state.lock.
     planned_end: Term = NO_TERM  # `planned_end` comes from the last Note.
     unflushed: Term = NO_TERM  # `unflushed` comes from the last Note.
 

@@ -1,6 +1,8 @@
-"""HAD's Flush brings a leader's last write to another member before the leadership ends.
+"""These functions answer Flush, which is HAD's request to copy the ended scheduler's last writes to
+another head node.
 
-HAD waits for the answer for at most REPLICATION_FLUSH_TIMEOUT.
+HAD sends the request before the leader resigns, and waits at most REPLICATION_FLUSH_TIMEOUT for the
+answer.
 """
 
 from enum import Enum, auto
@@ -21,8 +23,12 @@ class FlushStatus(Enum):
 
 @frozen_struct
 class FlushOutcome:
+    """A FlushOutcome says whether the copy of the scheduler's last writes to another head node is
+    still running, is done, or has failed.
+    """
+
     status: FlushStatus
-    because: str = ""
+    because: str = ""  # `because` is empty unless the status is FAILED.
 
 
 def failed(because: str) -> FlushOutcome:
@@ -30,7 +36,8 @@ def failed(because: str) -> FlushOutcome:
 
 
 def on_flush(state: Draft, asked: Flush) -> None:
-    # HAD asks again if we were restarted, and its leadership may have a new term by then.
+    # HAD repeats its request if this daemon was restarted, and the leader may have a new term by
+    # then.
     term = state.had.update.term if state.writes else asked.term
     flushing = Flushing(asked.id, term, asked.successor, state.now, state.job.serial)
     state.had = replace(state.had, flushing=replace(flushing, patience_ms=asked.patience_ms))
@@ -55,7 +62,9 @@ def continue_flush(rules: ReplicationRules, state: Draft) -> None:
 
 
 def flush_outcome(rules: ReplicationRules, state: State, flushing: Flushing) -> FlushOutcome:
-    """Return why the Flush has failed, or "" if it is done, or None while it goes on."""
+    """Return whether the scheduler's last writes have reached the successor, may still reach it, or
+    cannot reach it in time.
+    """
     if not lineages.may_write(state, flushing.term):
         return failed(f"here is {state.version} of a later leadership: nothing is taken")
     lasted, wanted = state.now - flushing.since, flushing.successor
@@ -76,10 +85,11 @@ def flush_outcome(rules: ReplicationRules, state: State, flushing: Flushing) -> 
 
 
 def may_be_reached(rules: ReplicationRules, state: State, flushing: Flushing) -> bool:
-    """Return whether the successor's daemon is connected, or may connect soon.
+    """Return whether the successor's replication daemon is connected, or is still worth waiting
+    for.
 
-    A daemon that is away may be restarting. HAD says how long to wait for it. That wait is short if
-    a third member has our version, because the successor can fetch it from there.
+    A daemon that is not connected may be restarting. HAD says how long to wait for it. The wait is
+    short if a third head node has our version, because the successor can fetch it from there.
     """
     wanted = [peer for peer in state.peers if flushing.successor in {None, peer.name}]
     if any(peer.up for peer in wanted) or state.now < state.began + rules.silent_ms:
@@ -91,7 +101,9 @@ def may_be_reached(rules: ReplicationRules, state: State, flushing: Flushing) ->
 
 
 def is_elsewhere(rules: ReplicationRules, state: State, wanted: Name | None) -> bool:
-    """Return whether `wanted` is in reach and holds our version. None stands for any member."""
+    """Return whether the head node `wanted` is reachable and has our version. If `wanted` is None,
+    any other head node will do.
+    """
     return any(
         lineage is not None and lineage.version == state.version and wanted in {None, peer.name}
         for peer, lineage in lineages.reachable(rules, state)

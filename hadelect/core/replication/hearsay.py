@@ -1,10 +1,11 @@
-"""Other members pass on what they know about the lag.
+"""These functions use what other head nodes report second-hand about how current a version is.
 
-Only a pool without a certain state mark needs this.
+This is needed only if the voters cannot prove in which term a scheduler was last started. That is
+the case in mode none, in a pool with a voter of an earlier release, after `pause` or `disable`, and
+on a head node that reaches no majority. There, each head node adds what the others have seen to
+what it has seen itself.
 
-That is mode none, a pool with a voter of an earlier release, a hold, and a member that hears no
-majority. There nobody can prove which leadership was the last one, so each member adds what the
-others have seen to what it has seen itself. With a certain mark, this file has no effect.
+While the voters do prove the last start (`LeaderUpdate.is_certain`), this file has no effect.
 """
 
 from hadelect.core.frozen import replace
@@ -14,15 +15,18 @@ from hadelect.core.replication.records import LONG_AGO, Confirmation
 from hadelect.core.replication.state import Draft, ReplicationRules, State
 from hadelect.core.vocabulary import Millis
 
-# Hearsay counts only if it gains so much. Otherwise two members would make each other's copy
-# younger with every advert, by the time that the advert is on its way.
+# A second-hand report is used only if it shortens the lag by this much. Otherwise two head nodes
+# would make each other's copy look younger with every advert, by the time that the advert is on its
+# way.
 GAIN_MS = 500
 
 
 def vouched_at(state: State) -> Millis:
-    """Return when the held version was current according to other members.
+    """Return until when the local copy was current, according to second-hand reports of other head
+    nodes.
 
-    Their word is void once we hear of a term that they did not know.
+    Return LONG_AGO if these reports are not to be used. They are not used if a scheduler has
+    started in a term that the reporter did not know, or if the voters can prove the last start.
     """
     vouched = state.lag.vouched
     is_believed = not state.had.update.is_certain and vouched.term >= state.terms.last_start
@@ -30,7 +34,9 @@ def vouched_at(state: State) -> Millis:
 
 
 def on_vouched(state: Draft, new: Confirmation, ours: Millis) -> None:
-    """Keep a member's word if it is clearly better than `ours`, the time that we know ourselves."""
+    """Store `new`, a second-hand report of when the local copy was current, if it is clearly later
+    than the time `ours` that we already know.
+    """
     if state.had.update.is_certain or new.term < state.terms.last_start:
         return
     if new.at > ours + GAIN_MS or new.at >= terms.ended_at(state) > ours:
@@ -40,14 +46,19 @@ def on_vouched(state: Draft, new: Confirmation, ours: Millis) -> None:
 def adopt_end_of_leadership(
     rules: ReplicationRules, state: Draft, advert: Advert, late_ms: int
 ) -> None:
-    """Take a peer's time for the end of the last leadership, if we saw none or an earlier one."""
+    """Take over the time at which a peer saw the last leader's term end, if we saw no end or an
+    earlier one.
+
+    The lag stops growing at that time. `late_ms` says how much longer than usual the peer's message
+    was on its way.
+    """
     ours = state.writer
     if state.had.update.is_certain or ours.exists or state.leads or advert.idle_ms >= UNKNOWN_MS:
         return
     versions = (advert.known, advert.lineage.version if advert.lineage else None)
     known = (advert.highest_foreign, advert.wrote, *[one.term for one in versions if one])
     if max(advert.leads, *known) < state.terms.last_start:
-        return  # It speaks of an earlier leadership.
+        return  # The peer reports the end of an earlier term.
     at = Millis(state.now - advert.idle_ms - late_ms)
     if not ours.end_seen or at > ours.lost_at + rules.slow_beat_ms:
         state.writer = replace(ours, lost_at=at, end_seen=advert.idle_ms > 0)

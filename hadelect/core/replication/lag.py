@@ -1,24 +1,27 @@
-"""The lag of our copy says how many seconds of writes a start on it could lose now.
+"""These functions compute the lag of our copy: how many seconds of writes a start on that copy
+could lose now.
 
-The lag runs from `current_as_of` to the end of the last leadership, or to now while somebody leads.
-It may be too long, but never too short, with two exceptions: it omits the usual time that an advert
-is on its way, and it shows 0 for up to FRESH_MS after an idle leader's check.
+The lag runs from `current_as_of` to the end of the last term, or to the present while somebody
+leads. The lag may be too long, but it is never too short, with two exceptions. It omits the usual
+time that an advert (a daemon's status message) is on its way. And it shows 0 for up to FRESH_MS
+after an idle leader has checked its files.
 
-1. The state mark says which leadership was the last one (terms.py). A copy of another state than
-   the marked one has an unknown lag.
-2. That leader confirms our version: "this version had all of my files 0.3 s ago". After its
-   scheduler has ended, it confirms that the version has everything. Then the lag is 0 for as long
-   as the voters say that nobody has started since.
+1. The voters' state mark says in which term a scheduler last ran, and on which state (terms.py). A
+   copy of another state has an unknown lag.
+2. The leader of that term confirms our version: "this version had all of my files 0.3 s ago". After
+   its scheduler has ended, the leader confirms that the version has everything. Then the lag is 0
+   for as long as the voters say that no scheduler has started since.
 3. If the last leader has never confirmed our version, it may have started on other files than ours.
-   The lag then counts from the last time at which we had all that this member had.
+   The lag is then measured from the last time at which we had everything that this head node had.
 
-Example of 2: the leader checks its files at 10.0, and sends age_ms = 300 at 10.3. We hold that
-version, so it is current as of 10.0. If nothing more comes, the lag at 14.0 is 4 s.
+Example of 2: the leader checks its files at 10.0, and sends age_ms = 300 at 10.3. We have that
+version, so our copy is current as of 10.0. If nothing more comes, the lag at 14.0 is 4 s.
 
-Example of 3: cm1 is cut off at 10:00:00 and writes on. cm2 takes over, and confirms our copy until
-10:00:40. Then cm1 leads again, out of our reach. We last had all of cm1's files at 10:00:00.
+Example of 3: cm1 is cut off at 10:00:00 and goes on writing. cm2 takes over, and confirms our copy
+until 10:00:40. Then cm1 leads again, out of our reach. We last had all of cm1's files at 10:00:00.
 
-What other members pass on counts only where no mark is certain (hearsay.py).
+Second-hand confirmations are used only if the voters cannot prove which start was the last one
+(hearsay.py).
 """
 
 from hadelect.core.frozen import replace
@@ -52,7 +55,12 @@ FRESH_MS = 1_000  # An idle leader's check at 10.0 keeps our lag at 0 until 11.0
 
 
 def lag_ms(rules: ReplicationRules, state: State) -> Millis:
-    """Return the lag. It is 0 on the member that wrote last, and beside an idle leader."""
+    """Return how many milliseconds of the scheduler's writes the local copy may lack, or
+    UNKNOWN_MS.
+
+    The lag is normally 0 on the head node whose scheduler wrote last, and on a standby whose leader
+    is idle.
+    """
     if state.writes or not (state.terms.last_start or state.held) or shares_newest(rules, state):
         return Millis(0)
     if is_other_state(state):
@@ -67,17 +75,21 @@ def lag_ms(rules: ReplicationRules, state: State) -> Millis:
 
 
 def too_old(rules: ReplicationRules, state: State) -> bool:
-    """Return whether a start could lose more than REPLICATION_MAX_LAG, and so needs consent.
+    """Return whether a start on the local copy could lose more than REPLICATION_MAX_LAG, and so
+    needs an operator's consent.
 
-    The last leader needs none for its own state, although a silent member may have led since. In
-    mode majority the voters would have said so, and mode none never waits for a silent member.
+    The last leader needs no consent for its own state, although a silent head node may have led
+    since. In mode majority the voters would have reported such a leader, and mode none never waits
+    for a silent member.
     """
     is_own = wrote_newest(state) and not is_other_state(state)
     return (state.lag.cut_ms if is_own else lag_ms(rules, state)) > rules.max_lag_ms
 
 
 def current_as_of(state: State) -> Millis:
-    """Return a time T such that our version has every write that the pool made before T."""
+    """Return a time T such that the local copy has every write that the pool's schedulers made
+    before T.
+    """
     record = state.lag
     at = record.confirmed.at
     for match in record.matches:
@@ -88,38 +100,45 @@ def current_as_of(state: State) -> Millis:
 
 
 def is_other_state(state: State) -> bool:
-    """Return whether our copy belongs to another state than the one that the voters remember."""
+    """Return whether the local copy has another state id than the state on which the scheduler last
+    ran, for example after a restore elsewhere.
+    """
     held, mark = state.held, state.had.update.mark
     return held is not None and mark is not None and not is_marked_state(held, mark)
 
 
 def has_final_version(state: State) -> bool:
-    """Return whether we hold all that the last leader left, and nobody can have written since."""
+    """Return whether the local copy has everything that the last scheduler wrote, and the voters
+    confirm that no scheduler has started since.
+    """
     left = state.lag.left
     is_last = state.had.update.is_certain and left.term == state.terms.last_start
     return left.is_final and is_last and not newer(state.known, state.version)
 
 
 def wrote_newest(state: State) -> bool:
-    """Return whether the last scheduler ran here, and its writes are still here.
+    """Return whether the pool's last scheduler ran on this head node, and its writes are still
+    here.
 
-    A power cut may have taken the last ones (`LagRecord.cut_ms`).
+    A power cut may have lost the very last writes (`LagRecord.cut_ms`).
     """
     is_last = provenance.complete_term(state) == state.terms.last_start != NO_TERM
     return is_last and not newer(state.known, state.version)
 
 
 def nobody_led_unheard(rules: ReplicationRules, state: State) -> bool:
-    """Return whether a later leadership is ruled out.
+    """Return whether it is certain that no head node has led in a term that we do not know of.
 
-    It is ruled out if the voters say so, if we saw the last one end, or if we reach all peers.
+    It is certain if the voters say so, if we saw the last term end, or if we reach all peers.
     """
     is_known = state.had.update.is_certain or state.writer.end_seen
     return is_known or not lineages.unreachable(rules, state)
 
 
 def shares_newest(rules: ReplicationRules, state: State) -> bool:
-    """Return whether the last leader wrote to our own live files, which are on a shared disk."""
+    """Return whether STATE_FILE is on a shared disk, and the last leader wrote to the very files
+    that this head node sees.
+    """
     if not state.shares_with:
         return False
     leader = rules.leader_of(state.terms.last_start)
@@ -127,7 +146,9 @@ def shares_newest(rules: ReplicationRules, state: State) -> bool:
 
 
 def follows_idle_leader(state: State) -> bool:
-    """Return whether the leader has just found its files unchanged, and we hold its version."""
+    """Return whether the leader has just found its files unchanged, and this head node has the
+    leader's version.
+    """
     leader = state.had.update.leader
     peer = state.peer(leader) if leader else None
     advert = peer.advert if peer else None
@@ -137,14 +158,22 @@ def follows_idle_leader(state: State) -> bool:
 
 
 def age_ms(state: State) -> Millis:
-    """Return the age of the held version, for adverts and notes. Our live files may be newer."""
+    """Return how long ago the last version on this head node was known to have all writes of the
+    pool.
+
+    The age is sent to the peers and stored on disk. Unlike the lag, it also grows while nobody
+    leads, and it ignores local writes that are in no version yet.
+    """
     if state.writes and state.had.flushed:  # Nothing writes any more.
         return Millis(0)
     return bounded(state.now - current_as_of(state))
 
 
 def parted_ms(rules: ReplicationRules, state: State, lineage: Lineage) -> Millis:
-    """Return how long ago a version that `lineage` contains last had all of our state."""
+    """Return how long ago our state and the version `lineage` went separate ways, or UNKNOWN_MS.
+
+    That is the last time at which `lineage`, or one of its ancestors, had all writes of our state.
+    """
     ends = (*lineage.ends, lineage.end)
     times = [
         match.current_until
@@ -157,10 +186,14 @@ def parted_ms(rules: ReplicationRules, state: State, lineage: Lineage) -> Millis
 
 
 def is_within_any(version: TermEnd, ends: tuple[TermEnd, ...]) -> bool:
+    """Return whether `version` is one of `ends`, or an earlier version of the same term and
+    store.
+    """
     return any(within(version, end) for end in ends)
 
 
 def bounded(length_ms: int) -> Millis:
+    """Return the length of time, limited to the range from 0 to UNKNOWN_MS."""
     return Millis(min(max(0, length_ms), UNKNOWN_MS))
 
 
@@ -168,11 +201,12 @@ def bounded(length_ms: int) -> Millis:
 
 
 def at_boot(rules: ReplicationRules, found: Found, now: Millis) -> LagRecord:
-    """Return the lag record with which a new run begins.
+    """Return the evidence about the lag with which a restarted daemon begins.
 
-    The stored times are kept if they describe the held version, or a version that it contains.
+    The stored times are used only if they describe the version that is on disk now, or one of its
+    ancestors.
     """
-    if found.lag is None:  # An earlier release has noted only the age.
+    if found.lag is None:  # An earlier release has stored only the age.
         at = Millis(now - found.age_ms)
         matches = [Match(name, copied_until=at) for name in rules.members]
         return LagRecord(Confirmation(at, found.highest_foreign), matches=tuple(matches))
@@ -183,9 +217,10 @@ def at_boot(rules: ReplicationRules, found: Found, now: Millis) -> LagRecord:
 
 
 def without_times(record: LagRecord) -> LagRecord:
-    """Return a record that only says who has led.
+    """Return a record that only says which head node led which term, without any time at which the
+    local copy was current.
 
-    The times are void when another line replaces ours.
+    Such times become invalid when the copy is replaced by a version that does not continue it.
     """
     return LagRecord(matches=tuple([Match(match.name, match.led) for match in record.matches]))
 
@@ -194,12 +229,14 @@ def without_times(record: LagRecord) -> LagRecord:
 
 
 def on_started(rules: ReplicationRules, state: Draft) -> None:
-    """Note that our scheduler was started, and until when the held version has all of our writes.
+    """Reset the evidence about the lag, because the local scheduler was started in a new term.
 
-    Call this before the provenance changes: the files may have old writes that `held` lacks.
+    Record until when the last version has all writes to the files here. Call this before the
+    provenance is updated, because the files may have old writes that are in no version yet.
     """
     update = state.had.update
-    at = update.since or LONG_AGO  # A new run may find a scheduler that has run since then.
+    # A restarted daemon may find a scheduler that has run ever since the election.
+    at = update.since or LONG_AGO
     if state.clean and state.provenance.phase is not Phase.RUNNING:
         at = max(at, state.live.checked_at)
     elif provenance.may_become_version(state):
@@ -211,9 +248,11 @@ def on_started(rules: ReplicationRules, state: Draft) -> None:
 
 
 def on_permitted(rules: ReplicationRules, state: Draft) -> None:
-    """Note that the files on which we may start now have nothing that the held version lacks.
+    """Record that the files equal the last version at the moment at which HAD is allowed to start
+    the scheduler.
 
-    If we crash before we hear of the start, the next run can bound the loss by this time.
+    If the daemon crashes before it learns of the start, its next run can bound the loss by this
+    time. Do nothing if the files have changed, or if this is a restart of the scheduler.
     """
     if state.clean and not state.writes:
         mine = replace(state.lag.match(rules.me), copied_until=state.now)
@@ -221,7 +260,8 @@ def on_permitted(rules: ReplicationRules, state: Draft) -> None:
 
 
 def on_taken(rules: ReplicationRules, state: Draft, until: Millis) -> None:
-    """Note that the held version has all that was written to our live files before `until`.
+    """Record that the last version has everything that was written to the scheduler's files here
+    before `until`.
 
     This is called after a snapshot, and after each check that finds the files unchanged.
     """
@@ -235,9 +275,10 @@ def on_taken(rules: ReplicationRules, state: Draft, until: Millis) -> None:
 
 
 def on_break_taken(rules: ReplicationRules, state: Draft) -> None:
-    """Forget the times that a break makes void.
+    """Forget what other head nodes have confirmed, because we have taken a version that does not
+    continue the previous one.
 
-    Our new version may lack what the other members hold, and what another leader confirmed.
+    The new version, for example of a deleted state, may lack what the other head nodes have.
     """
     old, record = state.lag, without_times(state.lag)
     if old.confirmed.term == state.provenance.term:
@@ -246,7 +287,9 @@ def on_break_taken(rules: ReplicationRules, state: Draft) -> None:
 
 
 def on_restored(rules: ReplicationRules, state: Draft, lineage: Lineage) -> None:
-    """Note that this version is current now, because an operator has made it the state."""
+    """Record that `lineage` is current as of now, because an operator has just restored or adopted
+    it.
+    """
     term = lineage.version.term
     on_break_taken(rules, state)
     mine = replace(state.lag.match(rules.me), led=term, copied_until=state.now)
@@ -258,9 +301,11 @@ def on_restored(rules: ReplicationRules, state: Draft, lineage: Lineage) -> None
 
 
 def on_advert(rules: ReplicationRules, state: Draft, peer: Peer, advert: Advert) -> None:
-    """Learn from an advert how current our copy is.
+    """Learn from a peer's status message how current the local copy is.
 
-    The advert's ages are corrected for its delay: we may have been frozen, or the link may be slow.
+    If the message is about a version that is not installed here yet, remember it for later. The
+    ages in the message are corrected for its delay, because this process may have been frozen, or
+    the link may be slow.
     """
     late_ms = extra_delay(peer, advert, state.now)
     hearsay.adopt_end_of_leadership(rules, state, advert, late_ms)
@@ -277,7 +322,11 @@ def on_advert(rules: ReplicationRules, state: Draft, peer: Peer, advert: Advert)
 def proof_of(
     state: State, peer: Peer, advert: Advert, lineage: Lineage, sent_at: Millis
 ) -> LagProof:
-    """Return what the advert proves about `lineage`, and on whose word."""
+    """Return until when the version `lineage` was current according to the peer's status message.
+
+    The result also says whether the peer speaks as the leader, as the last leader, or second-hand.
+    `sent_at` is when the message was sent, on the local clock.
+    """
     current_at = Millis(sent_at - advert.age_ms) if advert.age_ms < UNKNOWN_MS else LONG_AGO
     if advert.leads:
         source = Source.FINAL if advert.is_final else Source.LEADER
@@ -294,9 +343,11 @@ def proof_of(
 
 
 def has_lost_store(state: State, peer: Peer, lineage: Lineage) -> bool:
-    """Return whether the peer lacks a version that it took itself.
+    """Return whether the peer's version `lineage` is older than a version that this peer once took
+    itself.
 
-    Then its copy says nothing about what its scheduler had.
+    Then the peer has lost its stored versions, and its copy says nothing about what its scheduler
+    had written.
     """
     known = state.known
     is_peers = known is not None and known.term == state.lag.match(peer.name).led
@@ -304,18 +355,23 @@ def has_lost_store(state: State, peer: Peer, lineage: Lineage) -> bool:
 
 
 def is_held(state: State, lineage: Lineage) -> bool:
-    """Return whether the held version has all of `lineage`.
+    """Return whether the version on this head node has all writes that are in `lineage`.
 
-    After a break it may have nothing of `lineage`.
+    It is not enough that `lineage` is an ancestor, because a restore or a deletion may lie between
+    the two.
     """
     return state.held is not None and continues(state.held, lineage)
 
 
 def apply(state: Draft, proof: LagProof) -> None:
+    """Add a peer's proof to the evidence about the lag. The held version must have all writes of
+    the version that the proof is about.
+    """
     record, match = state.lag, state.lag.match(proof.peer)
     match = replace(match, copied_until=max(match.copied_until, proof.complete_at))
     ours = max(state.provenance.term, state.version.term if state.version else NO_TERM)
-    if proof.knows == ours and proof.current_at > match.current_until:  # Not of another line.
+    # Comparing the terms excludes a proof about another lineage.
+    if proof.knows == ours and proof.current_at > match.current_until:
         match = replace(match, holds=proof.lineage.end, current_until=proof.current_at)
     state.lag = record = with_match(record, match)
     if state.writes:
@@ -330,17 +386,20 @@ def apply(state: Draft, proof: LagProof) -> None:
 
 
 def later(old: Confirmation, new: Confirmation) -> Confirmation:
-    """Return the confirmation of the later term.
+    """Return the more useful of two confirmations that the local copy was current.
 
-    Within a term a final confirmation wins, and otherwise the later one.
+    The one of the higher term wins. Within a term, a confirmation from after the scheduler's end
+    wins, and otherwise the later one.
     """
     return max(old, new, key=lambda one: (one.term, one.is_final, one.at))
 
 
 def on_installed(state: Draft, *, continues_last: bool) -> None:
-    """Apply the waiting claims that the newly installed version fulfils.
+    """Update the evidence about the lag after a version was installed, with the peers'
+    confirmations that waited for this version.
 
-    If that version does not continue the last one, the times that we knew are void.
+    `continues_last` says whether a scheduler made the new version from the previous one. If not,
+    the earlier evidence is discarded.
     """
     if not continues_last:
         state.lag = without_times(state.lag)
@@ -353,9 +412,11 @@ def on_installed(state: Draft, *, continues_last: bool) -> None:
 
 
 def shortest_delay(peer: Peer, advert: Advert, now: Millis) -> Millis | None:
-    """Return the shortest delay of an advert on this stream, allowing for 1 % of clock drift.
+    """Return the shortest time that a message of this peer has taken to arrive, including this
+    message. Return None if no time is known.
 
-    It includes the offset between the two clocks, so it may be negative.
+    The earlier minimum may rise by 1 % of the time that has passed, to allow for clock drift. The
+    result includes the offset between the two clocks, so it may be negative.
     """
     if advert.sent_at is None:
         return peer.usual
@@ -366,9 +427,10 @@ def shortest_delay(peer: Peer, advert: Advert, now: Millis) -> Millis | None:
 
 
 def extra_delay(peer: Peer, advert: Advert, now: Millis) -> int:
-    """Return how much longer than usual this advert was on its way.
+    """Return how many milliseconds longer than usual this message of the peer was on its way.
 
-    Example: arrival minus `sent_at` is usually 70.0 s, and now 72.0 s. The advert is 2 s late.
+    Example: the time of arrival minus `sent_at` is usually 70.0 s, and now it is 72.0 s. The
+    message is 2 s late.
     """
     if advert.sent_at is None or peer.usual is None:
         return 0

@@ -1,9 +1,12 @@
-"""After a restart of the whole pool, a new leader waits for the member that led last.
+"""After a restart of the whole pool, these functions make a new leader wait for the head node that
+led last.
 
-If all head nodes are rebooted at once, the leader's last writes reach nobody. They are on its own
-disk, and its machine may be the last one to come back. Its daemon then needs time to make a version
-of them. A failover does not wait here for a dead machine, because the standbys have heard the
-leader since their own start.
+If all head nodes are rebooted at once, the leader's last writes reach no other machine. They are on
+the leader's own disk, and that machine may be the last one to come back. Its replication daemon
+then needs time to make a version of those writes.
+
+A normal failover does not wait here for a dead machine, because the standbys have been in contact
+with the leader since their own start.
 """
 
 from hadelect.core.frozen import replace
@@ -15,10 +18,12 @@ from hadelect.core.vocabulary import Millis, Name
 
 
 def awaited(rules: ReplicationRules, state: State) -> Name | None:
-    """Return the last leader if a start should still wait for its replication daemon.
+    """Return the name of the last leader, if the start of the scheduler should still wait for that
+    head node's last writes. Otherwise return None.
 
-    The wait ends REPLICATION_FLUSH_TIMEOUT after our own start, or with an operator's consent.
-    The lag grows meanwhile. So the wait also ends shortly before a start would need that consent.
+    The wait ends REPLICATION_FLUSH_TIMEOUT after this daemon has started, or when an operator
+    accepts a loss. The lag grows during the wait. So the wait also ends shortly before the lag
+    would exceed REPLICATION_MAX_LAG.
     """
     term = state.terms.last_start
     last = state.peer(Name(lineages.leader_of(rules, term)))
@@ -26,7 +31,7 @@ def awaited(rules: ReplicationRules, state: State) -> Name | None:
         return None
     if lag.has_final_version(state):
         return None
-    # A member that saw that leadership end has had the chance to get its last writes.
+    # A head node that saw the last term end has had the chance to get its last writes.
     settled = state.writer.end_seen or state.consent.loss or state.shares_with or state.writes
     is_getting_old = lag.lag_ms(rules, state) + rules.silent_ms > rules.max_lag_ms
     over = state.now >= state.began + rules.flush_ms or is_getting_old
@@ -34,7 +39,9 @@ def awaited(rules: ReplicationRules, state: State) -> Name | None:
 
 
 def may_bring_more(rules: ReplicationRules, state: State, last: Peer) -> bool:
-    """Return whether its daemon has not been heard yet, or is still making its last version."""
+    """Return whether the last leader may still deliver newer writes, because its replication daemon
+    has not connected yet or is still making its last version.
+    """
     if last.heard_at == LONG_AGO:
         return True
     is_busy = last.advert is None or not (last.advert.sure or last.advert.leads)
@@ -42,7 +49,7 @@ def may_bring_more(rules: ReplicationRules, state: State, last: Peer) -> bool:
 
 
 def announce_wait(rules: ReplicationRules, state: Draft) -> None:
-    """Log why the Prepare that has just come is not answered at once."""
+    """Write to the log that the start of the scheduler waits for the last leader, if it does."""
     if name := awaited(rules, state):
         left = (state.began + rules.flush_ms - state.now) / 1000
         words = f"waits up to {left:.0f} s for {name}, which led last and may have later writes"
@@ -50,7 +57,11 @@ def announce_wait(rules: ReplicationRules, state: Draft) -> None:
 
 
 def delays_prepare(rules: ReplicationRules, state: Draft) -> bool:
-    """Return whether HAD's Prepare must wait. Once that member is back, it gets time to answer."""
+    """Return whether HAD's request to prepare a start must still wait for the last leader.
+
+    While it must, also postpone the deadline for the peers' answers, so that the last leader has
+    time to answer once it is back.
+    """
     preparing = state.had.preparing
     if preparing is None or awaited(rules, state) is None:
         return False

@@ -1,7 +1,11 @@
-"""These functions find the newest line of versions, who has it, and how ours continues it.
+"""These functions find the newest version of the state, the head node that has it, and the version
+that our next one must follow.
 
-1. The newest line wins by its place (term, then sequence), never by the member that has it.
-2. Only a peer whose stream is up and that was heard lately counts as reachable.
+A lineage is a version together with its ancestry.
+
+1. The version with the highest term and sequence is the newest. It does not matter which head node
+   has it.
+2. A peer is reachable only if its stream is open, and it has sent a message within `silent_ms`.
 """
 
 from collections.abc import Iterator
@@ -20,14 +24,18 @@ from hadelect.core.vocabulary import Name, Term
 
 
 def reachable(rules: ReplicationRules, state: State) -> Iterator[tuple[Peer, Lineage | None]]:
-    """Yield each reachable peer together with its line."""
+    """Yield each peer that is connected and has recently sent its status, together with the version
+    that the peer has (or None).
+    """
     for peer in state.peers:
         if peer.up and peer.advert and state.now - peer.heard_at < rules.silent_ms:
             yield peer, peer.advert.lineage
 
 
 def unreachable(rules: ReplicationRules, state: State) -> tuple[tuple[Name, str], ...]:
-    """Return the peers whose daemons ours cannot talk to, each with the reason."""
+    """Return the name of each head node whose replication daemon is not connected or is silent,
+    together with the reason.
+    """
     silent = "it does not answer"
     return tuple(
         [
@@ -41,9 +49,11 @@ def unreachable(rules: ReplicationRules, state: State) -> tuple[tuple[Name, str]
 def newest_reachable(
     rules: ReplicationRules, state: State, without: tuple[Name, ...] = ()
 ) -> tuple[Lineage | None, Peer | None]:
-    """Return the newest reachable line and the peer to fetch it from, preferably a leader.
+    """Return the newest version that is here or on a reachable peer, and the peer to fetch it from.
 
-    The peer is None if we hold that line intact.
+    The peer is None if no fetch is needed or possible. If several peers have the version, the
+    leader is preferred. Peers in `without` are ignored, and so are peers from which a fetch has
+    just failed.
     """
     lineage, holder = state.held, None
     for peer, theirs in reachable(rules, state):
@@ -59,29 +69,33 @@ def newest_reachable(
 
 
 def received_version(state: State) -> Version | None:
-    """Return the version that is fetched but not installed yet."""
+    """Return the version that is fetched but not installed yet, or None if there is none."""
     return state.received.version if state.received else None
 
 
 def leader_of(rules: ReplicationRules, term: Term) -> Name | str:
-    """Return the name of that term's leader, for messages."""
+    """Return the name of the head node that led `term`, or "a former member", for use in a
+    message.
+    """
     return rules.leader_of(term) or "a former member"
 
 
 def has_heard_all(rules: ReplicationRules, state: State) -> bool:
-    """Return whether every peer has named its version, or has had the time to do so."""
+    """Return whether every peer has reported its version, or this daemon has run long enough to
+    stop waiting for the reports.
+    """
     waited = state.now >= state.began + rules.young_ms
     return waited or all(peer.advert is not None for peer in state.peers)
 
 
 def lineage_to_continue(rules: ReplicationRules, state: State, term: Term) -> Lineage | None:
-    """Return the line that the next version of this term continues.
+    """Return the version that the next version of `term` must follow. That is almost always the
+    held version.
 
-    That is almost always the held line.
-
-    If our store was lost during a leadership, it is the peers' line of that term, so that no
-    version number is used twice. If it was lost before and we have taken versions of that term
-    since, only the numbering continues theirs.
+    The exception is a head node that has lost its stored versions while it led `term`. The peers
+    may then know later versions of that term, and no version number may be used twice. If no
+    version is held, return the peers' version. Otherwise return the held lineage, with the number
+    of the peers' version.
     """
     held = lineage = state.held
     for _, theirs in reachable(rules, state):
@@ -102,17 +116,24 @@ def lineage_to_continue(rules: ReplicationRules, state: State, term: Term) -> Li
         return lineage
     if held.version.term == term:
         return replace(held, version=lineage.version)
-    # The live files continue `held`; only the number comes from the peers' line.
+    # The live files continue `held`, so only the number comes from the peers' version.
     return replace(held, version=lineage.version, ends=(*held.ends, held.end)[-ENDS_KEPT:])
 
 
 def may_write(state: State, term: Term) -> bool:
-    """Return whether versions of this term may follow the held one. Terms never decrease."""
+    """Return whether this head node may take versions in `term`. It may not if it already has a
+    version of a higher term.
+    """
     return state.held is None or state.held.version.term <= term
 
 
 def origin_to_continue(state: State) -> Origin | None:
-    """Return the origin of our next version: that of the held one, or that of our own mark."""
+    """Return the origin (the id of the state) that the next version taken here must carry, or None
+    if no id is known.
+
+    That is the origin of the previous version. If there is none, it is the id under which HAD has
+    started the scheduler.
+    """
     mark = state.had.update.mark
     if state.held is not None and state.held.origin is not None:
         return state.held.origin
@@ -120,5 +141,8 @@ def origin_to_continue(state: State) -> Origin | None:
 
 
 def learn_version(state: Draft, version: Version | None) -> None:
+    """Record `version` as the newest version that is known to exist, unless a newer one is
+    known.
+    """
     if newer(version, state.known):
         state.known = version

@@ -1,4 +1,6 @@
-"""Operators give consent to a loss, or make other content the newest version."""
+"""These functions handle the operator's commands `hadelect state accept`, `state restore` and
+`state adopt`.
+"""
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication import lag, verdict
@@ -59,7 +61,11 @@ def remedy_for(asked: AskRestore) -> str:
 
 
 def _ask_had() -> str:
-    """The leader's HAD stops the scheduler for a restore. This daemon was asked without it."""
+    """Return the advice for an operator whose `state restore` went directly to this daemon while
+    the pool has a leader.
+
+    A restore must then go through the leader's HAD, which stops the scheduler first.
+    """
     return (
         "type this on an upgraded member whose HAD runs. If the leader is older than 0.4.0, first"
         f" upgrade it, or run `{HADELECT} handover --to MEMBER` with an upgraded member. Both"
@@ -69,7 +75,9 @@ def _ask_had() -> str:
 
 
 def restore_refusal(state: State, remedy: str) -> str:
-    """Return why a restore may not make the next version here, or "" if it may."""
+    """Return why a restore or an adoption is not possible on this head node now, or "" if it is
+    possible. `remedy` is the advice to add if the pool has a leader.
+    """
     if state.restoring is not None or state.activity in {Activity.PREPARING, Activity.FLUSHING}:
         return "other work on the state is under way here: try again in a moment"
     if state.activity is Activity.WRITING:
@@ -79,14 +87,21 @@ def restore_refusal(state: State, remedy: str) -> str:
 
 
 def drop_waiting_restore(state: Draft) -> None:
-    """Fail a restore that has not begun: later it would undo the scheduler's writes."""
+    """Fail the operator's restore or adoption if it has not begun yet.
+
+    This is called when the pool has a leader again. If the restore ran later, it would undo the
+    writes of that leader's scheduler.
+    """
     if state.restoring is not None and not isinstance(state.job.work, Restore):
         remedy = remedy_for(state.restoring)
         on_restore_failed(state, f"nothing was changed, because the pool has a leader: {remedy}")
 
 
 def check_waiting_restore(state: Draft) -> None:
-    """Fail a waiting restore if another member leads. A new daemon may learn that only now."""
+    """Fail a restore or adoption that has not begun yet, if another head node leads.
+
+    A daemon that has just started may learn of that leader only after it has accepted the command.
+    """
     if state.writer.exists and not state.leads:
         drop_waiting_restore(state)
 
@@ -96,7 +111,8 @@ def on_restored(rules: ReplicationRules, state: Draft, event: Restored) -> None:
     assert asked is not None
     what = "the files here are adopted" if asked.source is None else f"{asked.source} is restored"
     words = f"{what}, as {version}: {asked.because}"
-    if event.saved and event.saved[0].name != str(asked.source):  # Else it has replaced itself.
+    # If the saved copy is the restored one itself, there is nothing to undo.
+    if event.saved and event.saved[0].name != str(asked.source):
         undo = f"`{HADELECT} state restore {event.saved[0].name} --reason WHY`"
         words += f"; what it replaced is saved, and {undo} undoes this"
     state.warn(Matter.OPERATOR, words, version)

@@ -1,16 +1,31 @@
-"""The policy decides which version is taken, offered, fetched, saved, and started on.
+"""The replication policy decides which version of the state is taken, offered, fetched, saved and
+started on.
 
-It is one state machine, like the election's: step(rules, state, event, now) -> (state, effects).
-The two share no state: HAD names the leader, and the policy reports the state of the copy. The
-words are explained in hadelect/replication/__init__.py.
+The policy is one state machine, like the election: step(rules, state, event, now) -> (state,
+effects). The two machines share no state. HAD tells the policy who leads, and the policy reports to
+HAD how good the local copy is.
 
-1. Only what our own scheduler wrote continues the state (provenance.py). A leader takes versions,
-   one at a time, under its own term; the same member makes a version of the last writes.
-2. A copy is replaced only by a newer line, and only while no scheduler may run on it (the lock).
-   What the newer line does not continue is saved first (saving.py).
-3. A new leader starts on the newest reachable line (prepare.py). It needs an operator's
+1. Only what our own scheduler wrote continues the state (provenance.py). A leader takes versions
+   one at a time, under its own term. The same head node makes a version of the scheduler's last
+   writes.
+2. A copy is replaced only by a newer version, and only while no scheduler can run on it
+   (state.lock). Whatever the newer version does not continue is saved first (saving.py).
+3. A new leader starts on the newest version that it can reach (prepare.py). It needs an operator's
    consent to lose more than REPLICATION_MAX_LAG (lag.py), or to start without a state that once
    existed.
+
+All files of this package use these words:
+
+    we, our       this head node and its replication daemon
+    peer          the replication daemon on another head node
+    live files    the files that the scheduler uses, at the paths of STATE_FILE
+    held version  the last version that was taken of the live files, or installed in them
+    lineage       a version together with its ancestry (versions.py)
+    break         a version that no scheduler made from the version before it
+    advert        the status message that a daemon sends to its peers
+    state mark    the voters' record of the last start of a scheduler
+    provenance    the record of who last wrote the live files (provenance.py)
+    note          the record from which the daemon's next run learns how old the copy is
 """
 
 from typing import assert_never
@@ -82,7 +97,9 @@ from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
 
 def boot(rules: ReplicationRules, found: Found, now: Millis) -> Decision:
-    """Return the first state of a run, built from what the previous run has stored."""
+    """Return the first state and effects of a replication daemon that has just started, from what
+    it has found on its disk.
+    """
     held, received, record = found.held, found.received, provenance.at_boot(rules, found)
     scan_due = Millis(now + rules.interval_ms)
     known = newest([one.version if one else None for one in (held, received)] + [found.known])
@@ -107,21 +124,29 @@ def boot(rules: ReplicationRules, found: Found, now: Millis) -> Decision:
 
 
 def step(rules: ReplicationRules, state: State, event: Event, now: Millis) -> Decision:
+    """Handle one event at the time `now`, and return the next state and the effects to carry
+    out.
+    """
     draft = Draft.of(state)
     draft.now = now
     if state.awaits_had and now > wake_at(rules, state) + rules.beat_ms:
-        # We were frozen, and HAD's words of that time are still queued.
+        # This process was frozen, and HAD's messages of that time may still be queued. So the
+        # frozen time is not counted as time in which HAD was away.
         draft.had = replace(state.had, away_until=Millis(state.had.away_until + now - state.now))
     handle_event(rules, draft, event)
-    if facts_about_last_end(draft) != facts_about_last_end(
-        state
-    ):  # The machine may be shutting down.
+    if facts_about_last_end(draft) != facts_about_last_end(state):
+        # The note cannot wait, because the machine may be shutting down.
         reports.note_at_once(rules, draft)
     return finish_step(rules, draft)
 
 
 def facts_about_last_end(state: State) -> tuple[Term, Term, Term, Millis, bool]:
-    """Return what we know of the end of the last scheduler. The next run must know it, too."""
+    """Return the facts about how the last scheduler ended, such as by a planned stop or a power
+    cut.
+
+    The daemon's next run needs these facts. So `step` writes them to disk as soon as one of them
+    changes.
+    """
     left = state.lag.left
     final = left.term if left.is_final else NO_TERM
     is_crashed = state.provenance.phase is Phase.CRASHED
@@ -129,7 +154,9 @@ def facts_about_last_end(state: State) -> tuple[Term, Term, Term, Millis, bool]:
 
 
 def finish_step(rules: ReplicationRules, state: Draft) -> Decision:
-    """Continue HAD's requests, begin the next work, and send reports. This follows each event."""
+    """Do what follows every event: advance HAD's open requests, begin the next work on the files,
+    and send the reports that are due. Return the result of the step.
+    """
     reports.persist(state)
     if not late_leader.delays_prepare(rules, state):
         prepare.continue_prepare(rules, state)
@@ -202,7 +229,7 @@ def on_had_event(
             on_leader_update(rules, state, event)
         case HadGone():
             named = had.named if state.leads else NO_TERM
-            if state.leads:  # It may start the scheduler without our hearing of it.
+            if state.leads:  # HAD may start the scheduler without being able to tell us.
                 state.terms = replace(state.terms, unstarted=NO_TERM)
             state.had = replace(had, preparing=None, flushing=None, named=named)
             on_leader_update(rules, state, LeaderUpdate(None))
@@ -222,6 +249,7 @@ def on_had_event(
 
 
 def on_leader_update(rules: ReplicationRules, state: Draft, update: LeaderUpdate) -> None:
+    """Record HAD's news about who leads, and react if the local scheduler has started or ended."""
     before, wrote = state.had, state.writes
     same = update.leads and update.term == before.update.term
     state.had = replace(
@@ -254,9 +282,10 @@ def on_leader_update(rules: ReplicationRules, state: Draft, update: LeaderUpdate
 
 
 def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
-    """Begin to take versions under the term that HAD has named.
+    """Begin to take versions of the state under the term that HAD has just reported.
 
-    Our scheduler was started, or it goes on under a new term, or this run has just heard of it.
+    This is called when the local scheduler was started, when it goes on under a new term, and when
+    a restarted daemon first learns that the scheduler runs.
     """
     had, term = state.had, state.had.update.term
     lost = newer(state.known, state.version) and state.known != had.given_up
@@ -272,12 +301,13 @@ def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
     state.received, state.consent = None, replace(state.consent, loss="", empty="")
     due = Millis(min(state.live.scan_due, state.now + rules.soon_ms))
     state.live = replace(state.live, scan_due=due)
-    reports.note_at_once(rules, state)  # After a power cut, it tells how old the version is.
+    # After a power cut, this note will tell how old the held version is.
+    reports.note_at_once(rules, state)
     words = f"takes versions under term {term}, from {state.version or 'what is there'} on"
     if not lineages.may_write(state, term):
         words = verdict.later_state_problem(state)
     state.tell(Matter.ROLE, words, state.version)
-    if lost:  # HAD decided before it could hear of that one.
+    if lost:  # HAD started the scheduler before it could learn of the newer version.
         words = f"started on {state.version}: {state.known} was heard of too late, and is given up"
         state.warn(Matter.LOSS, words, state.known)
 
@@ -289,11 +319,12 @@ def on_controllee_started(state: Draft) -> None:
 
 
 def on_controllee_ended(state: Draft) -> None:
-    """Note that our scheduler has ended.
+    """Record that the local scheduler has ended, and make a snapshot of its last writes due at
+    once.
 
-    Its last writes may be in no version yet, even if a snapshot is running.
-
-    They are taken without a backoff: until then, anybody's changes would pass for its own.
+    The last writes may be in no version yet, even if a snapshot is running. The new snapshot does
+    not wait for a backoff, because until it is taken, anybody's changes would be mistaken for the
+    scheduler's.
     """
     state.writer = replace(state.writer, own_end=state.now)
     state.job = replace(state.job, again_at=state.now)
@@ -310,10 +341,10 @@ def on_controllee_ended(state: Draft) -> None:
 
 
 def on_changed(state: Draft, event: Changed) -> None:
-    """Note that the live files were written.
+    """Record that somebody has written to the scheduler's files.
 
-    Where no scheduler runs, the files should not change. There they are compared fully before any
-    start.
+    If no scheduler runs here, the files should not change. They must then be compared fully again
+    before any start.
     """
     live = state.live
     scanned = live.scanned and state.activity is Activity.WRITING
@@ -322,6 +353,9 @@ def on_changed(state: Draft, event: Changed) -> None:
 
 
 def on_checked(rules: ReplicationRules, state: Draft, event: Checked) -> None:
+    """Record that all writes up to `event.at` have been reported. If the leader's files are
+    unchanged, confirm to the standbys at once that its version is current.
+    """
     state.live = replace(state.live, checked_at=max(state.live.checked_at, event.at))
     if state.writes and state.clean:
         state.live = replace(state.live, idle=True)
@@ -333,12 +367,12 @@ def on_checked(rules: ReplicationRules, state: Draft, event: Checked) -> None:
 
 
 def lag_at(rules: ReplicationRules, state: State, now: Millis) -> Millis:
-    """Return the lag at this moment. The reported lag is from an earlier step."""
+    """Return the lag of the local copy at the time `now`, which may be later than the last step."""
     return lag.lag_ms(rules, replace(state, now=now))
 
 
 def wake_at(rules: ReplicationRules, state: State) -> Millis:
-    """Return when the next Tick is due."""
+    """Return the time at which the policy must get its next Tick event."""
     sent, had = state.sent, state.had
     due: list[int] = [sent.advert_due, sent.report_due, state.live.scan_due, state.job.again_at]
     due += [state.began + rules.young_ms, had.away_until]
@@ -357,7 +391,9 @@ def wake_at(rules: ReplicationRules, state: State) -> Millis:
 
 
 def on_stream_changed(state: Draft, event: PeerUp | PeerDown) -> None:
-    """Note that a peer's stream has opened or closed, and forget the adverts of the old stream."""
+    """Record that the stream to another replication daemon has opened or closed, and forget the
+    status that this daemon sent on the old stream.
+    """
     peer = state.peer(event.name)
     if peer is None:
         return
@@ -382,7 +418,8 @@ def on_advert(rules: ReplicationRules, state: Draft, event: Heard) -> None:
         heard_at=state.now,
         asked=max(peer.asked, advert.asks),
         owed=peer.owed or advert.asks > peer.asked,
-        avoid_until=LONG_AGO if is_news else peer.avoid_until,  # Another version had failed.
+        # The failed fetch was of another version, so the new version may be fetched at once.
+        avoid_until=LONG_AGO if is_news else peer.avoid_until,
     )
     state.update_peer(peer)
     terms.update_writer(state)
@@ -394,7 +431,12 @@ def on_advert(rules: ReplicationRules, state: Draft, event: Heard) -> None:
 
 
 def with_our_origin(state: State, advert: Advert) -> Advert:
-    """Make a peer's line equal to ours if only an earlier release has dropped the origin of one."""
+    """Return the peer's advert, with our state id (origin) put in if the peer reports the same
+    version as ours.
+
+    An earlier release drops the origin of a version. Without this correction, two lineages of the
+    same version would not compare equal.
+    """
     held, lineage = state.held, advert.lineage
     if (
         held is None
@@ -407,7 +449,12 @@ def with_our_origin(state: State, advert: Advert) -> Advert:
 
 
 def warn_of_conflict(state: Draft, peer: Peer, advert: Advert) -> None:
-    """Warn if a peer has our version number with other content. Then a store was lost."""
+    """Warn if the peer has a version with the same number as ours, but with other content.
+
+    This means that a head node has lost its stored versions, or that somebody has manipulated them.
+    If the peer leads, also mark our files as changed, so that they are saved before they are
+    replaced.
+    """
     version = advert.lineage.version if advert.lineage else None
     if not conflicting(version, state.version):
         return

@@ -1,14 +1,18 @@
-"""HAD's Prepare gets a permit to start on the newest state in reach, or it gets a refusal.
+"""These functions answer Prepare, which is HAD's request for permission to start the scheduler.
 
-If our copy is ready and nothing newer is known, the permit is given at once. Otherwise:
+HAD gets the permission once the files have the newest state that can be reached. Otherwise it gets
+a refusal. If our copy is ready and nothing newer is known, the permission is given at once. In all
+other cases the steps are:
 
-1. Ask all peers in reach for their version. Wait briefly for a peer that is still comparing its
+1. Ask all reachable peers for their versions. Wait briefly for a peer that is still comparing its
    files.
-2. Make a version of our own files, if they are the state.
-3. Fetch and install the newest line, unless we have it. A restart within the same leadership always
-   uses the live files, unless they are gone.
-4. Repair files that are not the state from the held version. An operator must consent if that
-   fails, or if no bound of the loss below REPLICATION_MAX_LAG is known.
+2. Make a version of our own files, if our scheduler has left writes in them.
+3. Fetch and install the newest version, unless we have it. If the scheduler is only restarted on
+   the same leader, it always uses the files that are there, unless they are gone.
+4. If the files are missing or were changed by somebody else, repair them from the held version.
+
+An operator must consent to the start if the repair fails, or if the loss may exceed
+REPLICATION_MAX_LAG.
 """
 
 from hadelect.core.frozen import replace
@@ -35,6 +39,9 @@ from hadelect.core.vocabulary import Millis
 
 
 def on_prepare(rules: ReplicationRules, state: Draft, asked: Prepare) -> None:
+    """Answer HAD's request to start the scheduler at once if the copy is ready. Otherwise remember
+    the request, and ask all peers for their versions.
+    """
     terms.on_version_mentioned(rules, state, asked.known)
     terms.on_started(rules, state, asked.after)
     if needs_no_work(rules, state):
@@ -42,7 +49,7 @@ def on_prepare(rules: ReplicationRules, state: Draft, asked: Prepare) -> None:
         return
     until = Millis(max(state.now + rules.patience_ms, state.began + rules.young_ms))
     preparing = Preparing(asked.id, state.sent.asks + 1, until, state.job.serial)
-    if state.writes:  # Its scheduler ended, or found nothing to start on.
+    if state.writes:  # Our scheduler has ended or found no files, so the files need a new scan.
         state.live = replace(state.live, scanned=False)
     state.peers = tuple([replace(peer, avoid_until=state.now, owed=True) for peer in state.peers])
     state.had = replace(state.had, preparing=preparing)
@@ -51,10 +58,11 @@ def on_prepare(rules: ReplicationRules, state: Draft, asked: Prepare) -> None:
 
 
 def needs_no_work(rules: ReplicationRules, state: State) -> bool:
-    """Return whether a first start can be permitted at once, without asking the peers.
+    """Return whether a new leader may start its scheduler at once, without asking the peers for
+    their versions.
 
-    A peer that no longer leads, but has not compared its files yet, may still find last writes in
-    them. That takes a moment, so the start waits for it.
+    The copy must be ready, and no newer version may be known. The start also waits while the last
+    leader is still comparing its files, because that head node may find last writes in them.
     """
     if state.writes or newer(state.known, state.version) or not verdict(rules, state)[0]:
         return False
@@ -66,7 +74,9 @@ def needs_no_work(rules: ReplicationRules, state: State) -> bool:
 
 
 def continue_prepare(rules: ReplicationRules, state: Draft) -> None:
-    """Take the next step of a Prepare, unless work is running."""
+    """Take the next step towards answering HAD's request to start the scheduler: scan, take a
+    version, fetch, install, permit or refuse. Do nothing if no request is open.
+    """
     preparing = state.had.preparing
     if preparing is None:
         return
@@ -93,11 +103,16 @@ def must_take_own_files(rules: ReplicationRules, state: State) -> bool:
 
 
 def get_newest(rules: ReplicationRules, state: Draft, preparing: Preparing) -> None:
+    """Begin to fetch or install the newest reachable version. If there is nothing to fetch or
+    install, decide about a start on the local copy.
+    """
     lineage, holder = lineages.newest_reachable(rules, state, preparing.without)
     got = state.received
-    theirs = state.writes and lineage != state.held  # A leader never changes to another line.
+    # A leader that has started its scheduler never changes to another lineage.
+    theirs = state.writes and lineage != state.held
     if got and not state.writes and newer(got.version, lineage.version if lineage else None):
-        work.begin(state, work.install(rules, state, got))  # Its sender is gone.
+        # The peer that sent this version is no longer reachable.
+        work.begin(state, work.install(rules, state, got))
     elif lineage is None or holder is None or theirs:
         start_on_own_copy(rules, state, preparing)
     elif got == lineage:
@@ -107,7 +122,9 @@ def get_newest(rules: ReplicationRules, state: Draft, preparing: Preparing) -> N
 
 
 def cancel_useless_fetch(rules: ReplicationRules, state: Draft, preparing: Preparing) -> None:
-    """Cancel a running fetch, unless it brings the newest line."""
+    """Cancel the running fetch if its source is disconnected, or if its version is not the newest
+    reachable one.
+    """
     doing = state.job.work
     if not isinstance(doing, Fetch):
         return
@@ -118,6 +135,9 @@ def cancel_useless_fetch(rules: ReplicationRules, state: Draft, preparing: Prepa
 
 
 def waits_for_peers(rules: ReplicationRules, state: State, preparing: Preparing) -> bool:
+    """Return whether a new leader should still wait for its peers to report their versions, before
+    it chooses the version to start on.
+    """
     if state.now >= preparing.until:
         return False
     lineage, _ = lineages.newest_reachable(rules, state, preparing.without)
@@ -131,9 +151,10 @@ def waits_for_peers(rules: ReplicationRules, state: State, preparing: Preparing)
 
 
 def start_on_own_copy(rules: ReplicationRules, state: Draft, preparing: Preparing) -> None:
-    """Repair our files, permit the start, or refuse it.
+    """Repair the local files if they need it. Otherwise permit or refuse the start of the scheduler
+    on them.
 
-    This is called when our version is the newest one that is available.
+    This is called when no newer version than ours can be fetched.
     """
     if state.held is not None and must_repair(state) and not may_start_unrepaired(state):
         work.begin(state, work.install(rules, state, state.held))
@@ -149,11 +170,12 @@ def start_on_own_copy(rules: ReplicationRules, state: Draft, preparing: Preparin
 
 
 def may_start_unrepaired(state: State) -> bool:
-    """Return whether the scheduler may start on files that are not the held version.
+    """Return whether the scheduler may start although its files are missing, or differ from the
+    last version.
 
-    A start without files needs consent, now or at the first start of this leadership. A start on
-    other files is allowed only if the held version cannot be had, and then only with consent or
-    after a power cut.
+    A start without files needs an operator's consent, given now or for the first start of this
+    term. A start on other files is allowed only if the last version is damaged on this disk, and
+    then only with consent or after a power cut.
     """
     if state.live.missing:
         return bool(state.consent.empty) or began_empty(state)
@@ -163,20 +185,27 @@ def may_start_unrepaired(state: State) -> bool:
 
 
 def began_empty(state: State) -> bool:
-    """Return whether this leadership has begun without a state, and has no version yet."""
+    """Return whether the scheduler was started without any files in this term, and no version has
+    been taken since.
+    """
     return state.writes and state.provenance.gap is BreakCause.EMPTY_START
 
 
 def may_fetch_later(rules: ReplicationRules, state: State, preparing: Preparing) -> bool:
-    """Return whether to refuse, so that a retry or another leader can use the newest version."""
+    """Return whether a fetch has failed, but the newer version should not be given up yet.
+
+    The start is then refused, so that a retry or another leader can still use that version.
+    """
     failing = [peer for peer in state.peers if peer.name in preparing.without]
     hopeless = all(peer.failures >= work.TRIES for peer in failing)
-    alone = terms.is_abandoned(rules, state) and state.had.refused  # No other member took over.
+    alone = terms.is_abandoned(rules, state) and state.had.refused  # No other head node took over.
     return bool(failing) and not (hopeless and alone)
 
 
 def what_would_be_lost(rules: ReplicationRules, state: State, preparing: Preparing) -> str:
-    """Return in words what a start on our copy would lose, or "" if no loss is known."""
+    """Return a text that says what a start on the local copy would lose, or "" if no loss is
+    known.
+    """
     if state.writes:
         return ""
     ours = f"here is {state.version}" if state.version else "here is no copy at all"
@@ -200,9 +229,11 @@ def what_would_be_lost(rules: ReplicationRules, state: State, preparing: Prepari
 
 
 def how_to_get_it(rules: ReplicationRules, state: State) -> str:
-    """Return the remedy for a refused start.
+    """Return the operator's advice for a start that was refused because the newest state is out of
+    reach.
 
-    It names the last leader if that member is away, and otherwise all absent members.
+    The advice is to bring a head node back, or to accept the loss. It mentions the last leader if
+    that head node is disconnected, and otherwise all disconnected head nodes.
     """
     away = [peer.name for peer in state.peers if not peer.up]
     last = lineages.leader_of(rules, state.terms.last_start)
@@ -226,6 +257,9 @@ def loss_in_words(rules: ReplicationRules, state: State) -> str:
 
 
 def finish_prepare(rules: ReplicationRules, state: Draft, request: int, lost: str) -> None:
+    """Permit HAD to start the scheduler. `lost` says what the start loses, and is "" if it loses
+    nothing.
+    """
     because = ""
     if lost:
         why = f"accepted: {state.consent.loss}" if state.consent.loss else "within the limit"
@@ -233,7 +267,7 @@ def finish_prepare(rules: ReplicationRules, state: Draft, request: int, lost: st
         state.warn(Matter.LOSS, because, state.known)
     if must_repair(state) and not state.shares_with:
         because = start_unrepaired(state)
-    if state.writes:  # No leadership begins that would use up the consent.
+    if state.writes:  # This is a restart, so no new term begins that would use up the consent.
         state.consent = replace(state.consent, loss="", empty="")
     given_up = state.known if lost else None
     state.had = replace(state.had, preparing=None, refused="", given_up=given_up)
@@ -244,7 +278,9 @@ def finish_prepare(rules: ReplicationRules, state: Draft, request: int, lost: st
 
 
 def start_unrepaired(state: Draft) -> str:
-    """Prepare a start on files that do not continue the held version, and return the warning."""
+    """Record that the scheduler will start on missing files, or on files that do not continue the
+    last version. Log a warning, and return its text.
+    """
     term = state.had.update.term
     if state.live.missing:
         why = state.consent.empty or "at the first start of this leadership"

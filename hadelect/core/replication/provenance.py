@@ -1,4 +1,7 @@
-"""The provenance says who wrote the live files. Only our own scheduler continues the state.
+"""These functions keep the provenance up to date, which is the record of who last wrote the live
+files (STATE_FILE).
+
+Only what our own scheduler wrote may continue the state. The provenance has these phases:
 
     COPY ──start──▶ RUNNING ──its last writes are a version──▶ ENDED ──they change──▶ EDITED
                        │                                         │                      │
@@ -6,9 +9,12 @@
                        │   is of its last seconds                                       │
                        └── seen missing ──▶ COPY         seen missing ──▶ REPLACED ◀────┘
 
-Files that are missing when HAD begins to stop the scheduler go from RUNNING to REPLACED.
-Files in RUNNING, ENDED and EDITED become versions. All others are replaced by the newest version.
-A start leads to RUNNING from every phase, and another member's version to COPY.
+If the files are missing when HAD begins to stop the scheduler, they go from RUNNING to REPLACED. A
+start of the scheduler leads from every phase to RUNNING. The installation of another head node's
+version leads from every phase to COPY.
+
+Files in RUNNING, ENDED and EDITED become versions. Files in any other phase are replaced by the
+newest version.
 """
 
 from hadelect.core.frozen import replace
@@ -19,8 +25,8 @@ from hadelect.core.replication.state import Activity, Draft, ReplicationRules, S
 from hadelect.core.replication.versions import BreakCause, Lineage, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
-# After a power cut, a version wins over the files if they were written at most so much later. The
-# version's age comes from the last note, which may be 11 s old.
+# After a power cut, the held version replaces the live files if they were written at most this long
+# after it. The version's age comes from the last note, which may be 11 s old.
 RECENT_MS = 15_000
 OURS = (Phase.RUNNING, Phase.ENDED, Phase.EDITED)
 
@@ -29,9 +35,12 @@ OURS = (Phase.RUNNING, Phase.ENDED, Phase.EDITED)
 
 
 def may_become_version(state: State) -> bool:
-    """Return whether the live files may become a version.
+    """Return whether the scheduler's files on this head node may be recorded as a new version of
+    the state.
 
-    Edited files may do so only on the member that led last.
+    They may if the local scheduler ran on them last, and they are still in the same directory.
+    Files that somebody has edited since may become a version only if no newer version is known, or
+    if this head node has started its scheduler in the current term.
     """
     phase = state.provenance.phase
     if phase is Phase.EDITED and not state.writes and newer(state.known, state.version):
@@ -40,15 +49,18 @@ def may_become_version(state: State) -> bool:
 
 
 def are_remains_of_deletion(state: State) -> bool:
-    """Whether the live files hold only what a scheduler wrote at its end into a deleted state."""
+    """Return whether the state was deleted under the scheduler, so that the files have only what
+    the scheduler wrote while it stopped.
+    """
     record = state.provenance
     return record.phase is Phase.REPLACED and record.gap is BreakCause.VANISHED
 
 
 def has_unsaved_writes(state: State) -> bool:
-    """Return whether our files have changes that are in no version yet, and that we may take.
+    """Return whether the scheduler's files have changes that are in no version yet, and that this
+    head node may still make a version of.
 
-    We may not take them once a later leader's version has arrived.
+    It may not do so once a version of a later term has arrived.
     """
     live, got, term = state.live, state.received, state.provenance.term
     overtaken = got is not None and got.version.term > term
@@ -57,7 +69,9 @@ def has_unsaved_writes(state: State) -> bool:
 
 
 def complete_term(state: State) -> Term:
-    """Return the term in which we wrote last, if all of its writes are still on this machine."""
+    """Return the last term in which the local scheduler ran, if all that it wrote is still on this
+    machine. Otherwise return NO_TERM.
+    """
     record = state.provenance
     out_of_reach = record.phase is Phase.RUNNING and state.live.other_directory
     return NO_TERM if out_of_reach or are_remains_of_deletion(state) else record.term
@@ -67,11 +81,15 @@ def complete_term(state: State) -> Term:
 
 
 def at_boot(rules: ReplicationRules, found: Found) -> Provenance:
-    """Return the provenance with which a new run begins: what the stored record still proves.
+    """Return the provenance (who last wrote the scheduler's files) with which a restarted daemon
+    begins.
 
-    Example: the daemon is killed at 10:00, the scheduler ends at 10:05, the daemon starts at 10:10.
-    The files differ from the version of 10:00, and nobody saw who changed them. They are taken, but
-    that version is saved.
+    That is the stored record, corrected for a start or an end of the scheduler that the daemon has
+    missed.
+
+    Example: the daemon is killed at 10:00, the scheduler ends at 10:05, and the daemon starts at
+    10:10. The files differ from the version of 10:00, and nobody saw who changed them. They become
+    a new version, but the version of 10:00 is saved first.
     """
     record = found.provenance or from_catalog(rules, found.held, found.store)
     if found.held is not None and record.term < found.held.version.term:
@@ -86,20 +104,23 @@ def at_boot(rules: ReplicationRules, found: Found) -> Provenance:
 
 
 def with_power_cut_bound(lag: LagRecord, record: Provenance) -> LagRecord:
-    """Return the lag record with a bound for the loss of a power cut that is not repaired yet.
+    """Return `lag` with an upper bound for the writes that a power cut has lost, if `record` shows
+    a power cut and `lag` has no such bound.
 
-    The provenance is always stored, but a full disk or a second power cut may have lost the note.
+    The two records are stored separately. A full disk or a second power cut may have lost the newer
+    `lag`.
     """
     is_forgotten = record.phase is Phase.CRASHED and not lag.cut_ms
     return replace(lag, cut_ms=Millis(RECENT_MS)) if is_forgotten else lag
 
 
 def from_catalog(rules: ReplicationRules, held: Lineage | None, store: int) -> Provenance:
-    """Return the provenance of a store that has no record of it.
+    """Guess who last wrote the scheduler's files, for a disk on which no provenance is stored.
 
-    Our scheduler may have run on the files if we took the held version.
-
-    The store number decides: in an earlier HAD_LIST that term may have been another member's.
+    If this head node took the version `held` itself, assume that its scheduler may have written
+    since. Otherwise treat the files as a standby's copy. The number of the store tells who took the
+    version, if the version has one. The term is less reliable, because under an earlier HAD_LIST it
+    may have belonged to another head node.
     """
     if held is None or not (held.store == store if held.store else rules.wrote(held.version)):
         return Provenance()
@@ -107,9 +128,10 @@ def from_catalog(rules: ReplicationRules, held: Lineage | None, store: int) -> P
 
 
 def cut_before(record: Provenance, found: Found, now: Millis) -> Millis | None:
-    """Return the instant before which changes count as the damage of a power cut.
+    """Return the instant before which changes of the scheduler's files are treated as damage from a
+    power cut.
 
-    Return None unless the machine was rebooted and the files were ours.
+    Return None unless the machine was rebooted, and the local scheduler had last run on the files.
     """
     if not found.rebooted or record.phase not in OURS:
         return None
@@ -122,11 +144,16 @@ def cut_before(record: Provenance, found: Found, now: Millis) -> Millis | None:
 
 
 def on_started(state: Draft) -> None:
-    """Note that our scheduler runs on the live files, so that they are the state from now on."""
+    """Record that the local scheduler was started on the live files, which makes them the pool's
+    state.
+
+    If the files do not continue the last version, for example because they were deleted, also
+    record why.
+    """
     gap = state.provenance.gap
     if state.live.missing and state.consent.empty:
         gap = BreakCause.EMPTY_START
-    elif state.shares_with:  # Another member's scheduler has written to them.
+    elif state.shares_with:  # Another head node's scheduler has written to them.
         gap = BreakCause.ADOPTED
     elif state.live.other_directory:
         gap = BreakCause.OTHER_DIRECTORY
@@ -137,12 +164,13 @@ def on_started(state: Draft) -> None:
 
 
 def have_vanished(state: State) -> bool:
-    """Return whether the files were seen missing, and were not repaired since."""
+    """Return whether the scheduler's files were found missing, and have not been repaired since."""
     return bool(state.live.missing) or state.provenance.phase is Phase.REPLACED
 
 
 def on_stop_begun(state: Draft) -> None:
-    """If the state is missing now, what the scheduler writes at its end does not become the state.
+    """Handle the beginning of the scheduler's stop. If its files are missing now, make sure that
+    what it still writes does not become a version.
 
     Example: after `rm -rf STATE/*`, slurmctld saves its list of jobs at SIGTERM, but not their
     scripts. A start on those files would fail every pending job.
@@ -153,6 +181,7 @@ def on_stop_begun(state: Draft) -> None:
 
 
 def on_scanned(state: Draft, event: Scanned) -> None:
+    """Update the record of who last wrote the scheduler's files, from the result of a Scan."""
     record, cut = state.provenance, state.live.cut_before
     if record.phase is Phase.COPY:
         on_copy_scanned(state, event)
@@ -170,9 +199,10 @@ def on_scanned(state: Draft, event: Scanned) -> None:
 
 
 def on_copy_scanned(state: Draft, event: Scanned) -> None:
-    """Note whether a copy was edited after its member was elected.
+    """Record whether somebody has edited a standby's copy after that head node was elected.
 
-    A changed copy is repaired before a start, unless it changes after that last check.
+    A changed copy is normally repaired before the scheduler starts. An edit after the last check is
+    not repaired, so the next version must be marked as edited.
     """
     if event.in_use:
         return
@@ -181,9 +211,11 @@ def on_copy_scanned(state: Draft, event: Scanned) -> None:
 
 
 def is_emptied_by_cut(state: State, event: Scanned) -> bool:
-    """Return whether a power cut has emptied the state, as it can with a state of few files.
+    """Return whether the scheduler's files are empty because of a power cut, rather than a
+    deletion.
 
-    With no file left there is no ctime, so we cannot tell a power cut from a deletion.
+    A power cut can empty a state that has only a few files. If no file is left, there is no ctime
+    to tell the two cases apart, and the result is False.
     """
     cut = state.live.cut_before
     if cut is None or state.provenance.phase is Phase.EDITED or event.changed_ms >= UNKNOWN_MS:
@@ -192,14 +224,16 @@ def is_emptied_by_cut(state: State, event: Scanned) -> bool:
 
 
 def on_crash_image(state: Draft, *, beyond_ms: int) -> None:
-    """Decide whether the held version or the files that a power cut has left are the state.
+    """Decide after a power cut whether the state goes on from the last version, or from the files
+    that were left on disk.
 
-    `beyond_ms` says how long after `cut_before` the files were last changed. Example: the version
-    is of 10:00:00. If the last write was at 10:00:02, the version wins. If it was at 10:30, the
-    files win, and the version is saved.
+    `beyond_ms` says how long after `cut_before` the files were last changed. Example: the last
+    version is of 10:00:00. If the last write was at 10:00:02, that version replaces the files. If
+    the last write was at 10:30, the files stay, and the version becomes a saved copy.
     """
     record = state.provenance
-    decided = record.phase is Phase.EDITED and record.gap is not None  # In an earlier boot.
+    # An earlier boot has already decided for the files.
+    decided = record.phase is Phase.EDITED and record.gap is not None
     if beyond_ms <= 0 and not decided:
         state.provenance = replace(record, phase=Phase.CRASHED)
         if record.phase is Phase.RUNNING:
@@ -212,7 +246,11 @@ def on_crash_image(state: Draft, *, beyond_ms: int) -> None:
 
 
 def on_missing(state: Draft) -> None:
-    """Note that the files are gone. Within a leadership, what comes in their place is a break."""
+    """Record that the scheduler's files have vanished.
+
+    If the scheduler may still write here, the files that appear in their place become a version
+    that is marked as following a deletion. Otherwise such files do not become a version.
+    """
     record = state.provenance
     if record.phase is Phase.COPY:
         return
@@ -220,17 +258,19 @@ def on_missing(state: Draft) -> None:
         if record.gap not in {BreakCause.EMPTY_START, BreakCause.OTHER_DIRECTORY}:
             state.provenance = replace(record, gap=BreakCause.VANISHED)
     elif record.phase is Phase.RUNNING:
-        # Our last writes are lost, so that leadership counts like another member's. The gap is for
-        # a scheduler that still runs: a new daemon may see its files missing before HAD connects.
+        # Our last writes are lost, so we treat our term like that of another head node. The gap
+        # matters if the scheduler still runs, because a new daemon may see the files missing before
+        # HAD connects.
         state.provenance = Provenance(gap=BreakCause.VANISHED)
     else:
         state.provenance = Provenance(record.term, Phase.REPLACED)
 
 
 def on_all_taken(state: Draft, *, in_use: bool, new_version: bool = False) -> None:
-    """Note that the live files equal the held version.
+    """Record that the scheduler's files equal the last version, so that no writes are left to take.
 
-    An administrator's changes are one break, however many versions they take.
+    While an administrator goes on editing the files, the phase stays EDITED. So only the first
+    version of these edits is marked as a break (a change that no scheduler made).
     """
     record, phase = state.provenance, Phase.ENDED
     if record.phase is Phase.COPY:
@@ -243,16 +283,24 @@ def on_all_taken(state: Draft, *, in_use: bool, new_version: bool = False) -> No
 
 
 def on_snapshot_failed(state: Draft) -> None:
-    """Note that we can no longer tell the last writes of our ended scheduler from other changes."""
+    """Record that the snapshot after the end of the local scheduler has failed.
+
+    From now on, the scheduler's last writes cannot be told from changes that somebody else makes.
+    Do nothing if the scheduler still runs.
+    """
     record = state.provenance
     if record.phase is Phase.RUNNING and state.activity is not Activity.WRITING:
         state.provenance = replace(record, gap=record.gap or BreakCause.UNWATCHED)
 
 
 def on_installed(state: Draft, lineage: Lineage) -> None:
-    """Note that `lineage` has replaced the live files. `held` is still the version before it."""
+    """Update the record of who last wrote the scheduler's files, after the version `lineage` has
+    replaced them.
+
+    Call this while `state.held` is still the previous version.
+    """
     record = state.provenance
-    if state.writes:  # A repair, or the scheduler has started since.
+    if state.writes:  # This was a repair, or the scheduler has started meanwhile.
         phase = Phase.RUNNING if state.activity is Activity.WRITING else Phase.ENDED
         state.provenance = Provenance(state.had.update.term, phase)
     elif (
@@ -260,6 +308,6 @@ def on_installed(state: Draft, lineage: Lineage) -> None:
         or record.phase in {Phase.COPY, Phase.RUNNING}
         or are_remains_of_deletion(state)
     ):
-        state.provenance = Provenance()  # The last writes of our own scheduler are not in it.
+        state.provenance = Provenance()  # The installed version lacks our scheduler's last writes.
     else:
         state.provenance = Provenance(record.term, Phase.ENDED)

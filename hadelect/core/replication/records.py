@@ -1,7 +1,10 @@
-"""A replication daemon stores these records for its next run. All else may be forgotten.
+"""This file defines the two records that a replication daemon stores for its next run.
 
-Provenance is raft's HardState: it is on disk before the next piece of work begins. The lag record
-is written in the background, because an older one only makes the lag longer.
+The provenance says who wrote the scheduler's files. Like raft's HardState, it is on disk before the
+next piece of work on the files begins.
+
+The lag record says until when the local copy was current. It is written in the background, because
+an outdated record only makes the lag look longer.
 """
 
 from enum import Enum
@@ -11,36 +14,41 @@ from hadelect.core.replication.versions import BreakCause, TermEnd
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
 LONG_AGO = Millis(-(10**12))
-# In a Match, this stands for the leader of a term whose seat nobody has now.
+# In a Match, this name stands for the leader of a term that belongs to no present head node.
 FORMER_MEMBER = Name("")
 
 # --- Who wrote the live files ---
 
 
 class Phase(Enum):
-    """A phase says what has happened to the live files since our scheduler was started on them."""
+    """A Phase says what has happened to the live files (STATE_FILE) since the scheduler was last
+    started on them on this head node.
+    """
 
-    # Our scheduler never ran on the files, or another member's version has replaced them.
+    # Our scheduler never ran on the files, or another head node's version has replaced them.
     COPY = "copy"
     # Our scheduler may have written to the files since the held version was taken.
     RUNNING = "running"
     ENDED = "ended"  # Our scheduler has ended. Any later change is somebody else's.
     EDITED = "edited"  # Somebody else has changed the files since. They are still the state.
-    CRASHED = "crashed"  # A power cut has left the files, and the held version wins over them.
+    # A power cut may have damaged the files, so the held version will replace them.
+    CRASHED = "crashed"
     REPLACED = "replaced"  # The files were seen missing. What is there now is not the state.
 
 
 @frozen_struct
 class Provenance:
-    """The provenance is the proof that the live files may become a version.
+    """A Provenance says who last wrote this head node's live files (STATE_FILE), and in which term.
 
-    The store adds the boot and the directory for which it holds (provenance_file.py).
+    It decides whether these files may become a new version of the state. On disk it also has the
+    boot and the directory for which it is valid (replication/store/provenance_file.py).
     """
 
-    # `term` is the term in which we wrote last. It is NO_TERM exactly in phase COPY.
+    # `term` is the last term in which our scheduler wrote. It is NO_TERM exactly in phase COPY.
     term: Term = NO_TERM
     phase: Phase = Phase.COPY
-    # `gap` says why the files do not continue the held version. It is None if they do.
+    # `gap` says why the live files are not simply the held version plus the scheduler's writes. The
+    # next version is then a break with this cause. `gap` is None in the usual case.
     gap: BreakCause | None = None
 
 
@@ -49,44 +57,55 @@ class Provenance:
 
 @frozen_struct
 class Confirmation:
-    """The held version had all of the pool's state at `at`, if nobody led after `term`."""
+    """A Confirmation says that the local copy had all writes of the pool at the time `at`.
+
+    It is true only if no scheduler has run in a term after `term`.
+    """
 
     at: Millis = LONG_AGO
     term: Term = NO_TERM
-    # `is_final` means that the scheduler of that term was gone by then, and writes no more.
+    # `is_final` means that the scheduler of `term` had ended by then, so no more writes follow.
     is_final: bool = False
 
 
 @frozen_struct
 class Match:
-    """A Match compares our copy with one member's, as in raft. This member has a Match, too."""
+    """A Match records how the local copy of the state compares with the copy of the head node
+    `name`, like raft's match index.
+
+    This head node also has a Match for itself, which compares its last version with its live files.
+    """
 
     name: Name
-    led: Term = NO_TERM  # `led` is the last term that the member led, as far as we know.
-    # The held version has all that the member had at the time `copied_until`.
+    led: Term = NO_TERM  # `led` is the last term that the head node led, as far as we know.
+    # The held version has everything that the head node had at the time `copied_until`.
     copied_until: Millis = LONG_AGO
-    # `holds` is the last version of our line that the member was seen to hold.
+    # `holds` is the last version of our lineage that the head node was seen to have.
     holds: TermEnd | None = None
-    # `current_until` is when the version `holds` last had all of our line.
+    # `current_until` is the last time at which the version `holds` had all writes of our lineage.
     current_until: Millis = LONG_AGO
 
 
 @frozen_struct
 class LagRecord:
-    """This record proves how much of the pool's state the held version has."""
+    """A LagRecord holds the evidence of how current the local copy of the state is. The lag is
+    computed from it.
+    """
 
-    # `confirmed` is what the leader of that term said while it led.
+    # `confirmed` is what a leader confirmed while it led.
     confirmed: Confirmation = Confirmation()
-    # `vouched` is what another member passed on (hearsay.py).
+    # `vouched` is what another head node passed on second-hand (hearsay.py).
     vouched: Confirmation = Confirmation()
     matches: tuple[Match, ...] = ()
-    # `left` is what the leader said after its scheduler had ended.
+    # `left` is what the last leader confirmed after its scheduler had ended.
     left: Confirmation = Confirmation()
-    # `cut_ms` is not 0 if a power cut has ended our own scheduler, and the held version has won
-    # over the files that were left. It bounds how long the scheduler wrote after that version.
+    # `cut_ms` is not 0 if a power cut has ended our own scheduler, and the held version was
+    # preferred to the files that were left. The scheduler wrote for at most `cut_ms` after that
+    # version.
     cut_ms: Millis = Millis(0)
 
     def match(self, name: Name) -> Match:
+        """Return the Match of that head node, or an empty Match if nothing is known about it."""
         for match in self.matches:
             if match.name == name:
                 return match
@@ -94,12 +113,13 @@ class LagRecord:
 
 
 def with_match(record: LagRecord, new: Match) -> LagRecord:
+    """Return the record with `new` in place of the earlier Match of the same head node."""
     others = [match for match in record.matches if match.name != new.name]
     return replace(record, matches=(*others, new))
 
 
 def shifted(record: LagRecord, by_ms: int) -> LagRecord:
-    """Return the same record on a clock that is `by_ms` ahead."""
+    """Return the record with `by_ms` added to each known time, to convert it to another clock."""
 
     def moved(at: Millis) -> Millis:
         return at if at == LONG_AGO else Millis(at + by_ms)

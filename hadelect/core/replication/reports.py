@@ -1,9 +1,11 @@
-"""These functions report to the peers, to HAD, and to our own next run.
+"""These functions send the daemon's status to its peers and to HAD, and store it for the daemon's
+next run.
 
-1. An advert goes to all peers when it changes and as a heartbeat, and at once to a peer that asked.
-2. HAD learns at once whether it may start here, and every second how old the copy is.
-3. A note is stored periodically. The next run takes the age of its copy from it, so the note must
-   never understate the age.
+1. The peers get an advert (the status message) whenever it changes, and regularly as a heartbeat. A
+   peer that has asked for an advert gets one at once.
+2. HAD learns at once whether it may start the scheduler here, and every second how old the copy is.
+3. A note is written to disk periodically. The next run takes the age of its copy from that note, so
+   the note must never understate the age.
 """
 
 from hadelect.core.frozen import replace
@@ -16,7 +18,9 @@ from hadelect.core.replication.verdict import is_written_by_stranger, verdict
 from hadelect.core.replication.versions import Replica, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
-LATE_CHECK_MS = 100  # A leader's advert follows each Checked. Without one, it waits so much longer.
+# A leader sends an advert after each Checked event. If that event is late, the advert is sent this
+# long after its usual time.
+LATE_CHECK_MS = 100
 STRANGER_WRITES = (
     "somebody keeps writing to STATE_FILE here, although no scheduler of ours runs on it: end that"
     " program. This copy is brought up to date later, or when this member takes over"
@@ -33,6 +37,9 @@ def send_reports(rules: ReplicationRules, state: Draft) -> None:
 
 
 def announce(rules: ReplicationRules, state: Draft) -> None:
+    """Send our status message to all peers if it has changed or is due. Otherwise send it only to
+    the peers that have just connected or asked for it.
+    """
     advert, sent = advert_of(rules, state), state.sent
     to_all = state.now >= sent.advert_due or advert != sent.advert
     to = [peer for peer in state.peers if peer.up and (to_all or peer.owed)]
@@ -49,7 +56,9 @@ def announce(rules: ReplicationRules, state: Draft) -> None:
 
 
 def advert_of(rules: ReplicationRules, state: State) -> Advert:
-    """Return our advert without the fields that change all the time, such as the ages."""
+    """Return the status message for the peers, without the fields that change all the time, such as
+    the ages. The caller compares it with the last one to see whether it has news.
+    """
     new = state.awaits_had and state.now < state.began + rules.young_ms  # HAD will connect soon.
     settled = state.live.scanned and not provenance.has_unsaved_writes(state)
     sure = (settled or bool(state.shares_with)) and not (state.writes or new)
@@ -77,6 +86,7 @@ def advert_of(rules: ReplicationRules, state: State) -> Advert:
 
 
 def report(rules: ReplicationRules, state: Draft) -> None:
+    """Send HAD a report about the local copy, if the report has changed or is due."""
     ready, problem = verdict(rules, state)
     warned = state.warned
     if is_written_by_stranger(rules, state):
@@ -105,10 +115,12 @@ def report(rules: ReplicationRules, state: Draft) -> None:
 
 
 def forgotten_term(rules: ReplicationRules, state: State) -> Term:
-    """Return a term above our leader's that makes our copy count as too old, or NO_TERM.
+    """Return a known term that is higher than the present leader's, if that term makes the local
+    copy look too old. Otherwise return NO_TERM.
 
-    Example: we know that term 257 was led. All HADs lose their records, and elect term 1. No
-    confirmation of that leader covers what 257 wrote, so our lag would grow for ever.
+    Example: we know that a scheduler ran in term 257. Then all HADs lose their records, and elect a
+    leader for term 1. No confirmation of that leader covers what was written in term 257, so our
+    lag would grow for ever.
     """
     term, update = terms.foreign_term(state), state.had.update
     is_forgotten = update.leader is not None and term > update.term and lag.too_old(rules, state)
@@ -116,10 +128,12 @@ def forgotten_term(rules: ReplicationRules, state: State) -> Term:
 
 
 def lag_is_due(state: State, new: Replica, old: Replica) -> bool:
-    """Return whether to report although only the lag may have changed.
+    """Return whether to send HAD the report `new`, although it differs from `old` at most in the
+    lag.
 
-    Between reports HAD adds the time that passes (`queries.aged`). So report at once when the lag
-    becomes 0, leaves 0, or the leader goes; otherwise at most once in `slow_beat_ms`.
+    Between two reports, HAD adds the time that passes to the lag (`queries.aged`). So a report is
+    due at once if the lag becomes 0, if it stops being 0, or if the leader disappears. Otherwise a
+    report is due at most once in `slow_beat_ms`.
     """
     is_time = state.now >= state.sent.report_due
     if (new.lag_ms == 0) != (old.lag_ms == 0):
@@ -133,10 +147,10 @@ def lag_is_due(state: State, new: Replica, old: Replica) -> bool:
 
 
 def persist(state: Draft) -> None:
-    """Store the provenance if it has changed.
+    """Write the provenance (who last wrote the scheduler's files) to disk if it has changed.
 
-    After a reboot this waits for the first Scan, because only the stored record says that there was
-    a reboot.
+    After a reboot the write waits for the first Scan, because only the old record on disk shows
+    that there was a reboot.
     """
     if state.provenance != state.sent.provenance and state.live.cut_before is None:
         state.sent = replace(state.sent, provenance=state.provenance)
@@ -144,14 +158,22 @@ def persist(state: Draft) -> None:
 
 
 def note_at_once(rules: ReplicationRules, state: Draft) -> None:
+    """Make the daemon store the age of its copy at the end of this step, instead of at the next
+    regular time.
+    """
     state.sent = replace(state.sent, note_due=Millis(state.now - rules.note_ms))
 
 
 def note(rules: ReplicationRules, state: Draft) -> None:
+    """Store the age of the local copy for the daemon's next run, if something important has changed
+    or the stored age is getting old.
+    """
     sent, age, foreign = state.sent, lag.age_ms(state), terms.foreign_term(state)
     lacking = state.known if newer(state.known, state.version) else None
     facts = (lacking, foreign, age < UNKNOWN_MS)
-    led = foreign != sent.note[1]  # Rare; the next run must not think that we led last.
+    # A start elsewhere is rare, and is stored at once: the next run must not think that we led
+    # last.
+    led = foreign != sent.note[1]
     news = led or (facts != sent.note and state.now >= sent.note_due)
     # The next run adds the note's age to its lag, so a low REPLICATION_MAX_LAG needs fresh notes.
     if news or state.now >= sent.note_due + min(rules.note_ms, rules.max_lag_ms // 4):

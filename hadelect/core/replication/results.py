@@ -1,4 +1,6 @@
-"""These functions handle a piece of work that is done, or that has failed."""
+"""These functions update the policy's state when a piece of work on the files has finished or
+failed.
+"""
 
 from typing import assert_never
 
@@ -46,7 +48,7 @@ VERBS: dict[type[Work], str] = {
 def on_result(rules: ReplicationRules, state: Draft, event: Result) -> None:
     work = state.job.work
     if work is None or work.id != event.id:
-        return  # Not the answer to the running work.
+        return  # This is not the answer to the running work.
     state.job = replace(state.job, work=None, percent=None)
     if not isinstance(event, Failed | Fetched):
         state.job = replace(state.job, failures=0, trouble="", again_at=state.now)
@@ -76,10 +78,10 @@ def on_result(rules: ReplicationRules, state: Draft, event: Result) -> None:
 
 
 def on_scanned(rules: ReplicationRules, state: Draft, event: Scanned) -> None:
-    """Take over the result of a Scan.
+    """Record the result of a Scan, which has compared the scheduler's files with the last version.
 
-    A write during the Scan may or may not be in the result. Only a leader can go on without knowing
-    that.
+    A write during the Scan may or may not be in the result. A head node without a running scheduler
+    must then scan again, unless the Scan found a difference anyway.
     """
     old, writing = state.live, state.activity is Activity.WRITING
     if event.dirty or not old.touched:
@@ -101,9 +103,10 @@ def on_scanned(rules: ReplicationRules, state: Draft, event: Scanned) -> None:
 
 
 def scan_again_if_in_use(rules: ReplicationRules, state: Draft) -> None:
-    """Plan another Scan soon if our last scheduler is still dying.
+    """Plan another scan of the files soon, if the processes of the last scheduler may still be
+    running.
 
-    We must see its end to know who made later changes.
+    The daemon must see the scheduler's end, or it cannot tell who made later changes.
     """
     if (
         state.provenance.phase is Phase.RUNNING
@@ -120,7 +123,8 @@ def on_snapped(rules: ReplicationRules, state: Draft, work: Snapshot, event: Sna
     scanned = state.activity is Activity.WRITING or not old.touched
     state.live = Live(scanned, old.touched, old.due, checked_at=old.checked_at, scan_due=scan_due)
     state.live = replace(state.live, idle=old.idle and event.lineage is None)
-    if work.gap is state.provenance.gap:  # Otherwise the break is still to come.
+    # If the gap has changed during the snapshot, the next version must still record the new gap.
+    if work.gap is state.provenance.gap:
         in_use = event.in_use or not work.full
         provenance.on_all_taken(state, in_use=in_use, new_version=event.lineage is not None)
     lag.on_taken(
@@ -151,6 +155,9 @@ def set_held(state: Draft, lineage: Lineage) -> None:
 
 
 def tell_of_saved(state: Draft, saved: tuple[Saved, ...]) -> None:
+    """Log each saved copy that a piece of work has made. The operator's consent to work without a
+    saved copy ends here, because it is valid only once.
+    """
     for copy in saved:
         words = f"a copy is saved as {copy.name}: {copy.because}"
         if copy.alarms:
@@ -165,12 +172,15 @@ def on_fetched(state: Draft, work: Fetch) -> None:
     state.received = work.lineage
     if state.held_is_damaged:  # The repair need not wait for the backoff.
         state.job = replace(state.job, again_at=state.now)
-    if source := state.peer(work.source):  # Else it was removed from the pool meanwhile.
+    # The source may have been removed from the pool meanwhile.
+    if source := state.peer(work.source):
         state.update_peer(replace(source, failures=0, because=""))
 
 
 def on_switched(state: Draft, saved: tuple[Saved, ...]) -> None:
-    """Note that the live files were switched, and so equalled the held version a moment ago."""
+    """Record that the scheduler's files were just replaced by a version, and log the saved copies
+    that were made of the old files.
+    """
     old = state.live
     scanned = state.activity is Activity.WRITING or not old.touched
     at = max(old.checked_at, state.job.since)
@@ -182,7 +192,8 @@ def on_installed(rules: ReplicationRules, state: Draft, work: Install, event: In
     lineage, continues_last = work.lineage, continues(work.lineage, state.held)
     if event.saved:
         state.job = replace(state.job, saved_at=(*state.job.saved_at, state.now)[-MOST_SAVES:])
-    if not newer(state.known, lineage.version):  # Nothing is missing: nothing to consent to.
+    # No version is missing, so the consent is not needed any more.
+    if not newer(state.known, lineage.version):
         state.consent = replace(state.consent, loss="", empty="")
     provenance.on_installed(state, lineage)
     terms.on_started(rules, state, lineage.version.term)
@@ -190,7 +201,7 @@ def on_installed(rules: ReplicationRules, state: Draft, work: Install, event: In
     set_held(state, lineage)
     on_switched(state, event.saved)
     lag.on_installed(state, continues_last=continues_last)
-    if not continues_last:  # The stored lag is about the line that is gone.
+    if not continues_last:  # The stored lag is about the replaced lineage.
         reports.note_at_once(rules, state)
     state.tell(Matter.INSTALLED, f"version {lineage.version} is installed", lineage.version)
 
@@ -224,20 +235,23 @@ def on_failed(rules: ReplicationRules, state: Draft, work: Work, event: Failed) 
     state.job = replace(state.job, failures=failures, trouble=because, again_at=again_at)
     was_damaged = state.held_is_damaged
     learn_from_failure(state, work, event)
-    if (
-        was_damaged or not state.held_is_damaged
-    ):  # Otherwise a peer or an operator's consent may still help.
+    # If the damage has only just been found, a peer or an operator's consent may still help.
+    if was_damaged or not state.held_is_damaged:
         fail_preparation(state, work, event)
 
 
 def learn_from_failure(state: Draft, work: Work, event: Failed) -> None:
+    """Record what a failed piece of work has shown about the files, for example that they are
+    missing or that a stored version is damaged.
+    """
     if event.failure is Failure.EMPTY:
         state.live = replace(state.live, missing=event.because, scanned=True, dirty=True)
         state.job = replace(state.job, whole=event.whole or state.job.whole)
         provenance.on_missing(state)
     elif isinstance(work, Snapshot):
         after_end = LONG_AGO < state.writer.own_end <= state.job.since
-        if after_end or event.failure is not Failure.UNSTABLE:  # Else our scheduler may still run.
+        # Files that keep changing are expected as long as our scheduler may still run.
+        if after_end or event.failure is not Failure.UNSTABLE:
             provenance.on_snapshot_failed(state)
     elif isinstance(work, Install) and event.failure is Failure.GONE:
         state.held_is_damaged = state.held_is_damaged or work.lineage == state.held
@@ -246,17 +260,19 @@ def learn_from_failure(state: Draft, work: Work, event: Failed) -> None:
 
 
 def fail_preparation(state: Draft, work: Work, event: Failed) -> None:
-    """Decide what failed work means for a running Prepare.
+    """Decide whether failed work on the files makes HAD's open request to start the scheduler fail.
 
-    A failed snapshot does not prevent a start, but a Scan must confirm that the files exist.
+    A failed snapshot does not prevent the start, but a Scan must then confirm that the files exist.
+    Any other failed work prevents the start.
 
-    After a power cut, a failed snapshot does prevent the start. That snapshot first repairs the
-    emptied files, on which a scheduler would crash.
+    The snapshot after a power cut is an exception, because it first repairs the emptied files, on
+    which a scheduler would crash. If that repair may have failed, the start is refused.
     """
     preparing = state.had.preparing
     if preparing is None or work.id <= preparing.before:
         return
-    is_repaired = event.failure in {Failure.EMPTY, Failure.NO_ROOM_TO_SAVE}  # They come later.
+    # These two failures can occur only after the emptied files were repaired.
+    is_repaired = event.failure in {Failure.EMPTY, Failure.NO_ROOM_TO_SAVE}
     if isinstance(work, Snapshot) and (work.gap is not BreakCause.POWER_CUT or is_repaired):
         state.had = replace(state.had, preparing=replace(preparing, snapped=True))
         state.live = replace(state.live, scanned=event.failure is Failure.EMPTY)
@@ -265,9 +281,11 @@ def fail_preparation(state: Draft, work: Work, event: Failed) -> None:
 
 
 def on_fetch_failed(rules: ReplicationRules, state: Draft, work: Fetch, event: Failed) -> None:
-    """Try another peer next, and this one after a backoff."""
+    """Record that a fetch has failed, and avoid its source for a while, so that another peer is
+    tried next.
+    """
     source = state.peer(work.source)
-    if source is None:  # It was removed from the pool meanwhile.
+    if source is None:  # The source was removed from the pool meanwhile.
         return
     failures = source.failures + 1
     later = Millis(state.now + backoff(rules, failures))
@@ -285,5 +303,7 @@ def on_fetch_failed(rules: ReplicationRules, state: Draft, work: Fetch, event: F
 
 
 def same_words(one: str, other: str) -> bool:
-    """Compare two messages without their digits, so that a repeated error is reported once."""
+    """Return whether two error messages are equal apart from their digits. This keeps a repeated
+    error from being reported as a new one.
+    """
     return one.translate(NO_DIGITS) == other.translate(NO_DIGITS)

@@ -1,13 +1,14 @@
 """These rules say how much of a disk replication may use, and which saved copies it may delete.
 
-Each disk has a floor: a reserve for everybody else, and room for the scheduler to write its largest
-file anew, as HTCondor does with job_queue.log at every start and stop.
+Each disk has a floor, which is the number of bytes that should stay free. The floor is a reserve
+for other programs, plus room for the scheduler to write its largest file anew. HTCondor does that
+with job_queue.log at every start and stop.
 
-1. Somewhat above the floor, the member warns.
-2. Old versions and saved copies never take room below the floor. To stay above it, old versions are
-   dropped first, and then saved copies without an alarm.
-3. The second copy of the state may go below the floor, because nothing is replicated without it.
-   It does not take the last of the room either.
+1. When the free room comes near the floor, the head node warns.
+2. Old versions and saved copies never take room below the floor. To stay above the floor, old
+   versions are deleted first, and then saved copies without an alarm.
+3. The second copy of the state, in which the next version is built, may go below the floor, because
+   nothing is replicated without it. But it does not fill the disk completely either.
 """
 
 from collections.abc import Sequence
@@ -24,7 +25,9 @@ LEAST_AFTER_COPY = 16 * MIB  # A saved copy leaves this much free even on a tiny
 
 @frozen_struct
 class Disk:
-    """This describes a file system that holds STATE_FILE or HAD_STATE_DIR. Sizes are in bytes."""
+    """A Disk describes the size and free room of a file system that has STATE_FILE or
+    HAD_STATE_DIR. Sizes are in bytes.
+    """
 
     size: int
     free: int
@@ -34,24 +37,33 @@ class Disk:
 
     @property
     def reserve(self) -> int:
+        """Return how many bytes of this disk are left to other programs."""
         return min(self.size // RESERVE_SHARE, MOST_RESERVE)
 
     @property
     def floor(self) -> int:
+        """Return how many bytes should stay free: the reserve for other programs, plus room for the
+        scheduler to write its largest file anew.
+        """
         return self.reserve + self.largest_file
 
     @property
     def ample(self) -> int:
-        """Return the number of free bytes below which the member warns."""
+        """Return the number of free bytes below which the head node warns that room is short."""
         return self.floor + max(self.reserve, self.largest_file)
 
 
 def bytes_lacking(disk: Disk, size: int) -> int:
-    """Return how much must be freed so that `size` more bytes leave the floor untouched."""
+    """Return how many bytes must be freed so that `size` more bytes fit on the disk, without using
+    the room that should stay free.
+    """
     return max(0, size + disk.floor - disk.free)
 
 
 def bytes_lacking_for_copy(disk: Disk, size: int) -> int:
+    """Return how many bytes must be freed before a saved copy of `size` bytes may be written to the
+    disk.
+    """
     return max(bytes_lacking(disk, size), size + LEAST_AFTER_COPY - disk.free)
 
 
@@ -61,19 +73,22 @@ def inodes_lacking(disk: Disk, entries: int) -> int:
 
 
 def is_small_pack(disk: Disk, size: int) -> bool:
-    """Return whether the version before the newest may keep so many bytes even below the floor.
+    """Return whether the previous version's old blocks, of `size` bytes, are small enough to be
+    stored even if room is short.
 
-    A peer may be fetching that version. Without it, a busy leader could never serve a whole one.
+    A peer may be fetching that version. Without these blocks, a busy leader could never deliver a
+    whole version.
     """
     return size <= min(disk.reserve // 8, disk.free // 2)
 
 
 def may_grow(disk: Disk, growth: int, *, is_own: bool) -> bool:
-    """Return whether the second copy of the state may grow by so many bytes.
+    """Return whether the disk has room for the second copy of the state to grow by `growth` bytes.
 
-    Within the reserve, one version takes at most half of what is left. A standby stops before its
-    disk is full. `is_own` means that the version is of this member's scheduler. Small ones of these
-    go on to the end: they let the scheduler move to a member with more room.
+    Once the disk's reserve is being used, one version takes at most half of the free room. A
+    standby stops before its disk is full. `is_own` means that the version comes from this head
+    node's own scheduler. Small versions of this kind are allowed until the disk is full, because
+    they let the scheduler move to a head node with more room.
     """
     stays_free = growth if is_own else max(growth, LEAST_AFTER_COPY)
     return growth <= 0 or disk.free - growth >= min(disk.reserve, stays_free)
@@ -81,21 +96,27 @@ def may_grow(disk: Disk, growth: int, *, is_own: bool) -> bool:
 
 # --- Saved copies that hadelect deletes although there is room ---
 
-NEWEST_KEPT = 3  # So many leftovers stay, and so many copies of drills.
+NEWEST_KEPT = 3  # This many copies are kept of the series LEFTOVER, and of the series DRILL.
 PRECAUTIONS_BYTES = 64 * MIB  # All precautions together take at most so many bytes.
 LEAST_BYTES = MIB  # Each precaution counts as at least so many bytes.
 
 
 class Series(Enum):
-    """A series is a kind of saved copy that has no alarm and is made again and again."""
+    """A Series is a kind of saved copy that has no alarm and is made again and again. Only the
+    newest copies of each series are kept.
+    """
 
-    LEFTOVER = "leftover"
-    DRILL = "drill"
-    PRECAUTION = "precaution"
+    LEFTOVER = "leftover"  # The copy has the last writes that a failover left behind.
+    DRILL = "drill"  # The copy was made before `hadelect drill`.
+    PRECAUTION = "precaution"  # Probably the scheduler itself removed much (accidents.py).
 
 
 def count_kept(series: Series, sizes: Sequence[int]) -> int:
-    """Return how many copies stay. The newest is first in `sizes`, and always stays."""
+    """Return how many of the newest saved copies of this series are kept. The older ones are
+    deleted.
+
+    `sizes` has the size of each copy in bytes, newest first. The newest copy is always kept.
+    """
     if series is not Series.PRECAUTION:
         return NEWEST_KEPT
     total = 0

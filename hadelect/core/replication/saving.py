@@ -1,7 +1,9 @@
-"""These rules say what is saved before it is replaced, and whether an operator must look at it.
+"""These rules say which files become a saved copy before they are replaced, and whether that copy
+gets an alarm.
 
-Whatever is replaced by something that does not continue it is saved first. accidents.py says what
-counts as such under a running scheduler, and room.py says how much room the copies may take.
+Files are saved whenever the version that replaces them was not made from them by a scheduler.
+accidents.py says which changes under a running scheduler are treated in that way. room.py says how
+much room the saved copies may take.
 """
 
 from hadelect.core.frozen import replace
@@ -31,28 +33,37 @@ WRITTEN_LATE = Save("somebody changed these files while they were being replaced
 
 
 def is_enough(concern: Concern, how: Save) -> bool:
-    """Return whether a copy with this concern makes another one of the same files needless."""
+    """Return whether an existing saved copy with this `concern` is at least as serious as `how`
+    demands. Then the same files need not be saved again.
+    """
     return RANK.index(concern) >= RANK.index(how.concern)
 
 
 def after_last_write(how: Save, written_ms: float) -> Save:
-    """Raise an alarm if the live files were written long after the two states parted.
+    """Return `how`, raised to an alarm if the files to save have more writes than a normal failover
+    leaves behind.
 
-    `written_ms` says how long ago the live files were written last.
+    That is so if they were written more than LEFTOVER_MS after the replacing state last had all
+    their content. `written_ms` says how long ago the files were last written.
     """
     is_long = how.parted_ms is not None and how.parted_ms - written_ms > LEFTOVER_MS
     return replace(how, concern=Concern.ALARM) if is_long else how
 
 
 def before_break(cause: BreakCause) -> Save:
-    """Return how to save a version that a break with this cause replaces."""
+    """Return how to save a version that is replaced for this `cause`, rather than by a scheduler's
+    normal writes.
+
+    The saved copy gets an alarm unless the cause is harmless, such as an operator's restore.
+    """
     return Save(CAUSES[cause], Concern.KEPT if cause in HARMLESS else Concern.ALARM)
 
 
 def how_to_save_held(rules: ReplicationRules, state: State, lineage: Lineage) -> Save | None:
-    """Return how to save the held version before `lineage` replaces it.
+    """Return how to save the version that this head node has, before the version `lineage` replaces
+    it.
 
-    Return None if it need not be saved.
+    Return None if nothing needs to be saved.
     """
     held = state.held
     if held is None or held.version.digest == lineage.version.digest:
@@ -66,9 +77,10 @@ def how_to_save_held(rules: ReplicationRules, state: State, lineage: Lineage) ->
 
 
 def left_behind(rules: ReplicationRules, state: State, lineage: Lineage, because: str) -> Save:
-    """Return how to save writes of a scheduler that `lineage` lacks.
+    """Return how to save writes of a scheduler that the new version `lineage` lacks.
 
-    They are the leftover of a failover, unless `lineage` has had a break since the held version.
+    Usually these are the last seconds before a failover, which need no alarm. If the state was
+    restored, deleted or otherwise replaced since our version, that cause decides about the alarm.
     """
     cause = break_after(lineage, state.held) if state.held else None
     concern = before_break(cause).concern if cause else Concern.LEFTOVER
@@ -76,14 +88,19 @@ def left_behind(rules: ReplicationRules, state: State, lineage: Lineage, because
 
 
 def is_adopted_since(lineage: Lineage, held: Lineage) -> bool:
+    """Return whether an operator has adopted other files as the state since the version `held`, and
+    `lineage` has had no restore or accident after that.
+    """
     last = lineage.last_break
     return last is not None and last.cause is BreakCause.ADOPTED and last.place > held.version.place
 
 
 def missed_term(lineage: Lineage, held: Lineage) -> bool:
-    """Return whether `lineage` comes from a copy that had no version of the held one's term.
+    """Return whether the ancestors of `lineage` begin before the term of `held`, but skip that
+    term.
 
-    Example: cm3 adopts its files alone, as 66.1. Then cm2 leads term 65 for a day. The operator
+    Then `lineage` lacks everything that was written in that term. Example: an operator adopts the
+    files of cm3 while it is alone, as version 66.1. Then cm2 leads term 65 for a day. The operator
     did not mean to replace that day.
     """
     terms = [end.term for end in (*lineage.ends, lineage.end)]
@@ -91,9 +108,10 @@ def missed_term(lineage: Lineage, held: Lineage) -> bool:
 
 
 def how_to_save_live(rules: ReplicationRules, state: State, lineage: Lineage) -> Save | None:
-    """Return how to save the live files before `lineage` replaces them.
+    """Return how to save the scheduler's files on this head node, before the version `lineage`
+    replaces them.
 
-    Return None if they equal the held version.
+    Return None if the files have not changed since the last version.
     """
     if not state.live.dirty:
         return None
@@ -123,13 +141,17 @@ def how_to_save_live(rules: ReplicationRules, state: State, lineage: Lineage) ->
 
 
 def live_files_continue_held(state: State) -> bool:
-    """Return whether the live files are the held version plus our scheduler's last writes."""
+    """Return whether the scheduler's files differ from the last version only by the last writes of
+    the local scheduler.
+    """
     record = state.provenance
     unbroken = record.gap in {None, BreakCause.UNWATCHED} and not state.live.missing
     return provenance.may_become_version(state) and record.phase is Phase.RUNNING and unbroken
 
 
 def begins_with_adoption(lineage: Lineage) -> bool:
-    """Return whether an operator has chosen the first files of this pool, and not long ago."""
+    """Return whether `lineage` comes from files that an operator has adopted, and has at most one
+    earlier term. This is typical of a new pool.
+    """
     first = lineage.last_break
     return first is not None and first.cause is BreakCause.ADOPTED and len(lineage.ends) <= 1

@@ -1,6 +1,8 @@
-"""This file defines the rules of one replication daemon, and all that the daemon knows.
+"""This file defines the configuration of the replication policy (`ReplicationRules`), and
+everything that the policy knows (`State`).
 
-The rules are its configuration and its constants.
+`State` is the daemon's memory, not the scheduler's files. policy.py explains the words that the
+comments use.
 """
 
 from enum import Enum
@@ -14,20 +16,23 @@ from hadelect.core.replication.records import LONG_AGO, LagRecord, Provenance
 from hadelect.core.replication.versions import Lineage, Replica, Version
 from hadelect.core.vocabulary import NO_TERM, TERM_STRIDE, Millis, Name, Term
 
-# --- Rules: the members, and the times ---
+# --- Rules: the head nodes, and the times ---
 
 
 @frozen_struct
 class ReplicationRules:
-    """The rules name the members and set the times. Durations are in milliseconds."""
+    """ReplicationRules holds the configuration of the replication policy: the head nodes of the
+    pool, and all intervals and timeouts in milliseconds.
+    """
 
-    # `me` is this machine's entry in HAD_LIST. Daemons know each other by their members' names.
+    # `me` is this machine's entry in HAD_LIST. Replication daemons know each other by these
+    # entries.
     me: Name
-    # `members` lists the pool's members in their order, without witnesses, which have no state.
+    # `members` lists the head nodes in the order of HAD_LIST. Witnesses are left out, because they
+    # have no copy.
     members: tuple[Name, ...]
-    # `term_offsets` has the seat of each member, as in PoolSettings. If it is empty, the seats
-    # follow the
-    # order of `members`.
+    # `term_offsets` has the term offset of each head node, as in PoolSettings. If it is empty, each
+    # head node's offset is its index in `members`.
     term_offsets: tuple[int, ...] = ()
     # `interval_ms` is REPLICATION_INTERVAL, the time between two full comparisons.
     interval_ms: Millis = Millis(300_000)
@@ -39,14 +44,15 @@ class ReplicationRules:
 
     # The protocol fixes the following times.
     beat_ms: Millis = Millis(500)  # `beat_ms` is the time between two adverts of a leader.
-    # `slow_beat_ms` is the time between two adverts of other members, and between two reports of
-    # the lag.
+    # `slow_beat_ms` is the time between two adverts of a standby, and between two reports of the
+    # lag.
     slow_beat_ms: Millis = Millis(1_000)
-    silent_ms: Millis = Millis(3_000)  # A peer that is not heard for `silent_ms` is out of reach.
+    silent_ms: Millis = Millis(3_000)  # A peer that is silent for `silent_ms` is out of reach.
     # `patience_ms` is how long a new leader waits for its peers' answers.
     patience_ms: Millis = Millis(2_000)
     note_ms: Millis = Millis(10_000)  # `note_ms` is the time between two notes for the next run.
-    # `young_ms` is how long a new daemon waits to hear all its peers.
+    # `young_ms` is how long a daemon that has just started waits for its peers. The daemon also
+    # waits this long for a HAD that is not connected, and for a new leader.
     young_ms: Millis = Millis(5_000)
     # `soon_ms` is the time from a scheduler's start to one full comparison.
     soon_ms: Millis = Millis(10_000)
@@ -65,21 +71,24 @@ class ReplicationRules:
 
     @property
     def term_offset(self) -> int:
-        """Return the seat of this member."""
+        """Return the remainder, modulo TERM_STRIDE, of all terms that this head node may lead."""
         return next(
             term_offset for term_offset, name in self._by_term_offset.items() if name == self.me
         )
 
     def leader_of(self, term: Term) -> Name | None:
-        """Return the only member that may lead this term. The term's remainder is its seat."""
+        """Return the only head node that may lead `term`, or None if it is no longer in the pool.
+
+        Each head node has its own remainder modulo TERM_STRIDE, so a term identifies its leader.
+        """
         return self._by_term_offset.get(term % TERM_STRIDE)
 
     def wrote(self, version: Version) -> bool:
-        """Return whether that version was taken on this member."""
+        """Return whether `version` was taken in a term that belongs to this head node."""
         return self.leads(version.term)
 
     def leads(self, term: Term) -> bool:
-        """Return whether that term is one of this member's."""
+        """Return whether `term` is one of the terms that only this head node may lead."""
         return self.leader_of(term) == self.me
 
 
@@ -89,27 +98,28 @@ class ReplicationRules:
 
 
 class Activity(Enum):
-    """The role says what the daemon is doing for its member."""
+    """An Activity says what the replication daemon is doing for its head node at the moment."""
 
     STANDBY = "standby"  # The daemon keeps its copy up to date.
-    ELECTED = "elected"  # The member leads, and may start its scheduler at any moment.
+    ELECTED = "elected"  # The head node leads, and may start its scheduler at any moment.
     PREPARING = "preparing"  # HAD waits until the newest state is in the live files.
     WRITING = "writing"  # The scheduler runs, and its writes become versions.
-    STOPPED = "stopped"  # The member still leads, but its scheduler has ended.
-    FLUSHING = "flushing"  # HAD waits until another member has the last writes.
+    STOPPED = "stopped"  # The head node still leads, but its scheduler has ended.
+    FLUSHING = "flushing"  # HAD waits until another head node has the last writes.
 
 
 @frozen_struct
 class Peer:
-    """This is what we last heard of another replication daemon."""
+    """A Peer holds what this daemon knows of the replication daemon on another head node."""
 
     name: Name
     up: bool = False  # `up` means that the stream to the peer is open.
     trouble: str = "not reached yet"  # `trouble` says why the stream is not open.
-    # `heard_at` is when the peer was last heard. If it has said nothing yet, this is when its
+    # `heard_at` is when the peer's last advert arrived. If none has arrived yet, it is when the
     # stream opened.
     heard_at: Millis = LONG_AGO
-    # `usual` is the shortest time from `sent_at` to arrival on this stream.
+    # `usual` is the shortest time from an advert's `sent_at` to its arrival on this stream. It
+    # includes the offset between the two clocks.
     usual: Millis | None = None
     advert: Advert | None = None  # `advert` is None until the first advert comes on this stream.
     asked: int = 0  # `asked` is the highest `asks` that the peer has sent on this stream.
@@ -123,47 +133,54 @@ class Peer:
 
 @frozen_struct
 class Live:
-    """This is what we know of the live files."""
+    """Live holds what the daemon knows of the live files, which are the files that the scheduler
+    uses (STATE_FILE).
+    """
 
-    # `looked` means that the files were compared fully in this run. On a standby, that comparison
-    # must be later than the last write.
+    # `scanned` means that the daemon has compared all files with `held` since it started. While no
+    # scheduler runs here, that comparison must be later than the last write.
     scanned: bool = False
     dirty: bool = False  # `dirty` means that the files differ from `held`, or may differ.
     due: bool = False  # `due` means that it is time for a snapshot.
     # `touched` means that the files were written since the running work began.
     touched: bool = False
     missing: str = ""  # `missing` is a message if files that once existed are missing or empty.
-    # `other_directory` means that the files are not where `held` was, because another disk is
-    # mounted.
+    # `other_directory` means that the files are in another directory than the one that had `held`,
+    # usually because a disk was mounted or unmounted.
     other_directory: bool = False
     checked_at: Millis = LONG_AGO  # Every write before `checked_at` has been noticed.
     idle: bool = False  # `idle` means that a check after the last new version has found no write.
     scan_due: Millis = LONG_AGO  # `scan_due` is when the next full comparison is due.
-    # Changes before `cut_before` count as those of a power cut. The field is set only until the
-    # first Scan after a reboot.
+    # Changes before `cut_before` are treated as damage from a power cut. The field is set only from
+    # a reboot until the first Scan.
     cut_before: Millis | None = None
 
 
 @frozen_struct
 class Preparing:
-    """This describes a running Prepare, in which the new leader waits for its state."""
+    """Preparing holds the progress of a Prepare, which is HAD's request to make the files ready for
+    a start of the scheduler.
+    """
 
     id: int
     ask: int  # `ask` is the value of `asks` that the peers must echo.
     until: Millis  # `until` is the deadline for the peers' answers.
-    # `before` is the id of the last work that began before the Prepare. If that work fails, it is
-    # retried.
+    # `before` is the id of the last work that began before the Prepare. A failure of that work does
+    # not fail the Prepare, because the work is tried again.
     before: int = 0
     without: tuple[Name, ...] = ()  # `without` names the peers from which a fetch has failed.
     because: str = ""  # `because` says why the last of those fetches failed.
-    broken: str = ""  # `broken` says why our own store could not restore the held version.
+    # `broken` says why work on our own files has failed. The Prepare is then refused.
+    broken: str = ""
     # `snapped` means that the snapshot of the last scheduler's writes is done, or has failed.
     snapped: bool = False
 
 
 @frozen_struct
 class Flushing:
-    """This describes a running Flush. The leader waits until another member has its last writes."""
+    """Flushing holds the progress of a Flush, which is HAD's request to copy the last writes of the
+    ended scheduler to another head node.
+    """
 
     id: int
     term: Term
@@ -178,17 +195,20 @@ class Flushing:
 
 @frozen_struct
 class Had:
-    """This is what our own HAD said last, and what it waits for."""
+    """Had holds what the HAD on this machine has last told the replication daemon, and the requests
+    of HAD that are not answered yet.
+    """
 
     update: LeaderUpdate = LeaderUpdate(None)
-    # `named` is the last term that HAD reported on this connection. Our own term counts only after
-    # a start. We trust HAD's word that a leadership has ended only up to this term.
+    # `named` is the last term that HAD has reported on this connection. A term of this head node is
+    # recorded only after its scheduler was started. We trust HAD's word that a term has ended only
+    # up to this term.
     named: Term = NO_TERM
     # `away_until` is set while HAD is not connected. Until that instant HAD may come back, and this
-    # member may still lead.
+    # head node may still lead.
     away_until: Millis = LONG_AGO
     preparing: Preparing | None = None
-    # `refused` says why the last Prepare of this leadership failed, so that the reason is logged
+    # `refused` says why the last Prepare of this term was refused, so that the reason is logged
     # only once.
     refused: str = ""
     # `given_up` is the version that the last Prepare reported as lost.
@@ -200,7 +220,9 @@ class Had:
 
 @frozen_struct
 class Job:
-    """This describes the work on files: the piece that runs, and how the last pieces went."""
+    """A Job holds the piece of work on files that is running now (such as a snapshot or a fetch),
+    and the outcome of the last pieces.
+    """
 
     work: Work | None = None
     since: Millis = LONG_AGO  # `since` is when the work began.
@@ -213,29 +235,35 @@ class Job:
     trouble: str = ""  # `trouble` says why the last piece failed.
     # `lacks_room` means that the last failed piece had no room to save what it replaces.
     lacks_room: bool = False
-    # `saved_at` says when the last few installations saved something.
+    # `saved_at` has the times of the last few installations that made a saved copy.
     saved_at: tuple[Millis, ...] = ()
-    # `whole` is the last version before a deletion, if the held one was taken in the middle of it.
+    # `whole` is the last version from before a deletion of the state. It is set only if the held
+    # version was taken in the middle of that deletion.
     whole: Version | None = None
 
 
 @frozen_struct
 class Consent:
-    """Each field is the reason that an operator gave for a consent, or "" without that consent."""
+    """Consent holds the risks that an operator has accepted with `hadelect state accept`.
 
-    loss: str = ""  # `loss` lets the next start lack changes.
+    Each field is the reason that the operator gave, or "" if that risk is not accepted.
+    """
+
+    loss: str = ""  # `loss` lets the next start go on although changes are lost.
     empty: str = ""  # `empty` lets the next start go on without a state.
-    unsaved: str = ""  # `unsaved` lets the next replacement go on if there is no room to save.
+    # `unsaved` allows once to replace files although there is no room for a saved copy.
+    unsaved: str = ""
 
 
 @frozen_struct
 class Terms:
-    """This records the leaderships in which a scheduler ran, as far as we know (terms.py)."""
+    """Terms holds what the daemon knows about the terms in which a scheduler was started."""
 
     # `last_start` is the highest term in which a scheduler may have written. It never falls.
     last_start: Term = NO_TERM
-    # `unstarted` is our own last term in which HAD has started nothing. Its mark may be stored
-    # already, but we know better, because HAD has been connected all the time.
+    # `unstarted` is the last term that this head node led without starting a scheduler. The voters
+    # may have a mark for that term. But HAD has been connected all the time, so we know that
+    # nothing was started.
     unstarted: Term = NO_TERM
     # `planned_end` is our own last term whose scheduler was stopped on purpose.
     planned_end: Term = NO_TERM
@@ -243,46 +271,56 @@ class Terms:
 
 @frozen_struct
 class Writer:
-    """This records whether somebody may be writing. The lag stands still while nobody is."""
+    """Writer records whether the pool has a leader whose scheduler may be writing, and if not,
+    since when.
+
+    The lag of a copy does not grow while no scheduler writes.
+    """
 
     exists: bool = False  # `exists` means that the pool has a leader that may write.
     lost_at: Millis = LONG_AGO  # If there is no such leader, `lost_at` says since when.
-    # `end_seen` means that `lost_at` is a known end of a leadership, not just the start of this
-    # run.
+    # `end_seen` means that the last term is known to have ended at `lost_at`. Otherwise `lost_at`
+    # may be just the time at which this daemon started.
     end_seen: bool = False
-    # `own_end` is when our last scheduler was gone, if this run saw that.
+    # `own_end` is when our last scheduler ended. It is LONG_AGO if this run has not seen that.
     own_end: Millis = LONG_AGO
 
 
 class Source(Enum):
-    """A source tells who has said how current a version is."""
+    """A Source says who has confirmed that a version of the state is current."""
 
     LEADER = "leader"  # The leader said it while its scheduler could write.
-    LAST_LEADER = "last leader"  # The leader said it after its leadership.
+    LAST_LEADER = "last leader"  # The last leader said it after its term.
     FINAL = "final"  # The leader said it after it had seen its scheduler end for good.
-    HEARSAY = "hearsay"  # Another member passed it on.
+    HEARSAY = "hearsay"  # Another head node passed it on second-hand.
 
 
 @frozen_struct
 class LagProof:
-    """A claim is what a peer's advert proves once we hold `lineage`. Times are on our clock."""
+    """A LagProof records how current the version `lineage` was, according to a message of `peer`.
+
+    The proof shortens the lag of this head node as soon as that version is installed here. All
+    times are on the local clock.
+    """
 
     peer: Name
     lineage: Lineage
     complete_at: Millis  # At `complete_at`, `lineage` had all that the peer had.
     # At `current_at`, `lineage` had all of the pool's state, unless somebody led after `knows`.
     current_at: Millis
-    knows: Term  # `knows` is the last leadership that `current_at` takes into account.
+    knows: Term  # `knows` is the last term that `current_at` takes into account.
     source: Source
 
 
 @frozen_struct
 class Sent:
-    """This is what the peers, HAD and the disk were told last, and when they are told again."""
+    """Sent holds what the daemon has last sent to its peers, to HAD and to its disk, and when each
+    of these messages is due again.
+    """
 
     advert: Advert | None = None  # `advert` is stored without its ages and `echoes`.
     advert_due: Millis = LONG_AGO
-    asks: int = 0  # `asks` counts our questions to the peers.
+    asks: int = 0  # `asks` counts how often we have asked the peers for a fresh advert.
     report: Replica | None = None
     report_due: Millis = LONG_AGO
     # `note` has what the last note said: the version that we lack, the last term whose writes we
@@ -293,6 +331,10 @@ class Sent:
 
 
 class State(Frozen):
+    """State holds everything that the replication policy knows between two steps. It is the
+    daemon's memory, not the scheduler's files.
+    """
+
     now: Millis  # `now` is the time of the last step.
     began: Millis  # `began` is when this run began.
     peers: tuple[Peer, ...]
@@ -315,13 +357,15 @@ class State(Frozen):
     writer: Writer
     sent: Sent
     job: Job = Job()
-    # `torn` means that the held version can no longer be rebuilt from this disk.
+    # `held_is_damaged` means that this disk has lost a part of the held version. Only a peer can
+    # supply that version again.
     held_is_damaged: bool = False
-    proofs: tuple[LagProof, ...] = ()  # `proofs` are about versions that we may still install.
+    # `proofs` are about versions that are not installed here yet.
+    proofs: tuple[LagProof, ...] = ()
     consent: Consent = Consent()
-    # `restoring` is an operator's request, which is answered when it is done.
+    # `restoring` is an operator's `state restore` or `state adopt` that is not answered yet.
     restoring: AskRestore | None = None
-    # `shares_with` names the members whose live files are also ours.
+    # `shares_with` lists the head nodes that use the same live files as we do, on a shared disk.
     shares_with: tuple[Name, ...] = ()
     warned: tuple[Warned, ...] = ()
 
@@ -346,21 +390,33 @@ class State(Frozen):
 
     @property
     def writes(self) -> bool:
-        """Return whether a scheduler was started on the live files in the current leadership."""
+        """Return whether this head node leads, and has started its scheduler since it was elected.
+        The scheduler may have ended again.
+        """
         return self.had.update.leads and self.had.update.started
 
     @property
     def awaits_had(self) -> bool:
-        """Return whether HAD is away, but a scheduler may still write to the live files."""
+        """Return whether the local HAD is not connected, but is still expected to connect at any
+        moment.
+
+        During this time a scheduler may still be writing to the files here, although the daemon
+        knows of none.
+        """
         return self.now < self.had.away_until
 
     @property
     def clean(self) -> bool:
-        """Return whether the live files are known to equal the held version."""
+        """Return whether the scheduler's files are known to equal the last version that was taken
+        or installed here.
+        """
         return self.live.scanned and not self.live.dirty
 
     @property
     def version(self) -> Version | None:
+        """Return the last version that was taken or installed on this head node, or None if there
+        is none.
+        """
         return self.held.version if self.held else None
 
     def peer(self, name: Name) -> Peer | None:
@@ -369,16 +425,20 @@ class State(Frozen):
 
 @frozen_struct
 class Decision:
+    """A Decision is the result of one step of the policy: the next state, and the effects to carry
+    out.
+    """
+
     state: State
     effects: tuple[Effect, ...] = ()
 
 
 class Draft(State, frozen=False):
-    """A draft is the state while one step changes it, together with the effects so far.
+    """A Draft is a mutable copy of the policy's State that one step works on. It also collects the
+    effects of that step.
 
-    It never leaves that step.
-
-    A function that takes a Draft may change it; one that takes a State only reads.
+    A Draft never leaves its step. A function that takes a Draft may change it, and a function that
+    takes a State only reads.
     """
 
     # `effects` must stay the only field that Draft adds, because `decision` cuts off the last
@@ -393,10 +453,11 @@ class Draft(State, frozen=False):
         return Decision(State(*astuple(self)[:-1]), self.effects)
 
     def do(self, *effects: Effect) -> None:
+        """Add these effects to the result of the step."""
         self.effects += effects
 
     def tell(self, matter: Matter, words: str, version: Version | None = None) -> None:
-        """Add a line to the log."""
+        """Add an effect that writes `words` to the log."""
         self.do(Emit(matter, words, version))
 
     def warn(self, matter: Matter, words: str, version: Version | None = None) -> None:

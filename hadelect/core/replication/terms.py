@@ -1,8 +1,9 @@
-"""These functions track in which terms a scheduler was started, and whether one may write now.
+"""These functions track in which terms a scheduler was started, and whether a scheduler may be
+writing now.
 
-Our own HAD knows the starts from the voters' state mark (core/scheduler/marks.py). Adverts and
-versions are
-evidence, too: they matter where the members have lost their records.
+The local HAD knows the starts from the state mark that the voters store (core/scheduler/marks.py).
+The status messages and the versions of the peers are evidence, too. They matter if the members have
+lost their records.
 """
 
 from hadelect.core.frozen import replace
@@ -17,7 +18,7 @@ from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
 
 def on_started(rules: ReplicationRules, state: Draft, term: Term) -> None:
-    """Record that a scheduler may have run in that term."""
+    """Record that a scheduler may have run in `term`, on any head node."""
     if term in {NO_TERM, state.terms.unstarted}:
         return
     leader = rules.leader_of(term) or FORMER_MEMBER
@@ -25,12 +26,15 @@ def on_started(rules: ReplicationRules, state: Draft, term: Term) -> None:
         state.lag = with_match(state.lag, replace(state.lag.match(leader), led=term))
     if term > state.terms.last_start:
         state.terms = replace(state.terms, last_start=term)
-        if term > state.had.named and term != state.provenance.term:  # We have not seen its end.
+        # We have not seen the end of that term.
+        if term > state.had.named and term != state.provenance.term:
             state.writer = replace(state.writer, end_seen=False)
 
 
 def on_leader_update(rules: ReplicationRules, state: Draft, before: LeaderUpdate) -> None:
-    """Take over what HAD says about starts. `before` is its previous update."""
+    """Record the starts of schedulers that HAD's latest update reports. `before` is HAD's previous
+    update.
+    """
     update, terms = state.had.update, state.terms
     unstarted = terms.unstarted
     if update.leads:
@@ -43,10 +47,10 @@ def on_leader_update(rules: ReplicationRules, state: Draft, before: LeaderUpdate
 
 
 def on_advert(rules: ReplicationRules, state: Draft, advert: Advert) -> None:
-    """Learn of the starts that a peer knows of.
+    """Record the starts of schedulers that a peer reports in its status message.
 
-    A peer may take an election for a start. So it is not believed about our own terms, unless it
-    names a version.
+    A peer may mistake an election for a start. So its word that a scheduler ran in one of our own
+    terms is believed only if it also reports a version of that term.
     """
     on_version_mentioned(rules, state, advert.lineage.version if advert.lineage else None)
     on_version_mentioned(rules, state, advert.known)
@@ -56,20 +60,26 @@ def on_advert(rules: ReplicationRules, state: Draft, advert: Advert) -> None:
 
 
 def on_version_mentioned(rules: ReplicationRules, state: Draft, version: Version | None) -> None:
-    """Note that a peer or HAD knows of that version, so a scheduler was started in its term."""
+    """Record that a peer or HAD knows of `version`, which proves that a scheduler was started in
+    its term. Do nothing for None.
+    """
     if version is not None:
         lineages.learn_version(state, version)
         on_started(rules, state, version.term)
 
 
 def foreign_term(state: State) -> Term:
-    """Return the term of the last start, unless our live files have what was written in it."""
+    """Return the term in which a scheduler was last started. Return NO_TERM if that scheduler ran
+    on the files of this head node.
+    """
     last = state.terms.last_start
     return NO_TERM if last == state.provenance.term else last
 
 
 def others_led_since(state: State) -> bool:
-    """Return whether a scheduler ran elsewhere in a later term than that of the held version."""
+    """Return whether a scheduler ran on another head node in a later term than that of our
+    version.
+    """
     return state.version is not None and foreign_term(state) > state.version.term
 
 
@@ -77,9 +87,11 @@ def others_led_since(state: State) -> bool:
 
 
 def update_writer(state: Draft) -> None:
-    """Update whether there is a leader, according to HAD or to the leader's own adverts.
+    """Update `state.writer`, which says whether the pool has a leader that may write, from HAD's
+    news and the peers' messages.
 
-    A leader behind a broken link may still lead. Only a HAD that knew it can tell when it ended.
+    A leader that falls silent may still lead behind a broken link. So its term is treated as ended
+    only if the local HAD has reported that term.
     """
     other = state.had.update.leader is not None and not state.leads
     heard = any(peer.up and peer.advert and peer.advert.leads for peer in state.peers)
@@ -92,13 +104,18 @@ def update_writer(state: Draft) -> None:
 
 
 def ended_at(state: State) -> Millis:
-    """Return the last instant at which a leader may have written. If we saw no end, that is now."""
+    """Return the last instant at which a leader's scheduler may have written. Return the present
+    time unless we saw the last term end.
+    """
     writer = state.writer
     return writer.lost_at if writer.end_seen and not writer.exists else state.now
 
 
 def idle_ms(state: State) -> Millis:
-    """Return for how long there has been no leader, as our adverts say it."""
+    """Return for how long the pool has had no leader, for the status message to the peers.
+
+    Return 0 while there is a leader, and UNKNOWN_MS if we did not see the last term end.
+    """
     writer = state.writer
     if writer.exists:
         return Millis(0)
@@ -107,6 +124,9 @@ def idle_ms(state: State) -> Millis:
 
 
 def is_abandoned(rules: ReplicationRules, state: State) -> bool:
-    """Return whether nobody has led for so long that no member with a newer copy can lead."""
+    """Return whether the pool has had no leader for several seconds (`young_ms`).
+
+    If a head node with a newer copy could lead, it would have taken over within that time.
+    """
     writer = state.writer
     return not writer.exists and state.now >= writer.lost_at + rules.young_ms

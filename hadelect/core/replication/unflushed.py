@@ -1,8 +1,10 @@
-"""A successor warns if it has started without the last writes of a planned stop.
+"""These functions make a new leader warn if it has started without the last writes of a planned
+stop.
 
-The old leader saves those writes with an alarm when its replication daemon meets the new state
-(work.py). But that machine may have been switched off, or may be reinstalled next. So the successor
-warns until it is back with its disk, or until an operator gives the writes up (orders.py).
+The old leader makes a saved copy of those writes, with an alarm, as soon as its replication daemon
+gets the new state (work.py). But that machine may have been switched off, or may be reinstalled
+next. So the new leader warns until the old one is back with its disk, or until an operator accepts
+the loss (orders.py).
 """
 
 from hadelect.core.replication import lineages
@@ -15,7 +17,11 @@ from hadelect.core.vocabulary import NO_TERM, Name
 
 
 def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
-    """Begin to warn, unless the writes have arrived since. Call this before the lag is reset."""
+    """Begin to warn if HAD says that the previous leader could not hand over its last writes, and
+    they have not arrived since.
+
+    Call this before `lag.on_started`, which erases the evidence that the writes have arrived.
+    """
     term, left = state.had.update.unflushed, state.lag.left
     has_arrived = (left.is_final and left.term >= term) or bool(state.shares_with)
     is_past = state.version is not None and state.version.term > term  # Somebody has led since.
@@ -25,10 +31,13 @@ def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
 
 
 def on_advert(rules: ReplicationRules, state: Draft, sender: Name, advert: Advert) -> None:
-    """End the warning when the old leader has nothing more than we have.
+    """End the warning about missing last writes, once the old leader reports a version that ours
+    contains.
 
-    If it had more, it has saved that by now, and its own alarm takes over. Only its HAD shows that
-    alarm to the pool. A HAD that does not remember the stop has lost its disk, and the writes too.
+    If the old leader had more writes, it has made a saved copy of them by then, and the alarm of
+    that copy replaces the warning. The old leader's HAD must be connected, because only HAD shows
+    that alarm to the pool. That HAD must also remember the planned stop. If it does not, it has
+    lost its disk, and the writes too.
     """
     remembers = advert.planned_end == state.unflushed != NO_TERM
     is_old_leader = remembers and rules.leader_of(state.unflushed) == sender

@@ -1,7 +1,9 @@
-"""The verdict says whether a scheduler could start on the live files now, and if not, why.
+"""These functions judge whether a scheduler could start on this head node's files now, and if not,
+why.
 
-HAD hears the verdict in every report. A problem makes its member unfit to stand for leader. A copy
-that is ready gets the permit to start without any further work (prepare.py).
+HAD gets the verdict in every report of the replication daemon. A problem makes the head node unfit,
+so that it does not become the leader. If the copy is ready, HAD may start the scheduler without any
+further work on the files (prepare.py).
 """
 
 from hadelect.core.replication import lag, late_leader, lineages, provenance, terms, work
@@ -11,7 +13,12 @@ from hadelect.core.texts.pool_name import HADELECT
 
 
 def verdict(rules: ReplicationRules, state: State) -> tuple[bool, str]:
-    """Return whether a scheduler could start here now, and the problem to show, if there is one."""
+    """Return whether a scheduler could start on the files here now, and the problem to show to
+    operators.
+
+    The problem is "" if there is none. A copy can be not ready without a problem, for example while
+    a newer version is being fetched.
+    """
     ready, problem = judge_start(rules, state)
     if not state.writes and (state.consent.loss or state.consent.empty):
         return ready, ""  # An operator knows the problem and wants a start.
@@ -19,9 +26,12 @@ def verdict(rules: ReplicationRules, state: State) -> tuple[bool, str]:
 
 
 def judge_start(rules: ReplicationRules, state: State) -> tuple[bool, str]:
+    """Return whether a scheduler could start on the files here now, and the problem or "". An
+    operator's consent to a loss is not considered.
+    """
     hopeless = state.job.failures >= work.TRIES
     if state.shares_with and not state.writes:
-        return False, ""  # Prepare finds out whether the last leader was one of them.
+        return False, ""  # Prepare finds out whether the last leader wrote to these shared files.
     if state.live.missing and not (hopeless and state.job.lacks_room):
         # The remedy is named only when nothing is left to try.
         hint = how_to_go_on(state) if hopeless or state.activity is Activity.WRITING else ""
@@ -40,15 +50,18 @@ def judge_start(rules: ReplicationRules, state: State) -> tuple[bool, str]:
 
 
 def verdict_on_copy(rules: ReplicationRules, state: State) -> tuple[bool, str]:
-    """Return the verdict of a member on which no scheduler was started in this leadership."""
+    """Return whether a scheduler could start on this copy now, and the problem or "". This is for a
+    standby, or for a new leader that has not started its scheduler yet.
+    """
     if not state.live.scanned or provenance.has_unsaved_writes(state) or state.restoring:
         return False, ""
-    if is_written_by_stranger(rules, state):  # A start repairs the files all the same.
+    # This is no problem, because a start repairs the files first.
+    if is_written_by_stranger(rules, state):
         return False, ""
     lineage, holder = lineages.newest_reachable(rules, state)
     if holder is not None or any(peer.failures for peer in state.peers if is_needed(state, peer)):
         lost = terms.is_abandoned(rules, state) and not lag.too_old(rules, state)
-        return False, "" if lost else fetch_problem(state)  # Some member has to lead.
+        return False, "" if lost else fetch_problem(state)  # Some head node has to lead.
     if state.held is None:  # A silent peer may have a state that we never had, or have lost.
         return may_start_without_copy(rules, state) and all_sure(rules, state), ""
     if lag.too_old(rules, state):
@@ -60,10 +73,12 @@ def verdict_on_copy(rules: ReplicationRules, state: State) -> tuple[bool, str]:
 
 
 def may_start_without_copy(rules: ReplicationRules, state: State) -> bool:
-    """Return whether a member that holds no version may start on its files without consent.
+    """Return whether a head node that has no version of the state may start the scheduler on its
+    files, without an operator's consent.
 
-    It may if no scheduler was ever started, or if the last one ran on these very files. Either the
-    provenance shows that, or HAD's mark says that this member ran it without replication.
+    It may if no scheduler was ever started in the pool, or if the last scheduler ran on these very
+    files. The daemon knows the latter from its own records, or from HAD if that scheduler ran
+    without replication.
     """
     last, mark = state.terms.last_start, state.had.update.mark
     if state.known is not None:
@@ -73,13 +88,17 @@ def may_start_without_copy(rules: ReplicationRules, state: State) -> bool:
 
 
 def must_repair(state: State) -> bool:
-    """Return whether a version is held, but the live files are not the state."""
+    """Return whether the scheduler's files must be reset to the last version, because they are
+    missing or have changes that may not become a version.
+    """
     changed = state.live.dirty and not provenance.may_become_version(state)
     return state.held is not None and bool(changed or state.live.missing)
 
 
 def is_written_by_stranger(rules: ReplicationRules, state: State) -> bool:
-    """Return whether the files of this standby were changed again after several repairs."""
+    """Return whether some other program keeps writing to this standby's copy, so that the files
+    have changed again after several repairs.
+    """
     return not state.writes and state.live.dirty and work.saves_too_often(rules, state)
 
 
@@ -87,19 +106,27 @@ def is_written_by_stranger(rules: ReplicationRules, state: State) -> bool:
 
 
 def is_needed(state: State, peer: Peer) -> bool:
-    """Return whether the peer has a newer version, or the one that is damaged here."""
+    """Return whether we need to fetch from this peer, because it has a newer version or the version
+    that is damaged here.
+    """
     lineage = peer.advert.lineage if peer.advert else None
     mends = state.held_is_damaged and lineage == state.held
     return lineage is not None and (mends or newer(lineage.version, state.version))
 
 
 def all_sure(rules: ReplicationRules, state: State) -> bool:
-    """Return whether every peer is connected, and has said what its files hold."""
+    """Return whether every peer is connected, and has either reported that its version is complete
+    or fallen silent.
+    """
     return not any(not peer.up or has_not_answered(rules, state, peer, 0) for peer in state.peers)
 
 
 def has_not_answered(rules: ReplicationRules, state: State, peer: Peer, ask: int) -> bool:
-    """Return whether a living peer has not answered yet, or is not yet sure of its own files."""
+    """Return whether it is still worth waiting for this peer to report its newest version.
+
+    That is so until the peer has answered our request number `ask`, and has finished checking its
+    own files. Return False for a peer that has been silent for `silent_ms`.
+    """
     if state.now - peer.heard_at >= rules.silent_ms:
         return False
     advert = peer.advert
@@ -110,11 +137,17 @@ def has_not_answered(rules: ReplicationRules, state: State, peer: Peer, ask: int
 
 
 def later_state_problem(state: State) -> str:
+    """Return the message for a leader that cannot replicate, because its copy has a higher term
+    than the term that it leads.
+    """
     term = state.had.update.term
     return f"its state, {state.version}, is of a later leadership than {term}: it is not replicated"
 
 
 def fetch_problem(state: State) -> str:
+    """Return the message that the newest version cannot be fetched, or "" while a peer that has it
+    is still worth trying.
+    """
     holders = [peer for peer in state.peers if is_needed(state, peer)]
     if any(peer.failures < work.TRIES for peer in holders):
         return ""
@@ -123,6 +156,9 @@ def fetch_problem(state: State) -> str:
 
 
 def too_old_problem(state: State, *, lacks: bool) -> str:
+    """Return the message that the local copy is too old for a start. `lacks` means that a newer
+    version is known, but no reachable peer has it.
+    """
     if lag.is_other_state(state):
         return f"{state.version} here belongs to another state than the one that the pool ran on"
     if lacks:
@@ -131,7 +167,9 @@ def too_old_problem(state: State, *, lacks: bool) -> str:
 
 
 def too_old_remedy(state: State) -> str:
-    """Return the remedy for a copy that is too old, or "" if a leader could update the copy."""
+    """Return the advice to append to the message about a copy that is too old. Return "" while
+    there is a leader, which can update the copy.
+    """
     if state.writer.exists:
         return ""
     return (
@@ -141,9 +179,11 @@ def too_old_remedy(state: State) -> str:
 
 
 def how_to_go_on(state: State) -> str:
-    """Return the remedy if the live files are not the state and cannot be repaired.
+    """Return advice for the operator if the scheduler's files are missing, or are damaged and
+    cannot be repaired.
 
-    The text begins with a semicolon, or is empty.
+    The text begins with a semicolon, so that it can be appended to a message. Return "" if there is
+    no advice.
     """
     if state.live.missing and state.activity is Activity.WRITING:
         whole = state.job.whole or state.version

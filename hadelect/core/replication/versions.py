@@ -1,16 +1,21 @@
-"""This file defines versions of the scheduler's state, and whether one contains another.
+"""This file defines the versions of the scheduler's state, and says whether one version contains
+another.
 
-1. Only the leader of a term writes its versions, one after the other: they form one line.
-2. The first version of a term names the versions that it was made from (`ends`). So a line
-   shows, without any history, whether it contains the last version of another line.
-3. "Newer" does not mean "contains". If two lines have forked, the one with the higher term is
-   newer; the other one must be kept aside before it is replaced.
-4. In mode none, a member that lost its store may lead a term again, and reuse its places. So a
-   line also names the stores that wrote it. If two stores wrote in one term, neither contains
-   what the other wrote.
+A lineage is a version together with its ancestry. A store is the directory in which one head node
+keeps its versions, and each store has a number.
 
-A version that no scheduler made from the one before it is a break: a restored backup, a deleted
-state. It has its place in the line, but each member saves what it replaces (`continues`).
+1. Only the leader of a term writes the versions of that term, one after the other.
+2. A lineage lists the last version of each earlier term that it was made from (`ends`). So two
+   lineages can be compared without any other history.
+3. "Newer" does not mean "contains". If two lineages have forked, the one with the higher term is
+   newer. The other one must be saved before it is replaced.
+4. In mode none, a head node that has lost its store may lead a term again, and use the same version
+   numbers again. So a lineage also lists the stores that wrote it. If two stores wrote in one term,
+   neither contains what the other wrote.
+
+A break is a version that no scheduler made from the version before it, such as a restored backup or
+a deleted state. A break is numbered like any other version, but each head node saves the files that
+the break replaces (`continues`).
 """
 
 import hashlib
@@ -21,16 +26,17 @@ from typing import NamedTuple
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term
 
-ENDS_KEPT = 64  # A line names so many earlier terms. Older ones count as not contained.
+# A lineage lists at most this many earlier terms. Older terms are treated as not contained in it.
+ENDS_KEPT = 64
 
 
 @frozen_struct
 class Version:
-    """A version is the whole set of files, as the leader of `term` saved it.
+    """A Version identifies the content that all of the scheduler's files had at one instant.
 
-    `sequence` counts from 1.
-
-    Versions are ordered only by `place`. Two of them with one place and two digests are a conflict.
+    It is the version number `sequence`, counted from 1, that the leader of `term` has taken.
+    Versions are ordered only by term and sequence. Two versions with the same numbers and different
+    digests are a conflict.
     """
 
     term: Term
@@ -39,7 +45,7 @@ class Version:
 
     @property
     def place(self) -> tuple[int, int]:
-        """Return the key by which versions are ordered."""
+        """Return the pair (term, sequence), by which versions are ordered."""
         return self.term, self.sequence
 
     def __str__(self) -> str:
@@ -47,23 +53,27 @@ class Version:
 
 
 class TermEnd(NamedTuple):
-    """This names the last version of an earlier term in a line, and the store that wrote it."""
+    """A TermEnd identifies the last version of one term in a version's ancestry, and the store (a
+    head node's version directory) that wrote it.
+    """
 
     term: Term
     sequence: int
-    store: int = 0  # `store` is 0 if an earlier release did not say. Then it matches any store.
+    # `store` is 0 if an earlier release did not record the store. Then it matches every store.
+    store: int = 0
 
 
 class BreakCause(Enum):
-    """A cause says why a version does not continue the one before it.
+    """A BreakCause says why a version was not made by a scheduler from the version before it.
 
-    The values are stored and sent.
+    The values are stored on disk and sent to other head nodes, so they must not change.
     """
 
     RESTORED = "restored"  # An operator ran `hadelect state restore`.
     ADOPTED = "adopted"  # An operator ran `hadelect state adopt`.
     EMPTY_START = "empty-start"  # An operator ran `hadelect state accept --accept-empty-state`.
-    # The changes are probably the scheduler's last writes, but nobody saw them made.
+    # The files changed while no replication daemon watched them. The changes are probably the
+    # scheduler's last writes.
     UNWATCHED = "unwatched"
     EDITED = "edited"  # The files changed while no scheduler ran.
     VANISHED = "vanished"  # All files or nearly all were deleted.
@@ -74,12 +84,15 @@ class BreakCause(Enum):
 
 
 def break_cause(value: str) -> BreakCause:
+    """Return the BreakCause with this value, or UNKNOWN if this release has no such cause."""
     return next((cause for cause in BreakCause if cause.value == value), BreakCause.UNKNOWN)
 
 
 @frozen_struct
 class Break:
-    """The version at this place does not continue the one before it."""
+    """A Break identifies a version that no scheduler made from the version before it, and says why.
+    A restored backup is an example.
+    """
 
     term: Term
     sequence: int
@@ -92,20 +105,26 @@ class Break:
 
 @frozen_struct
 class Origin:
-    """An origin says which state a line of versions belongs to.
+    """An Origin says which state a version belongs to, so that unrelated states can be told apart.
 
-    A state gets a random id when it is created, adopted or restored, and its versions inherit it.
+    A state gets a random id when it is created, adopted or restored. All its later versions inherit
+    that id.
     """
 
     state_id: str  # `state_id` is empty only in a request for a new id (`continued`).
-    # `replaces` is the last leadership that was known when an operator adopted or restored this
-    # state. He has not chosen it over what a later leader wrote.
+    # `replaces` is the last term that was known when an operator adopted or restored this state.
+    # The operator has not chosen this state over what the leader of a later term wrote.
     replaces: Term = NO_TERM
 
 
 @frozen_struct
 class StateMark:
-    """A mark records that a scheduler of `term` may run on the state with this id (marks.py)."""
+    """A StateMark records that a scheduler may have been started in `term`, on the state that has
+    the id `state_id`.
+
+    The leader writes the mark before it starts the scheduler, and the voters store the mark. So
+    every later leader knows of that start (core/scheduler/marks.py).
+    """
 
     term: Term
     number: int = 0  # `number` counts how often an operator has replaced the state in this term.
@@ -114,25 +133,28 @@ class StateMark:
 
     @property
     def place(self) -> tuple[int, int]:
-        """Return the key by which marks are ordered."""
+        """Return the pair (term, number), by which marks are ordered."""
         return self.term, self.number
 
     @property
     def names_state(self) -> bool:
-        """Return whether the mark has the id of a replicated state."""
+        """Return whether the mark has the id of a replicated state. Return False if the id is
+        empty, or if the leader ran without replication.
+        """
         return self.state_id not in {"", UNREPLICATED}
 
 
-NO_MARK = StateMark(NO_TERM)  # No scheduler was ever started.
+NO_MARK = StateMark(NO_TERM)  # This mark says that no scheduler was ever started.
 STATE_ID_DIGITS = 16
-UNREPLICATED = "0" * STATE_ID_DIGITS  # A leader that replicates nothing marks its state so.
+UNREPLICATED = "0" * STATE_ID_DIGITS  # A leader without replication puts this id into its mark.
 
 
 @frozen_struct
 class Lineage:
-    """A lineage is a version with its ancestry.
+    """A Lineage is a version of the state together with its ancestry.
 
-    `ends` has the last version of every earlier term, oldest first.
+    `ends` lists the last version of each earlier term that this version was made from, oldest
+    first.
     """
 
     version: Version
@@ -143,54 +165,66 @@ class Lineage:
 
     @property
     def end(self) -> TermEnd:
-        """Return the entry that stands for this version in a later line."""
+        """Return the entry under which later terms will list this version among their ancestors."""
         return TermEnd(self.version.term, self.version.sequence, self.store)
 
 
 @frozen_struct
 class Replica:
-    """This is a member's report about its copy of the state. Peers and `status` get it."""
+    """A Replica is a head node's report about its copy of the state.
 
-    # `version` is the installed version, or on a leader the last one taken. It is None if the
-    # member never had one.
+    The replication daemon sends the report to its own HAD, which passes it on to the other members
+    and to `hadelect status`.
+    """
+
+    # `version` is the installed version, or on a leader the last version that was taken. It is None
+    # if the head node never had a version.
     version: Version | None = None
-    # `known` is the newest version that the member ever heard of. It is kept on disk.
+    # `known` is the newest version that the head node has ever learned of. It is stored on disk.
     known: Version | None = None
-    # `ready` means that a scheduler could start on the live files now, as far as the member knows.
+    # `ready` means that a scheduler could start on this head node's files now, as far as the head
+    # node knows.
     ready: bool = False
-    # `lag_ms` is the age of the copy: a take-over now could lose so much.
+    # `lag_ms` is the lag of the copy. A failover to this head node could lose the writes of this
+    # much time.
     lag_ms: Millis = Millis(0)
     # `problem` says why no scheduler should start here. It is "" if one may start.
     problem: str = ""
-    led: Term = NO_TERM  # `led` is the last leadership that HAD had reported to the daemon by then.
-    # `unreachable` names the members whose replication daemons this one cannot talk to, and why.
-    # Earlier releases do not report this.
+    # `led` is the last term that HAD had reported to the daemon when the daemon made this report.
+    led: Term = NO_TERM
+    # `unreachable` lists the head nodes whose replication daemons this daemon cannot talk to, each
+    # with the reason. Earlier releases do not report this.
     unreachable: tuple[tuple[Name, str], ...] = ()
-    # `warnings` say what an operator must look at, each with its remedy. The pool is not OK while
-    # there is a warning. Unlike a problem, a warning keeps no scheduler from starting.
+    # `warnings` say what an operator must look at, each with its remedy. The pool is degraded while
+    # there is a warning. Unlike a problem, a warning does not prevent the start of a scheduler.
     warnings: tuple[str, ...] = ()
     # `fetched_percent` says how much of a slow transfer is done. It is only shown to people.
     fetched_percent: int | None = None
-    # `forgotten_term` is a leadership above all that HAD knows, because of which the copy counts as
-    # too old. The members may have lost their records. Then the next versions must get a higher
-    # term.
+    # `forgotten_term` is a term that the daemon knows of, that is higher than HAD's, and that makes
+    # the copy look too old. This happens if the members have lost their records. The next versions
+    # must then get a higher term.
     forgotten_term: Term = NO_TERM
-    # `hindrance` is the warning that makes a planned move from or to this member unsafe. Such a
-    # move needs --force. The member stands last in an election, but leads if nobody else can.
+    # `hindrance` is the warning that makes a planned move from or to this head node unsafe. Such a
+    # move needs --force. The head node is the last choice in an election, but leads if no other
+    # can.
     hindrance: str = ""
     # `state_id` is the id of the installed version's state. Only our own HAD needs it.
     state_id: str = ""
 
 
 def newer(one: Version | None, other: Version | None) -> bool:
-    """Return whether `one` is later in the pool's order, even after a fork. None is the oldest."""
+    """Return whether `one` comes after `other` in the order of term and sequence.
+
+    None is older than every version. A newer version need not contain the older one, because the
+    two may have forked.
+    """
     if one is None:
         return False
     return other is None or one.place > other.place
 
 
 def newest(versions: Iterable[Version | None]) -> Version | None:
-    """Return the last of these versions in the pool's order, or None if there is none."""
+    """Return the version with the highest term and sequence, or None if there is no version."""
     found: Version | None = None
     for version in versions:
         if newer(version, found):
@@ -199,11 +233,10 @@ def newest(versions: Iterable[Version | None]) -> Version | None:
 
 
 def contains(lineage: Lineage | None, older: Lineage | None) -> bool:
-    """Return whether `older` is the same version as `lineage`, or one of its ancestors.
+    """Return whether `older` is the same version as `lineage`, or is one of its ancestors.
 
-    Then everything in `older` is in this line.
-
-    None (no state) is contained in every line. Two versions at one place need equal digests.
+    None stands for "no state", which every lineage contains. Two versions with the same term and
+    sequence are the same only if their digests are equal.
     """
     if older is None:
         return True
@@ -215,7 +248,12 @@ def contains(lineage: Lineage | None, older: Lineage | None) -> bool:
 
 
 def break_after(lineage: Lineage, older: Lineage) -> BreakCause | None:
-    """Return the cause of the line's last break, unless `older` has that break behind it, too."""
+    """Return the cause of the last break in `lineage`, if `older` has not passed that break, too.
+    Otherwise return None.
+
+    A break is a version that no scheduler made from the version before it, such as a restored
+    backup.
+    """
     last = lineage.last_break
     if last is None or last == older.last_break:
         return None
@@ -226,23 +264,25 @@ def break_after(lineage: Lineage, older: Lineage) -> BreakCause | None:
 
 
 def continues(lineage: Lineage, older: Lineage | None) -> bool:
-    """Return whether only schedulers have made `lineage` out of `older`.
+    """Return whether `lineage` was made from `older` only by the writes of schedulers.
 
-    Then replacing `older` loses nothing.
+    Then `lineage` can replace `older`, and nothing is lost. Return True if `older` is None.
     """
     return older is None or (contains(lineage, older) and break_after(lineage, older) is None)
 
 
 def within(one: TermEnd, end: TermEnd) -> bool:
-    """Return whether `one` is `end`, or an earlier version of the same term and store."""
+    """Return whether `one` is the same version as `end`, or an earlier version that the same store
+    wrote in the same term.
+    """
     alike = one.store == end.store or 0 in {one.store, end.store}
     return alike and one.term == end.term and one.sequence <= end.sequence
 
 
 def conflicting(one: Version | None, other: Version | None) -> bool:
-    """Return whether two different contents have the same place.
+    """Return whether two versions have the same term and sequence, but different contents.
 
-    This happens only if a store was lost or manipulated.
+    This happens only if a head node's stored versions were lost or manipulated.
     """
     if one is None or other is None:
         return False
@@ -250,14 +290,16 @@ def conflicting(one: Version | None, other: Version | None) -> bool:
 
 
 def is_state_id(text: str) -> bool:
-    """Return whether the text is the id of a state, or is empty."""
+    """Return whether the text is a valid id of a state: 16 hexadecimal digits, or empty."""
     return len(text) in {0, STATE_ID_DIGITS} and not text.strip("0123456789abcdef")
 
 
 def is_marked_state(lineage: Lineage, mark: StateMark) -> bool:
-    """Return whether the line is of the marked state, or of one that an operator put in its place.
+    """Return whether `lineage` belongs to the state on which the scheduler was started, as `mark`
+    records it.
 
-    If the line or the mark has no id, nothing speaks against it.
+    Also return True for a state that an operator has adopted or restored after that start, and if
+    the lineage or the mark has no state id.
     """
     origin = lineage.origin
     if origin is None or not mark.names_state:
@@ -268,10 +310,13 @@ def is_marked_state(lineage: Lineage, mark: StateMark) -> bool:
 def continued(
     lineage: Lineage | None, term: Term, digest: str, store: int, origin: Origin | None = None
 ) -> Lineage:
-    """Return the next version of `lineage`, or the first one for None, as this store writes it.
+    """Return the version that follows `lineage` when the store with the number `store` writes it in
+    `term`.
 
-    An origin without an id gets a new one, which is as random as the store's number.
-    Raises ValueError if the line was written under a higher term: terms never go back.
+    If `lineage` is None, return the first version of a state. If `origin` has an empty id, the
+    result gets a new state id, which is derived from the store's random number.
+
+    Raise ValueError if `lineage` has a higher term than `term`, because terms never go back.
     """
     if lineage is not None and term < lineage.version.term:
         raise ValueError(
@@ -290,9 +335,9 @@ def continued(
 
 
 def as_break(lineage: Lineage, cause: BreakCause | None) -> Lineage:
-    """Return the same version, marked as one that does not continue the one before.
+    """Return `lineage`, marked as a version that no scheduler made from the version before it.
 
-    If `cause` is None, return the line unchanged.
+    If `cause` is None, return `lineage` unchanged.
     """
     if cause is None:
         return lineage

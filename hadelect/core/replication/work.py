@@ -1,12 +1,16 @@
-"""These functions choose the next piece of work on the files, one at a time.
+"""These functions choose the next piece of work on the files. Only one piece runs at a time.
 
-A leader whose scheduler runs takes versions. A new leader prepares the start (prepare.py).
-Every other member brings its copy up to date:
+A leader whose scheduler runs takes versions. A new leader prepares the start (prepare.py). Every
+other head node keeps its copy up to date, in this order:
 
-1. Compare all files, once per run and every REPLICATION_INTERVAL.
-2. Make a version of its own files, if they are the state (provenance.py); no other member can.
-3. Fetch and install a newer version, and save what that does not continue (saving.py).
-4. Reinstall the held version if the copy was damaged; fetch it if this disk has lost parts of it.
+1. It compares all files with the held version, after the daemon's start and every
+   REPLICATION_INTERVAL.
+2. It makes a version of its own files, if its scheduler has left writes in them (provenance.py). No
+   other head node can do that.
+3. It fetches and installs a newer version. First it saves whatever that version does not continue
+   (saving.py).
+4. If the copy was damaged, it installs the held version again. If this disk has lost parts of that
+   version, it fetches the version first.
 """
 
 from collections.abc import Callable
@@ -33,17 +37,19 @@ from hadelect.core.replication.state import Activity, Draft, ReplicationRules, S
 from hadelect.core.replication.versions import ENDS_KEPT, BreakCause, Lineage, Origin, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term, next_term
 
+# A Make builds a piece of work from the id that `begin` gives it.
 Make = Callable[[int], Work]
 
-# After so many saves in one REPLICATION_INTERVAL a standby waits, so that writes on it cannot fill
-# the disk.
+# After this many saved copies in one REPLICATION_INTERVAL, a standby stops installing. Otherwise a
+# program that keeps writing to the standby's files would fill the disk.
 MOST_SAVES = 3
-# Work is tried so often. After so many failed last snapshots the files are saved instead.
+# After this many failures in a row, work is reported as a problem. If the snapshot of the last
+# writes has failed this often, a newer version may replace the files, which are then saved.
 TRIES = 3
 
 
 def begin(state: Draft, make: Make) -> None:
-    """Begin a piece of work under the next id."""
+    """Begin the piece of work on the files that `make` builds, and give it the next id."""
     number, live = state.job.serial + 1, state.live
     work = make(number)
     # A write that has not settled may continue while the files are read.
@@ -51,7 +57,7 @@ def begin(state: Draft, make: Make) -> None:
     due = live.due and not isinstance(work, Snapshot | Scan)
     state.live = replace(live, touched=touched, due=due)
     if isinstance(work, Fetch):
-        state.received = None  # The shadow holds only one version.
+        state.received = None  # The second copy on disk has room for only one version.
     reads_all = isinstance(work, Snapshot) and work.full
     covers = state.now if reads_all else live.checked_at
     state.job = replace(
@@ -61,7 +67,10 @@ def begin(state: Draft, make: Make) -> None:
 
 
 def begin_next(rules: ReplicationRules, state: Draft) -> None:
-    """Begin the next piece, if none is under way and there is one."""
+    """Begin the next piece of work on the files, if none is running and one is due.
+
+    If a fetch is running although the local scheduler has started, cancel the fetch.
+    """
     running = state.job.work
     if running is None:
         if state.now >= state.live.scan_due and may_compare_in_background(rules, state):
@@ -74,9 +83,11 @@ def begin_next(rules: ReplicationRules, state: Draft) -> None:
 
 
 def may_compare_in_background(rules: ReplicationRules, state: State) -> bool:
-    """Return whether the periodic comparison is only a search for writes that nobody has noticed.
+    """Return whether the periodic comparison of all files may run in the background, beside other
+    work.
 
-    Otherwise its result decides something, such as a break or a repair. Then it is a piece of work.
+    It may if it is only a search for writes that nobody has noticed. If a decision depends on its
+    result, such as a repair, other work must wait for the comparison.
     """
     live, record = state.live, state.provenance
     is_in_order = live.scanned and not (live.missing or record.gap or state.job.failures)
@@ -96,7 +107,11 @@ def cancel(state: Draft) -> None:
 
 
 def next_work(rules: ReplicationRules, state: State) -> Make | None:
-    if state.restoring is not None:  # Its version must be newer than those of the peers.
+    """Return a function that builds the next piece of work on the files, or None if nothing is
+    due.
+    """
+    # The restored version must be newer than the peers' versions, so these must be known first.
+    if state.restoring is not None:
         knows = state.leads or lineages.has_heard_all(rules, state)
         return restore(rules, state, state.restoring) if knows else None
     activity, rested = state.activity, state.now >= state.job.again_at
@@ -104,7 +119,8 @@ def next_work(rules: ReplicationRules, state: State) -> Make | None:
         case Activity.STANDBY:
             own = work_on_own_files(rules, state) if rested else None
             return own or fetch_newer(rules, state)
-        case Activity.ELECTED:  # After the start, an edit would pass for the scheduler's.
+        case Activity.ELECTED:
+            # Scan now. After the start, an edit would be mistaken for a write of the scheduler.
             at_rest = state.provenance.phase in {Phase.ENDED, Phase.COPY}
             changed = state.live.dirty and not state.live.scanned
             return scan(state) if rested and at_rest and changed else None
@@ -113,7 +129,8 @@ def next_work(rules: ReplicationRules, state: State) -> Make | None:
         case Activity.WRITING:
             return next_version(rules, state) if rested else None
         case Activity.STOPPED:
-            stays = not (state.had.flushed or state.had.update.leaving)  # Else a Flush is next.
+            # If the leader is leaving, a Flush will take the last writes.
+            stays = not (state.had.flushed or state.had.update.leaving)
             return version_of_stopped(rules, state) if rested and stays else None
         case Activity.FLUSHING:
             taken = state.had.flushing is not None and state.had.flushing.snapped
@@ -132,6 +149,9 @@ def scan(state: State) -> Make:
 
 
 def next_version(rules: ReplicationRules, state: State) -> Make | None:
+    """Return the work that takes the next version while the scheduler runs, or None if none is
+    due.
+    """
     if not lineages.may_write(state, state.had.update.term) or provenance.are_remains_of_deletion(
         state
     ):
@@ -143,9 +163,10 @@ def next_version(rules: ReplicationRules, state: State) -> Make | None:
 
 
 def version_of_stopped(rules: ReplicationRules, state: State) -> Make | None:
-    """Return the next work of a leader whose scheduler has ended.
+    """Return the scan or snapshot that is due on a leader whose scheduler has ended, or None.
 
-    In a pause, an administrator may work on the leader's files.
+    The files can still change then. For example, an administrator may edit them while the pool is
+    paused.
     """
     if not state.live.scanned or state.now >= state.live.scan_due:
         return scan(state)
@@ -154,7 +175,9 @@ def version_of_stopped(rules: ReplicationRules, state: State) -> Make | None:
 
 
 def last_version(rules: ReplicationRules, state: State) -> Make | None:
-    """Return the next work towards a full snapshot of what the ended scheduler has left."""
+    """Return the next piece of work that records the last writes of the ended scheduler as a
+    version. Return None if the files may not become a version.
+    """
     if not state.live.scanned and state.provenance.phase is not Phase.RUNNING:
         return scan(state)
     if not provenance.may_become_version(state):
@@ -163,10 +186,11 @@ def last_version(rules: ReplicationRules, state: State) -> Make | None:
 
 
 def open_term(rules: ReplicationRules, state: State) -> Make | None:
-    """Return the OpenTerm that is due, or None.
+    """Return the work that makes the first version of the current term, with unchanged content.
+    Return None if that is not needed or not possible now.
 
-    It makes the first version of a leadership, or the first one after those that an earlier run
-    took in that leadership.
+    The work is also due if the peers know later versions of this term than we do, so that our
+    numbering continues after theirs.
     """
     term = state.provenance.term
     onto = lineages.lineage_to_continue(rules, state, term)
@@ -191,8 +215,9 @@ def snapshot(rules: ReplicationRules, state: State, *, full: bool) -> Make:
 
 
 def work_on_own_files(rules: ReplicationRules, state: State) -> Make | None:
+    """Return the scan, snapshot, installation or repair that is due on a standby, or None."""
     if state.shares_with:
-        return None  # Another member's scheduler may be writing to them.
+        return None  # Another head node's scheduler may be writing to them.
     if not state.live.scanned or state.now >= state.live.scan_due:
         return scan(state)
     if state.live.due and should_take_own_files(rules, state):
@@ -204,9 +229,11 @@ def work_on_own_files(rules: ReplicationRules, state: State) -> Make | None:
 
 
 def should_take_own_files(rules: ReplicationRules, state: State) -> bool:
-    """Return whether to make a version of our own files now.
+    """Return whether a head node without a running scheduler should make a version of its changed
+    files now.
 
-    A break waits for the peers' adverts, because it is needless if another member has led since.
+    If the changes may not be the scheduler's own, first wait for the peers' reports. Such a version
+    is needless if a peer has a newer one.
     """
     if not provenance.has_unsaved_writes(state):
         return False
@@ -217,6 +244,9 @@ def should_take_own_files(rules: ReplicationRules, state: State) -> bool:
 
 
 def install(rules: ReplicationRules, state: State, lineage: Lineage) -> Make:
+    """Return the work that installs `lineage`, and that first saves whatever would be lost by
+    it.
+    """
     live, held = (
         saving.how_to_save_live(rules, state, lineage),
         saving.how_to_save_held(rules, state, lineage),
@@ -231,7 +261,9 @@ def install(rules: ReplicationRules, state: State, lineage: Lineage) -> Make:
 
 
 def lacks_planned_end(state: State, lineage: Lineage) -> bool:
-    """Return whether the held version has writes of our last planned stop that `lineage` lacks."""
+    """Return whether the version `lineage` lacks writes that our version has, from the last term in
+    which the local scheduler was stopped on purpose.
+    """
     held, theirs = state.held, (*lineage.ends, lineage.end)
     ours = (*held.ends, held.end) if held else ()
     term = state.terms.planned_end
@@ -241,9 +273,10 @@ def lacks_planned_end(state: State, lineage: Lineage) -> bool:
 
 
 def after_planned_end(save: Save) -> Save:
-    """Raise an alarm for the last writes of a scheduler that was stopped on purpose.
+    """Return `save` for the last writes of a scheduler that was stopped on purpose: a harmless
+    leftover becomes an alarm.
 
-    A failover may lose a few seconds. A planned move must lose nothing.
+    A failover may lose a few seconds, but a planned move must lose nothing.
     """
     if save.concern is not Concern.LEFTOVER:
         return save
@@ -251,10 +284,10 @@ def after_planned_end(save: Save) -> Save:
 
 
 def install_unless_in_use(rules: ReplicationRules, state: State, lineage: Lineage) -> Make | None:
-    """Return the installation of `lineage`, or None if it must wait.
+    """Return the work that installs `lineage`, or None if the installation must wait.
 
-    An installation that has to save something waits while a leader may be about to go on with our
-    files, or while a stranger keeps writing to them.
+    Only an installation that has to make a saved copy waits. It waits while HAD is disconnected and
+    a scheduler may still use the files, and while another program keeps writing to them.
     """
     loses = saving.how_to_save_live(rules, state, lineage) or saving.how_to_save_held(
         rules, state, lineage
@@ -265,14 +298,18 @@ def install_unless_in_use(rules: ReplicationRules, state: State, lineage: Lineag
 
 
 def saves_too_often(rules: ReplicationRules, state: State) -> bool:
+    """Return whether MOST_SAVES installations have made a saved copy within the last
+    REPLICATION_INTERVAL.
+    """
     lately = [at for at in state.job.saved_at if state.now < at + rules.interval_ms]
     return len(lately) >= MOST_SAVES
 
 
 def repair(rules: ReplicationRules, state: State) -> Make | None:
-    """Reinstall the held version if the live files are not the state.
+    """Return the work that resets a standby's missing or changed files to the last version, or None
+    if no repair is due.
 
-    While nobody leads, changed files stay: an operator may be about to adopt them.
+    While nobody leads, edited files are left alone, because an operator may be about to adopt them.
     """
     crashed = state.provenance.phase is Phase.CRASHED and lineages.has_heard_all(rules, state)
     changed = state.live.dirty and not provenance.may_become_version(state)
@@ -302,16 +339,19 @@ def fetch(source: Name, lineage: Lineage) -> Make:
 def restore(rules: ReplicationRules, state: State, asked: AskRestore) -> Make:
     term = term_to_restore_in(rules, state)
     onto, unsaved = lineages.lineage_to_continue(rules, state, term), bool(state.consent.unsaved)
-    # A leader marks the new state at once. Otherwise the next winner must see that it was meant.
+    # A leader writes a state mark for the new state at once. Without that mark, `replaces` must
+    # show the next leader that an operator has chosen this state.
     is_marked = state.writes and state.had.update.mark is not None
     origin = Origin("", replaces=NO_TERM if is_marked else state.terms.last_start)
     return lambda number: Restore(number, asked.source, onto, term, unsaved, origin)
 
 
 def term_to_restore_in(rules: ReplicationRules, state: State) -> Term:
-    """Return a term of ours that is not below any known one, so that the new version is newest.
+    """Return the term for a restored or adopted version. It belongs to this head node, and is not
+    below any known term.
 
-    The next leader's versions carry a higher term still (core/scheduler/start_gate.py).
+    So the new version is the newest one. The versions of the next leader carry a still higher term
+    (core/scheduler/start_gate.py).
     """
     own = max(state.provenance.term, state.had.update.term if state.leads else Term(0))
     last = state.terms.last_start
@@ -319,5 +359,5 @@ def term_to_restore_in(rules: ReplicationRules, state: State) -> Term:
 
 
 def backoff(rules: ReplicationRules, failures: int) -> Millis:
-    """Return how long to wait after so many failures in a row."""
+    """Return how long to wait before the next attempt, after `failures` failures in a row."""
     return Millis(min(rules.retry_ms << min(failures - 1, 16), rules.retry_longest_ms))

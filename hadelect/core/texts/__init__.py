@@ -1,1 +1,3 @@
-"""These modules turn the core's values into sentences for people."""
+"""This package turns the core's values into sentences for people: for the log, the history and
+`hadelect explain`.
+"""

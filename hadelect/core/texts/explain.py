@@ -1,8 +1,11 @@
-"""Explains why a member is or is not leader, what delays a failover, and what would help.
+"""These functions build the output of `hadelect explain`: why a member leads or does not, what
+delays a failover, and what would help.
 
-1. Every line is a fact of the present state; nothing is guessed or decided here.
-2. The first line says what the member does. Then come the obstacles, then the rest, each group
-   with the most important line first.
+Each line is a Reason, which sentences.py turns into text.
+
+1. Every line is a fact of the present state. Nothing is guessed or decided here.
+2. The first line says what the member does. Then come the obstacles, and then the other lines. In
+   each group the most important line is first.
 """
 
 from collections.abc import Iterable, Iterator
@@ -54,23 +57,29 @@ from hadelect.core.vocabulary import (
 
 
 def explain(rules: Rules, state: State, now: Millis) -> tuple[Reason, ...]:
-    """Explain the role of this member."""
+    """Return the lines that explain why this member leads or does not lead."""
     return arranged(headline(rules, state, now), details(rules, state, now))
 
 
 def explain_peer(rules: Rules, state: State, name: Name, now: Millis) -> tuple[Reason, ...]:
-    """Explain a peer that does not answer, from what this member knows. `name` must be a peer."""
+    """Return the lines that explain the role of the peer `name`, from what this member knows. This
+    is used if that peer does not answer for itself.
+    """
     peer = state.peer(name)
     return arranged(peer_headline(rules, peer, now), peer_details(rules, state, peer, now))
 
 
 def arranged(first: Reason, others: Iterable[Reason]) -> tuple[Reason, ...]:
+    """Return `first`, then the lines of `others` that are obstacles, then the remaining lines."""
     lines = list(others)
     holds_back = [line for line in lines if line.holds_back]
     return (first, *holds_back, *(line for line in lines if not line.holds_back))
 
 
 def headline(rules: Rules, state: State, now: Millis) -> Reason:
+    """Return the first line of the explanation, which says whether this member leads, follows, is a
+    candidate or is starting.
+    """
     me = rules.me
     match state.role:
         case Role.LEADER:
@@ -134,7 +143,9 @@ def two_leaders(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
 
 
 def misfits(rules: Rules, state: State) -> Iterator[Reason]:
-    """The peers that prevent every failover until they are stopped or correctly configured."""
+    """Yield a line for each incompatible peer that prevents every failover until it is stopped or
+    correctly configured.
+    """
     for peer in blocking_misfits(rules, state):
         yield hindrance(Topic.MISFIT, peer=peer.name)
 
@@ -173,11 +184,16 @@ def leader_lines(rules: Rules, state: State, leading: LeaderState, now: Millis) 
 
 
 def recent_ends(rules: Rules, state: State, now: Millis) -> int:
-    """How often the scheduler ended by itself, or was ended as hung, within HAD_RESTART_WINDOW."""
+    """Return how often the scheduler has exited by itself, or was killed because it hung, within
+    HAD_RESTART_WINDOW.
+    """
     return sum(now - at < rules.restart_window_ms for at in state.exits)
 
 
 def authority_lines(rules: Rules, leading: LeaderState, now: Millis) -> Iterator[Reason]:
+    """Yield the lines that say which members or which lock renew this leader's lease, and how much
+    time is left.
+    """
     if rules.uses_lock:
         yield reason(Topic.HAS_LOCK)
     elif rules.counts_votes:
@@ -189,17 +205,19 @@ def authority_lines(rules: Rules, leading: LeaderState, now: Millis) -> Iterator
 
 
 def successor_lines(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
-    """The member that would take over after a failure, and what prevents that."""
+    """Yield the lines that say which head node would take over if this leader failed, or what would
+    prevent a failover.
+    """
     yield from misfits(rules, state)
     successor = best_successor(rules, state, now)
-    # Without this member: the survivors.
+    # `up` counts the voters that would be left if this member failed.
     up = electors_heard(rules, state, now) - (rules.me in rules.electorates[0])
     short = rules.counts_votes and up < rules.majority
     if successor is None or short:
         yield hindrance(Topic.NO_SUCCESSOR)
     else:
         yield reason(Topic.SUCCESSOR, successor=successor)
-    if short and rules.hold is None:  # In a hold, more voters would not help.
+    if short and rules.hold is None:  # After `pause` or `disable`, more voters would not help.
         yield hindrance(
             Topic.SURVIVORS_MISSING,
             count=up,
@@ -212,6 +230,9 @@ def successor_lines(rules: Rules, state: State, now: Millis) -> Iterator[Reason]
 
 
 def waiting_lines(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
+    """Yield the lines that say what a head node that does not lead is waiting for, such as the end
+    of the leader's lease or more votes.
+    """
     stands = state.candidacy or state.wanted
     if stands and stands.silent and stands.fence_failures:
         silent = stands.silent.leader
@@ -261,7 +282,9 @@ def candidate_lines(rules: Rules, state: State, candidacy: Candidacy) -> Iterato
 
 
 def first_in_turn(rules: Rules, state: State, now: Millis) -> list[Name]:
-    """Peers that could lead and stand before this member, without the leader itself."""
+    """Return the peers that could lead and that would be elected before this member. The present
+    leader is left out.
+    """
     mine = own_turn(rules, state)
     return [
         peer.name
@@ -273,7 +296,9 @@ def first_in_turn(rules: Rules, state: State, now: Millis) -> list[Name]:
 
 
 def voters_lines(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
-    """Whether this member hears enough voters to win. One that cannot stand needs none."""
+    """Yield the line that says whether this member reaches enough voters to win an election. Yield
+    nothing if it can never lead, or in mode lock.
+    """
     if rules.never_leads:
         return
     if not rules.counts_votes:
@@ -281,7 +306,7 @@ def voters_lines(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
         yield reason(Topic.ALL_REACHED, members=members)
         return
     if rules.uses_lock:
-        return  # If it does not reach the lock, it is unfit.
+        return  # A member that does not reach the lock is reported as unfit.
     count = electors_heard(rules, state, now)
     facts = {"count": count, "voters": len(rules.voters), "needed": rules.majority}
     if count < rules.majority:
@@ -303,7 +328,11 @@ def what_would_help(rules: Rules, state: State, now: Millis) -> Iterator[Reason]
 
 
 def is_promise_to_leader(state: State, obstacle: Reason) -> bool:
-    """Whether this is the promise to our leader: it ends with the leader's silence or end."""
+    """Return whether the obstacle is only this member's promise to vote for nobody but the present
+    leader.
+
+    That obstacle needs no remedy, because the promise ends when the leader falls silent or resigns.
+    """
     return obstacle.topic is Topic.PROMISED and dict(obstacle.facts)["leader"] == state.leader
 
 
@@ -311,6 +340,9 @@ def is_promise_to_leader(state: State, obstacle: Reason) -> bool:
 
 
 def lasting_rules(rules: Rules, state: State) -> Iterator[Reason]:
+    """Yield the lines about this member's priority in HAD_LIST, and about whether the scheduler
+    moves back to the primary.
+    """
     priority = rules.priority(rules.me)
     if priority is not None:
         entries = len(rules.identity.members)
@@ -335,7 +367,7 @@ def lasting_rules(rules: Rules, state: State) -> Iterator[Reason]:
 
 # --- Peers: which ones are missing, which ones could not lead, whom they hear ---
 #
-# Also used for a member that does not answer for itself.
+# These lines are also used for a member that does not answer for itself.
 
 
 def peer_lines(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
@@ -346,7 +378,7 @@ def peer_lines(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
 
 
 def absence_lines(rules: Rules, peer: PeerView, now: Millis) -> Iterator[Reason]:
-    """Why a peer is not reached."""
+    """Yield the line that says why this peer is not reached, or nothing if it is reached."""
     if peer.refused_because:
         yield refused(peer.name, peer.refused_because)
     elif peer.gone:
@@ -359,6 +391,9 @@ def absence_lines(rules: Rules, peer: PeerView, now: Millis) -> Iterator[Reason]
 
 
 def fitness_lines(rules: Rules, state: State, peer: PeerView, now: Millis) -> Iterator[Reason]:
+    """Yield the lines that say whether this peer follows another leader, could not lead, or is not
+    ready.
+    """
     peer_state = peer.peer_state
     if peer_state is None:
         return
@@ -367,10 +402,8 @@ def fitness_lines(rules: Rules, state: State, peer: PeerView, now: Millis) -> It
         hears = str(peer_state.leader)
         yield hindrance(Topic.PEER_HEARS_LEADER, peer=peer.name, leader=hears, term=peer_state.term)
     why = could_not_lead(peer_state) if peer.name in rules.identity.members else ""
-    if (
-        rules.hold and peer.name != rules.hold.holder and not peer_state.fit
-    ):  # True of every standby.
-        return
+    if rules.hold and peer.name != rules.hold.holder and not peer_state.fit:
+        return  # After `pause` or `disable`, every standby is unfit, so that is not worth a line.
     if why:
         yield reason(Topic.PEER_COULD_NOT_LEAD, peer=peer.name, because=why)
     elif peer_state.unready_because:
@@ -378,7 +411,9 @@ def fitness_lines(rules: Rules, state: State, peer: PeerView, now: Millis) -> It
 
 
 def could_not_lead(peer_state: PeerState) -> str:
-    """Why this peer could not lead, by its own report; empty = it could."""
+    """Return why a peer could not become the leader, according to its own report. Return "" if it
+    could.
+    """
     if not peer_state.fit:
         return peer_state.unfit_because or "it is not fit"
     if peer_state.drained:
@@ -446,7 +481,12 @@ def state_lines(rules: Rules, state: State) -> Iterator[Reason]:
 
 
 def leader_state_lines(rules: Rules, state: State, mine: Replica) -> Iterator[Reason]:
-    """Lines for a leader only: a standby with a problem is already reported as unfit."""
+    """Yield the lines about a leader's copy of the state: what a start or a handover waits for, and
+    any problem.
+
+    A standby needs no such lines, because a problem with its copy is already reported as the reason
+    why it is unfit.
+    """
     run = state.gate.run
     if run is not None and run.action is ActionKind.FLUSH_STATE:
         yield hindrance(Topic.STATE_FLUSHED, to=run.new or "another member")

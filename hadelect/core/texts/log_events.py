@@ -1,9 +1,12 @@
-"""What a member writes to its log and history: a kind and fields. The sentence is made from them.
+"""This file defines the events that a member writes to its log and its history. An event has a kind
+and fields, from which its sentence is made.
 
-To add a kind, add a line to `Kind` and call `state.log(Kind.NEW, field=…)`. The name of a kind, in
-lower case, and the names of its fields are in users' histories: keep them. A sentence may change.
-A kind that is no longer written may go, unless milestones.py reads it.
-If `monitor`, the page or `history --moves` must know of it, see runtime/telemetry/milestones.py.
+To add a kind, add a line to `Kind`, and call `state.log(Kind.NEW, field=…)`. If `monitor`, the web
+page or `history --moves` must know of the new kind, see runtime/telemetry/milestones.py.
+
+The name of a kind (in lower case) and the names of its fields are stored in users' histories, so
+they must not change. A sentence may change. A kind that is no longer written may be removed, unless
+milestones.py reads it.
 """
 
 from enum import Enum, unique
@@ -14,9 +17,13 @@ from hadelect.core.texts.pool_name import HADELECT
 
 @unique
 class Kind(Enum):
-    """Each value is the sentence of that kind. `{hadelect}` in it is this pool's command."""
+    """A Kind is one type of event in a member's log and history. Its value is the template of the
+    event's sentence.
 
-    # The member.
+    In a template, `{hadelect}` stands for the command `hadelect` with this pool's options.
+    """
+
+    # These events are about the member itself.
     STARTS = "starts"
     READY = "ready: no scheduler is left from the last run"
     RELOADED = "{outcome}"
@@ -35,7 +42,7 @@ class Kind(Enum):
     DRAINED = "drained by an operator: {because}"
     UNDRAINED = "undrained by an operator: {because}"
 
-    # Why it stands for election.
+    # These events say why the member becomes a candidate.
     NO_LEADER = "no leader is known"
     LEADER_SILENT = "no Alive from {leader} for {silence_ms} s"
     LEADER_UNHEARD = "no more word of {leader}, which only others heard"
@@ -43,7 +50,7 @@ class Kind(Enum):
     LEADER_DIED = "death notice of {leader}, term {term}"
     IS_SENIOR = "{candidate} asks for votes and we are senior"
 
-    # How an election goes.
+    # These events say how an election goes.
     ELECTED = "votes of {voters}; {because}"
     FOLLOWS = "{leader} leads term {term}"
     STILL_LEADS = "{leader} leads (term {term})"
@@ -58,7 +65,7 @@ class Kind(Enum):
         "{hook} failed ({because}): no take-over from {leader}, tried again in {wait_ms} s"
     )
 
-    # How a leadership ends.
+    # These events say how a leader stops leading.
     RESIGNS = "stops its scheduler: {because}"
     RESIGNS_TO = "stops its scheduler, in favour of {successor}: {because}"
     SUCCESSOR_DECLINES = "does not wait for {successor}, which cannot take over: {because}"
@@ -73,14 +80,14 @@ class Kind(Enum):
     LIST_OUTDATED = "it has an outdated list: its scheduler is killed"
     MAY_BE_CLONE = "{because}: our scheduler is killed"
 
-    # Two leaders meet.
+    # These events occur when two leaders meet.
     YIELDS = "{rival} leads term {term}{source}: our scheduler is killed, then we follow"
     YIELDS_TO_DEAF = "{rival} leads and cannot hear us, we hear it: we yield"
     YIELDS_TO_MISFIT = "{rival} leads, too, and refuses us: our scheduler is killed"
     STAYS = "{rival} leads term {term}, too; we are senior and stay"
     TERM_RAISED = "leads on as term {term}: above another leader's; the scheduler is not touched"
 
-    # The pool.
+    # These events are about the members and the agreed configuration of the pool.
     PEER_REFUSED = "{refusal}"
     TWIN_REFUSED = "refuses a second machine as {peer}: {because}"
     TWIN_CHOSEN = "two machines use the name {member}: only the vote of machine {machine} counts"
@@ -101,7 +108,7 @@ class Kind(Enum):
     PAUSE_RAN_OUT = "the pause is over and {keeper} does not lead: others may lead again"
     HOLD_GIVEN_UP = "{keeper} is gone, others may lead again: {because}"
 
-    # The scheduler.
+    # These events are about the scheduler.
     RUNS = "{scheduler} runs, pid {pid}"
     RUNS_EXTERNALLY = "{scheduler} runs"
     ENDED = "{scheduler} ended: {because}"
@@ -127,8 +134,8 @@ class Kind(Enum):
     SERVICE_WARNING = "HAD_SCHEDULER: {because}"
     HOOK_FAILED = "{hook} failed: {because}"
 
-    # The replicated state.
-    REPLICATION = "{message}"  # Of the replication daemon; its own log has the kind.
+    # These events are about the replicated state.
+    REPLICATION = "{message}"  # This passes on a message of the replication daemon.
     COPY_WELL = "its copy of the state is well: {version}"
     COPY_UNWELL = "{problem}"
     CAUGHT_UP = "it has the newest state: fit again"
@@ -144,16 +151,20 @@ class Kind(Enum):
 
 @frozen_struct
 class LogEvent:
+    """A LogEvent is one entry of a member's log and history: a kind, and the values for the
+    sentence of that kind.
+    """
+
     kind: Kind
     fields: tuple[tuple[str, int | str], ...] = ()
 
     def __str__(self) -> str:
-        """The sentence. It gives a field that ends in `_ms` in seconds."""
+        """Return the event as a sentence. A field whose name ends in `_ms` is shown in seconds."""
         fields = {name: _shown(name, one) for name, one in self.fields}
         return self.kind.value.format(hadelect=HADELECT, **fields)
 
     def as_dict(self) -> dict[str, int | str]:
-        """For the history and the JSON log."""
+        """Return the kind and the fields as a dictionary, for the history and the JSON log."""
         return {"kind": self.kind.name.lower(), **dict(self.fields)}
 
 

@@ -1,11 +1,15 @@
-"""The name that tells this process's pool from the other pools on its machine, and the words that
-depend on that name. "" is the pool without a name.
+"""This file holds the name that tells this process's pool from the other pools on the same machine,
+and the words that depend on that name.
+
+The default pool has the empty name "".
 
 1. A process serves one pool. Its `main` calls `choose` before it does anything else.
 2. A text that advises a command is written with the words below, as in f"see `{HADELECT} status`".
-   So the advice can be pasted, and no finished text is ever rewritten: it may quote a user.
-3. Such a text is made in a function, because the name is not known yet at an import.
-4. In the core, only words depend on the name. No decision does.
+   So the user can paste the advice. A finished text is never rewritten, because it may quote a
+   user.
+3. Such a text is built inside a function, because the name is not known yet when a module is
+   imported.
+4. In the core, only texts depend on the name. No decision does.
 
 tests/test_advice.py finds a text that breaks the second or the third rule.
 """
@@ -20,12 +24,18 @@ _chosen = ""
 
 
 def is_valid(name: str) -> bool:
-    """A name becomes part of paths, units and shell commands, and never needs quoting there."""
+    """Return whether `name` is allowed as the name of a pool. The empty name is allowed.
+
+    A name becomes part of paths, systemd units and shell commands, and must never need quoting
+    there.
+    """
     return re.fullmatch(r"([a-z0-9][a-z0-9_-]{0,31})?", name) is not None
 
 
 def choose(name: str) -> None:
-    """Raises ValueError."""
+    """Set the name of the pool that this process serves. Raise ValueError if the name is not
+    allowed.
+    """
     global _chosen  # noqa: PLW0603 - It is the same for the whole process.
     if not is_valid(name):
         raise ValueError(f"{name!r} is no name of a pool; write {ALLOWED}")
@@ -33,6 +43,7 @@ def choose(name: str) -> None:
 
 
 def chosen() -> str:
+    """Return the name of the pool that this process serves, or "" for the pool without a name."""
     return _chosen
 
 
@@ -41,7 +52,11 @@ def in_words(name: str) -> str:
 
 
 class Word:
-    """A word of a text, which is `plain` for the pool without a name."""
+    """A Word is the name of a command, unit or file that depends on which pool this process serves.
+
+    It is printed as `plain` for the pool without a name. For another pool, the separator and the
+    pool's name are appended, as in `hadelect-had@test`.
+    """
 
     def __init__(self, plain: str, separator: str) -> None:
         self.plain = plain
@@ -54,4 +69,6 @@ class Word:
 HADELECT = Word("hadelect", f" {OPTION} ")
 HAD_UNIT = Word("hadelect-had", "@")
 REPLICATION_UNIT = Word("hadelect-replication", "@")
-SUFFIX = Word("", "-")  # This ends a name that each pool of a machine needs for itself.
+# SUFFIX is appended to a name, such as a file name, that must differ between the pools of one
+# machine.
+SUFFIX = Word("", "-")

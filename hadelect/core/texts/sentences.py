@@ -1,8 +1,10 @@
-"""All texts for people: in log, history, traces, status pages and explanations.
+"""This file turns the core's messages, events, effects and reasons into texts for people.
 
-`explain` makes reasons, as values; this file turns them into sentences.
+The texts appear in the log, the history, traces, status pages and `hadelect explain`. explain.py
+builds the reasons as values, and `REASONS` here has their sentences.
 
-The names of topics and facts are a contract with users' scripts; they are only ever added.
+Users' scripts depend on the names of topics and facts. So such names are only ever added, and never
+changed or removed.
 """
 
 from collections.abc import Iterable
@@ -90,9 +92,11 @@ Fact = str | int | float | bool
 
 
 class Topic(Enum):
-    """The subject of a reason: a stable key."""
+    """A Topic says what one line of `hadelect explain` is about. Its value is a key that users'
+    scripts rely on.
+    """
 
-    # The member's role.
+    # These topics say what the member's role is.
     LEADS = "leads"
     FOLLOWS = "follows"
     FOLLOWS_HEARSAY = "follows_hearsay"
@@ -101,7 +105,7 @@ class Topic(Enum):
     STARTING = "starting"
     HEARSAY = "hearsay"  # The member did not answer: this is what another member knows of it.
     NEVER_HEARD = "never_heard"
-    # Why it does not stand: see `queries.obstacles`.
+    # These topics say why the member is no candidate (`queries.obstacles`).
     UNFIT = "unfit"
     DRAINED = "drained"
     ENDING = "ending"
@@ -112,7 +116,7 @@ class Topic(Enum):
     TERMS_UNKNOWN = "terms_unknown"
     TERMS_SPENT = "terms_spent"
     JUST_STARTED = "just_started"
-    # Reasons to wait.
+    # These topics say what the member waits for.
     NOT_READY = "not_ready"
     LEADER_LIVES = "leader_lives"
     PATIENCE_EXTENDED = "patience_extended"
@@ -130,7 +134,7 @@ class Topic(Enum):
     SURVIVORS_MISSING = "survivors_missing"
     MAJORITY = "majority"
     ALL_REACHED = "all_reached"
-    # Its peers.
+    # These topics are about the member's peers.
     PEER_SILENT = "peer_silent"
     PEER_NEVER_HEARD = "peer_never_heard"
     PEER_GONE = "peer_gone"
@@ -141,7 +145,7 @@ class Topic(Enum):
     PEER_COULD_NOT_LEAD = "peer_could_not_lead"
     PEER_NOT_READY = "peer_not_ready"
     TWO_LEADERS = "two_leaders"
-    # Only for a leader.
+    # These topics apply only to a leader.
     AUTHORITY = "authority"
     ACKS = "acks"
     HAS_LOCK = "has_lock"
@@ -154,7 +158,7 @@ class Topic(Enum):
     HIGHER_TERM = "higher_term"
     SUCCESSOR = "successor"
     NO_SUCCESSOR = "no_successor"
-    # Replicated state.
+    # These topics are about the replicated state.
     STATE = "state"
     STATE_NONE = "state_none"
     STATE_PROBLEM = "state_problem"
@@ -163,12 +167,12 @@ class Topic(Enum):
     STATE_FLUSHED = "state_flushed"
     PEER_STATE_BEHIND = "peer_state_behind"
     PEER_STATE_NO_LINK = "peer_state_no_link"
-    # The configuration's part.
+    # These topics say what follows from the configuration.
     WITNESS = "witness"
     PRIORITY = "priority"
     PRIMARY_ASKS = "primary_asks"
     PRIMARY_NOT_READY = "primary_not_ready"
-    PRIMARY_SPARES = "primary_spares"  # Made the primary by a reload.
+    PRIMARY_SPARES = "primary_spares"  # A reload has made this member the primary.
     PRIMARY_ELSEWHERE = "primary_elsewhere"
     NO_FAILBACK = "no_failback"
     WOULD_LEAD = "would_lead"
@@ -177,9 +181,11 @@ class Topic(Enum):
 
 @frozen_struct
 class Reason:
-    """One line of an explanation. `holds_back`: it stops the member or a failover.
+    """A Reason is one line of `hadelect explain`, as a value.
 
-    `facts` fill in the sentence; names of lengths of time end in `_seconds`.
+    `topic` chooses the sentence, and `facts` fill in its placeholders. The name of a fact that is a
+    length of time ends in `_seconds`. `holds_back` means that the line is an obstacle, which keeps
+    the member from leading or prevents a failover.
     """
 
     topic: Topic
@@ -192,11 +198,16 @@ def reason(topic: Topic, **facts: Fact) -> Reason:
 
 
 def hindrance(topic: Topic, **facts: Fact) -> Reason:
+    """Return a line of an explanation that is marked as an obstacle."""
     return Reason(topic, tuple(facts.items()), holds_back=True)
 
 
 def refused(peer: str, why: str) -> Reason:
-    """Why a peer does not take part: it is incompatible, or it is the lock, which fails."""
+    """Return the line of an explanation that says why `peer` is refused as incompatible.
+
+    In mode lock, the lock is treated as a peer. For that peer, the line says why the lock cannot be
+    used.
+    """
     if peer == LOCK:
         return reason(Topic.LOCK_FAILS, because=why)
     return reason(Topic.PEER_REFUSED, peer=peer, because=why)
@@ -212,7 +223,7 @@ def refusal_in_words(peer: str, why: str) -> str:
 
 
 def words(message: Message) -> str:
-    """A message in words, without sender and receiver."""
+    """Return a short description of a message between members, without its sender and receiver."""
     match message:
         case Hello(_, version):
             return f"hello from version {version}"
@@ -262,7 +273,7 @@ def words(message: Message) -> str:
 
 
 def happening(event: Event) -> str:
-    """An event in words."""
+    """Return a short description of an event that the election's core handles."""
     match event:
         case Tick(due):
             return f"time: its tick of {due} ms"
@@ -321,7 +332,9 @@ def happening(event: Event) -> str:
 
 
 def asked(command: Command) -> str:
-    """An operator's command in words, without its reason."""
+    """Return a short description of an operator's command, without the reason that the operator
+    gave.
+    """
     match command:
         case Handover(_, to) | MakeWay(_, to):
             return f"handover{f' to {to}' if to else ''}"
@@ -343,7 +356,9 @@ def asked(command: Command) -> str:
 
 
 def line(effect: Effect) -> str:
-    """An effect in words. Logs show only the text of Emit."""
+    """Return a short description of an effect, for traces and `hadelect replay`. Of all effects,
+    only Emit also appears in the log.
+    """
     match effect:
         case Emit():
             return change(effect)
@@ -375,18 +390,25 @@ def line(effect: Effect) -> str:
 
 
 def change(effect: Emit) -> str:
-    """One line for people: `LEADER (was ELECTION), term 64: why`."""
+    """Return the log line for an event, in the form `LEADER (was ELECTION), term 64: why`."""
     was = effect.was.value if effect.was else None
     return f"{position(effect.role.value, was, effect.term)}: {effect.because}"
 
 
 def position(role: str, was: str | None, term: int) -> str:
+    """Return the beginning of a log line, such as `LEADER (was ELECTION), term 64`. The earlier
+    role `was` is shown only if it differs.
+    """
     return f"{role}{f' (was {was})' if was and was != role else ''}, term {term}"
 
 
 def promise_in_words(rules: Rules, left: int | None = None) -> str:
-    """The guarantee of this pool, for status, `check config` and the start line. `left`: how many
-    more failures it survives as things are; None: with all members up.
+    """Return the sentence that says what this pool guarantees, such as "never two" schedulers, and
+    how many failures it survives.
+
+    `status`, `check config` and the daemon's first log line show it. `left` is how many more
+    failures the pool survives at present. If `left` is None, the sentence assumes that all members
+    are up.
     """
     voters = len(rules.voters)
     if rules.hold is not None:
@@ -415,7 +437,9 @@ def survives(failures: int) -> str:
 
 
 def unfenced(rules: Rules) -> str:
-    """The warning beside the guarantee, where no fence holds in every case."""
+    """Return the warning that the scheduler could outlive its supervisor, because neither a PID
+    namespace nor a cgroup is available on this machine.
+    """
     return (
         f"{rules.identity.controllee} would outlive a SIGKILL to both supervisor processes at"
         " once: no PID namespace and no cgroup can be had here; run hadelect as root"
@@ -423,31 +447,41 @@ def unfenced(rules: Rules) -> str:
 
 
 def misfit(ours: Hello, theirs: Hello) -> str:
-    """Why two members are incompatible, with both values; empty = they are compatible.
+    """Return why two members are incompatible, with the differing settings of both. Return "" if
+    they are compatible.
 
-    Their lists may differ once one of them knows the agreed one: the other takes it.
+    Their lists of members may differ if one of them knows the list that the pool has agreed on,
+    because the other member then takes over that list.
     """
     known = ours.agrees and theirs.agrees and (ours.config or theirs.config)
     return difference(ours.identity, theirs.identity, lists=not known)
 
 
 def held(hold: Hold) -> str:
-    """Who keeps the scheduler, while nobody else may lead."""
+    """Return the text that says that the pool is paused or disabled, and on which head node the
+    scheduler stays.
+    """
     way = "paused" if hold.is_pause else "high availability is disabled"
     return f"{way}: {hold.holder} keeps the scheduler"
 
 
 def end_of(hold: Hold) -> str:
-    """The command that ends it."""
+    """Return the command that ends this `pause` or `disable`: `hadelect resume` or `hadelect
+    enable`.
+    """
     return f"{HADELECT} resume" if hold.is_pause else f"{HADELECT} enable"
 
 
-LONGEST_REASON = 500  # Characters, in the history, …
-LONGEST_STORED_REASON = 100  # … and of a pause or a drain: the record has little room.
+LONGEST_REASON = 500  # An operator's reason has at most this many characters in the history.
+# The reason for a pause or a drain is stored in the member's record, which has little room.
+LONGEST_STORED_REASON = 100
 
 
 def shortened(text: str, most: int) -> str:
-    """Cut in the middle: a reason ends with the operator's name."""
+    """Return the text, cut to at most `most` characters.
+
+    The cut is made in the middle, because an operator's reason ends with the operator's name.
+    """
     if len(text) <= most:
         return text
     end = most // 3
@@ -455,17 +489,26 @@ def shortened(text: str, most: int) -> str:
 
 
 def without_operator(reason: str, operator: str) -> str:
-    """An operator's reason ends with his name. Leave that out where it is shown beside it."""
+    """Return the reason for a command without the " (operator)" at its end. This is for output that
+    shows the operator's name separately.
+    """
     return reason.removesuffix(f" ({operator})") if operator else reason
 
 
 def not_known(why: str) -> str:
-    """The answer to a command that has begun, but whose end was not seen."""
+    """Return the answer for a command that has begun, but whose outcome is unknown because of
+    `why`.
+    """
     return f"not known: {why}; see `{HADELECT} status`"
 
 
 def may_belong_elsewhere(peer: str, why: str) -> str:
-    """Why a member that has never been part of a pool does not lead beside this peer."""
+    """Return why a new member does not lead while it cannot verify `peer`, together with the
+    remedy.
+
+    The peer may belong to a pool that already runs the scheduler. `why` says why the verification
+    has failed.
+    """
     return (
         f"{peer} may run the scheduler: {why}. To join that pool, run `{HADELECT} init --force"
         " --from FILE` here with the file that was made there for this machine, and restart"
@@ -474,11 +517,16 @@ def may_belong_elsewhere(peer: str, why: str) -> str:
 
 
 def force_without(lost: Iterable[str]) -> str:
-    """The command, as it is typed."""
+    """Return the `hadelect member force` command that removes the members `lost`, for use in
+    advice.
+    """
     return f"`{HADELECT} member force {' '.join([f'--lost {name}' for name in lost])} --reason …`"
 
 
 def stranger(name: str) -> str:
+    """Return the message that `name` is not a member of this pool, with the command that adds
+    it.
+    """
     return (
         f"{name} is no member of this pool; to make it one, type on a member:"
         f" `{HADELECT} member add {name}`"
@@ -486,7 +534,11 @@ def stranger(name: str) -> str:
 
 
 def difference(ours: Identity, theirs: Identity, *, lists: bool = True) -> str:
-    """How two identities differ, with both values; `lists`: the voters' lists count, too."""
+    """Return which of the settings that must be equal on all members differ, with both values.
+    Return "" if none differs.
+
+    HAD_LIST and HAD_WITNESS_LIST are compared only if `lists` is true.
+    """
     lists_of_both = (
         ("HAD_LIST", " ".join(ours.members), " ".join(theirs.members)),
         ("HAD_WITNESS_LIST", " ".join(ours.witnesses), " ".join(theirs.witnesses)),
@@ -598,12 +650,14 @@ REASONS: dict[Topic, str] = {
 
 
 def because(one: Reason) -> str:
-    """A reason in words, without the remaining time."""
+    """Return the sentence for a line of an explanation, without the time that is left."""
     return REASONS[one.topic].format(hadelect=HADELECT, **dict(one.facts))
 
 
 def explained(one: Reason) -> str:
-    """A line of an explanation, with the remaining time."""
+    """Return the sentence for a line of an explanation, followed by the time that is left if the
+    line has one.
+    """
     left = dict(one.facts).get("left_seconds")
     return because(one) + ("" if left is None else f" ({left:.1f} s left)")
 

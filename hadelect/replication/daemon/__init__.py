@@ -1,1 +1,3 @@
-"""One replication daemon: it joins the policy with the store, the network, HAD and operators."""
+"""This package puts one replication daemon together. It connects the policy with the store, the
+network, HAD and the operator's commands.
+"""

@@ -1,4 +1,8 @@
-"""Carries out CompareInBackground: other work on the store waits for one short piece at most."""
+"""This file runs the periodic comparison of the scheduler's files with their last version in the
+background.
+
+The comparison is done in short pieces, so that other work on the store waits for at most one piece.
+"""
 
 import asyncio
 from collections.abc import Callable
@@ -28,12 +32,16 @@ class ComparisonTask:
         self._is_written = False
 
     def ask(self, *, is_written: bool) -> None:
-        """If a comparison is running, another one follows it."""
+        """Request a comparison of all files with their last version. If one is running, another one
+        follows it.
+
+        `is_written` means that the scheduler runs on these files.
+        """
         self._is_written = is_written
         self._wanted.set()
 
     async def run(self) -> None:
-        """Never returns."""
+        """Run each requested comparison, one after the other, until this task is cancelled."""
         deps, now = self._deps, asyncio.get_running_loop().time
         while True:
             await self._wanted.wait()

@@ -1,7 +1,8 @@
-"""Finds the copy that an operator wants to restore on any member, brings it here, and verifies it.
+"""This file finds the copy that an operator wants to restore on any head node, brings it to this
+head node, and verifies it.
 
-Names are not unique in a pool: `7.42-files` holds other files on each member. So all members in
-reach are asked, and the operator must choose if their copies differ.
+The names of copies are not unique in a pool. For example, `7.42-files` has other files on each head
+node. So all reachable head nodes are asked, and the operator must choose if their copies differ.
 """
 
 import asyncio
@@ -21,19 +22,26 @@ from hadelect.replication.network.transfer import PeerError, TransferDeps
 from hadelect.replication.store.named_copy import Delivery
 from hadelect.runtime.admin.unfinished_restore import restore_command
 
-ODD_CHARACTERS = re.compile(r"[^A-Za-z0-9.-]+")  # They are left out of the name of a fetched copy.
+# In the name of a fetched copy, a hyphen replaces such characters.
+ODD_CHARACTERS = re.compile(r"[^A-Za-z0-9.-]+")
 
 
 class NoCopy(Exception):
-    """The message says why no copy can be restored, and what to do."""
+    """NoCopy is raised if the requested copy cannot be restored. Its message says why, and what to
+    do.
+    """
 
 
 def utc_text(seconds: float) -> str:
-    """UTC, for people."""
+    """Return a time in seconds since 1970 as a text in UTC, such as `2030-01-01T12:00:00Z`."""
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 class CopyFinder:
+    """A CopyFinder looks on all head nodes for the version or saved copy that an operator wants to
+    restore, and brings it here.
+    """
+
     def __init__(
         self, exchange: CopyExchange, deps: TransferDeps, rules: Callable[[], ReplicationRules]
     ) -> None:
@@ -41,10 +49,15 @@ class CopyFinder:
         self._deps = deps
         self._rules = rules
         self._one_at_a_time = asyncio.Lock()
-        self._pins: list[int] = []  # The version that is about to be restored, if it is one.
-        self._fetched = ""  # The saved copy that was made for the next restore, if any.
+        # `_pins` protects the version that is about to be restored from pruning.
+        self._pins: list[int] = []
+        # `_fetched` is the saved copy that was downloaded for the next restore, or "".
+        self._fetched = ""
 
     async def fetch(self, request: pb.FetchCopyRequest) -> pb.FetchCopyReply:
+        """Find the requested version or saved copy on the head nodes, and bring it here unless the
+        request is a dry run. A failure is returned in the reply, not raised.
+        """
         try:
             async with self._one_at_a_time:
                 copies = await self._find(request)
@@ -55,7 +68,11 @@ class CopyFinder:
         return pb.FetchCopyReply(ok=True, text=text, name=name)
 
     async def release(self) -> None:
-        """Give up what was kept for a restore. The member that sent a copy still has it."""
+        """Release the copy that was made ready for a restore.
+
+        A local version may be pruned again. A downloaded copy is deleted, because the head node
+        that sent it still has it.
+        """
         store, fetched, self._fetched = self._deps.store, self._fetched, ""
 
         def unpin() -> None:
@@ -67,13 +84,18 @@ class CopyFinder:
             await self._forget(fetched)
 
     async def _forget(self, name: str) -> None:
-        with contextlib.suppress(StoreError):  # There is none.
+        with contextlib.suppress(StoreError):  # The copy may not exist.
             await self._deps.worker.do(lambda: self._deps.store.forget(name))
 
     # --- Which copy ---
 
     async def _find(self, request: pb.FetchCopyRequest) -> list[Description]:
-        """Return the members' copies, which are all the same; ours is first. Raises NoCopy."""
+        """Return a description of the requested copy from each head node that has it. The local one
+        comes first.
+
+        Raise NoCopy if no head node has the copy, or if the copies differ. Also raise NoCopy if a
+        copy was altered, unless the operator has chosen its head node.
+        """
         rules, name = self._rules(), request.name
         if request.member and request.member not in rules.members:
             listed = ", ".join(rules.members)
@@ -102,7 +124,9 @@ class CopyFinder:
         return True
 
     async def _ask(self, member: Name, name: str) -> Description | str:
-        """Return that member's copy, or a sentence that says why there is none."""
+        """Return a description of the copy `name` on the head node `member`, or a sentence that
+        says why none can be had from there.
+        """
         try:
             if member == self._rules().me:
                 return await self.exchange.describe_own(await self.exchange.source_named(name))
@@ -116,7 +140,11 @@ class CopyFinder:
     # --- Bringing it here ---
 
     async def _bring(self, name: str, copies: list[Description]) -> str:
-        """Return the name under which the verified copy is here. Raises NoCopy."""
+        """Make one of these equal copies available on this head node, verify it, and return its
+        local name.
+
+        Raise NoCopy if that fails for all of them.
+        """
         if name != self._fetched:
             await self.release()
         failures = []
@@ -130,7 +158,11 @@ class CopyFinder:
         raise NoCopy("; ".join(failures))
 
     async def _verify_own(self, name: str) -> str:
-        """A saved copy was read when it was described. A version is read now, and kept."""
+        """Verify the local version or saved copy `name`, and return its name.
+
+        A version is read completely, and is protected from pruning. A saved copy needs no work
+        here, because it was read when it was described.
+        """
         source, read_only = await self.exchange.source_named(name), self._deps.store.read_only
         if isinstance(source, Version):
             await self._deps.upload_worker.do(lambda: self._pins.append(read_only.pin(source)))
@@ -140,7 +172,7 @@ class CopyFinder:
     async def _download(self, name: str, copy: Description) -> str:
         plain = ODD_CHARACTERS.sub("-", name.rstrip("/").rpartition("/")[2])[:100]
         here = f"fetched-{plain}"
-        await self._forget(here)  # It may be left from an earlier run.
+        await self._forget(here)  # An earlier run may have left a copy of this name.
         wanted = Delivery(here, f"it was fetched from {copy.member} for a restore", copy.content)
         await self.exchange.download(copy.member, name, wanted)
         self._fetched = here

@@ -1,7 +1,8 @@
-"""One replication daemon: startup checks, then all parts, started and stopped in order.
+"""This file checks the configuration of a replication daemon, builds all its parts, and starts and
+stops them in order.
 
-Nothing here belongs to the process (signals and exit codes are in __main__.py), so that
-several daemons can live in one process, as they do in tests.
+Nothing here belongs to the process. Signals and exit codes are in __main__.py. So several daemons
+can run in one process, as they do in tests.
 """
 
 import asyncio
@@ -79,15 +80,16 @@ from hadelect.supervisor.linux import Notifier, boot_id
 
 # --- The gRPC servers ---
 #
-# One listens on the REPLICATION_LIST port, another on the Unix socket: a flood at the port must not
-# keep HAD and operators out. Both have all methods, and each call checks where it came in. Calls of
-# other services are counted and dropped (runtime/net/transport.py).
+# One server listens on the REPLICATION_LIST port, and another on the Unix socket, so that a flood
+# at the port cannot keep HAD and operators out. Both servers have all methods, and each call checks
+# where it came in. Calls of other services are counted and dropped (runtime/net/transport.py).
 
-MAX_REQUEST = 128 << 10  # Bytes of one received message.
-CALLS = 32  # At once, on one connection.
-# Calls of one method that wait for the event loop; gRPC cancels further ones. Each holds memory,
-# even if its caller is gone: with gRPC's own limit of 1,000 to 3,000, a flood takes 50 MB.
-WAITING_CALLS = 192  # Three from each peer of the largest pool.
+MAX_REQUEST = 128 << 10  # A received message has at most this many bytes.
+CALLS = 32  # One connection has at most this many calls at a time.
+# At most this many calls of one method wait for the event loop, and gRPC cancels further ones. That
+# is three calls from each peer of the largest pool. A waiting call uses memory even if its caller
+# is gone. With gRPC's own limit of 1,000 to 3,000, a flood takes 50 MB.
+WAITING_CALLS = 192
 
 
 def server_options() -> transport.Options:
@@ -103,7 +105,9 @@ def server_options() -> transport.Options:
 def build_server(
     peers: Peers, uploads: Uploads, local: LocalHad, state_service: StateService, metrics: Metrics
 ) -> grpc.aio.Server:
-    """Made without ports; runtime/net/ports.py adds them."""
+    """Return a gRPC server with the services for other daemons, for HAD and for operators. The
+    caller adds the port or the socket.
+    """
     server = strict_server(server_options(), lambda: metrics.refused("junk"))
     # The handlers parse stream messages themselves, to refuse and count malformed ones. They also
     # serialize their answers themselves.
@@ -130,16 +134,22 @@ def build_server(
 #
 # All problems are reported at once, one line each, each with the remedy.
 
-LOCK = "state.lock"  # In HAD_STATE_DIR; held while a scheduler runs.
-DIRECTORY = "replication"  # The store's directory in HAD_STATE_DIR.
+LOCK = "state.lock"  # This file in HAD_STATE_DIR is locked while a scheduler runs.
+DIRECTORY = "replication"  # This is the store's directory in HAD_STATE_DIR.
 
 
 class KeyUnreadable(Exception):
-    """One line with the remedy."""
+    """KeyUnreadable is raised if REPLICATION_KEY_FILE cannot be read. Its message is one line, with
+    the remedy.
+    """
 
 
 @frozen_struct
 class Prepared:
+    """Prepared holds the checked configuration of a replication daemon, with the key, certificates
+    and log that it needs to start.
+    """
+
     config: Config
     spec: ReplicationSpec
     rules: ReplicationRules
@@ -150,7 +160,11 @@ class Prepared:
 
 
 def prepare(config: Config) -> Prepared:
-    """Check a configuration from `load_replication`. Raises ConfigError."""
+    """Check that a replication daemon can start with this configuration, and load its key,
+    certificates and log.
+
+    Raise ConfigError with all problems that were found.
+    """
     spec = config.replication
     assert spec is not None
     tried = Attempts(TlsError, PortError, KeyUnreadable, LogError)
@@ -182,7 +196,9 @@ def rules_of(config: Config) -> ReplicationRules:
 
 
 def addresses_of(config: Config) -> list[Address]:
-    """The replication daemons, by their members' names."""
+    """Return the address of the replication daemon on each head node. Each address is named after
+    the head node's entry in HAD_LIST.
+    """
     assert config.replication is not None
     both = zip(config.members, config.replication.daemons, strict=True)
     return [Address(member.name, daemon.host, daemon.port) for member, daemon in both]
@@ -205,7 +221,9 @@ def local_member_of(prepared: Prepared) -> LocalMember:
 def options_of(
     config: Config, append_only: tuple[str, ...] = ()
 ) -> tuple[Path, tuple[Path, ...], Options]:
-    """The arguments of Store.open."""
+    """Return the arguments for `Store.open`: the store's directory, the entries of STATE_FILE, and
+    the options.
+    """
     spec = config.replication
     assert spec is not None
     options = Options(config.state_dir / LOCK, spec.keep, append_only)
@@ -226,7 +244,9 @@ def _millis(seconds: float) -> Millis:
 
 
 def found_on_disk(store: Store, note_file: NoteFile) -> Found:
-    """What the last run has left for the policy. Raises StoreError."""
+    """Return what the daemon's previous run has left on disk, from which the policy builds its
+    first state. Raise StoreError if it cannot be read.
+    """
     note, stored = note_file.read(), store.provenance_file.stored
     record = store.provenance_file.provenance(store.held, store.number)
     return Found(
@@ -250,32 +270,41 @@ def found_on_disk(store: Store, note_file: NoteFile) -> Found:
 # --- The daemon ---
 
 PULSE_SECONDS = 1.0
-DEAD_AFTER = 5.0  # Seconds without a pulse: the loop does not advance.
+DEAD_AFTER = 5.0  # After this many seconds without a pulse, the event loop is reported as stuck.
 STOP_GRACE_SECONDS = 0.5
-EXIT_RESTART = 75  # EX_TEMPFAIL
-QUIET = {Matter.VERSION, Matter.INSTALLED}  # Frequent: logged only with D_FULLDEBUG.
+EXIT_RESTART = 75  # This is EX_TEMPFAIL.
+QUIET = {Matter.VERSION, Matter.INSTALLED}  # These are logged only with D_FULLDEBUG.
 FOR_HAD = {Matter.CONFLICT, Matter.LOSS, Matter.REFUSED, Matter.OPERATOR}
 
 
 @frozen_struct
 class MemberDeps:
-    """The daemon's dependencies on its process."""
+    """MemberDeps holds what a replication daemon needs from the process that runs it, such as the
+    policy and a way to read the configuration again.
+    """
 
     core: Core
     crashed: Callable[[], None]
     systemd: Notifier
-    read: Callable[[], Config]  # Reloads the configuration; may raise ConfigError.
-    # Reads only how the scheduler is run; may raise ConfigError. None = as in the configuration.
+    read: Callable[[], Config]  # `read` reads the configuration again, and may raise ConfigError.
+    # `read_scheduler` reads only the settings of the scheduler again, and may raise ConfigError. If
+    # it is None, the settings of the configuration in force are used.
     read_scheduler: Callable[[], ControlleeSpec] | None = None
     append_only: tuple[str, ...] = ()  # The scheduler only appends to the files of these names.
 
 
 class Daemon:
-    """Create it inside a running event loop, by `open`."""
+    """A Daemon is one replication daemon with all its parts: the policy, the store, the connections
+    and the watchers.
+
+    Create it with `open`, inside a running event loop.
+    """
 
     @classmethod
     async def open(cls, prepared: Prepared, process: MemberDeps) -> "Daemon":
-        """Raises StoreError."""
+        """Open the store of versions, and return a daemon that is not started yet. Raise StoreError
+        if the store cannot be opened.
+        """
         worker = Worker()
         arguments = options_of(prepared.config, process.append_only)
         store = await worker.do(lambda: Store.open(*arguments))
@@ -327,6 +356,9 @@ class Daemon:
         self._pulse_at = asyncio.get_running_loop().time()
 
     def _compare(self, answer: Callable[[], None]) -> None:
+        """Compare all files with their last version before a planned stop, so that the last
+        snapshot is quick. Call `answer` when that is done.
+        """
         loop = asyncio.get_running_loop()
 
         def compare() -> None:
@@ -425,7 +457,9 @@ class Daemon:
     # --- Start and stop ---
 
     async def start(self) -> None:
-        """Listen on the ports and boot the policy. Raises PortError, StoreError."""
+        """Listen on the port and the socket, begin to watch the files, and start the policy. Raise
+        PortError or StoreError if that fails.
+        """
         prepared = self._prepared
         found = found_on_disk(self.store, self.note_file)
         self.setup.start()
@@ -454,7 +488,9 @@ class Daemon:
         self._systemd.ready("replicating")
 
     async def run(self) -> int:
-        """Run until `stop_soon` and return the exit code. Raises the error of any failed task."""
+        """Run the daemon's background tasks until `stop_soon` is called, and return the exit code.
+        If a task fails, raise its error.
+        """
         catch_up = self.catch_up_task.run(scans_all=not self.driver.rules.compares_in_background)
         own = self.trigger.run(), catch_up, self.comparison.run(), self.setup.run(), self._pulse()
         ending = tls.watch_expiry(self._prepared.tls, self.log.warning)
@@ -467,7 +503,7 @@ class Daemon:
                 {self.ended, *lasting}, return_when=asyncio.FIRST_COMPLETED
             )
             for task in done & lasting:
-                task.result()  # Raises the task's error.
+                task.result()  # This raises the task's error, if it has one.
                 lasting.discard(task)
         return self.ended.result()
 
@@ -476,7 +512,9 @@ class Daemon:
             self.ended.set_result(code)
 
     async def stop(self) -> None:
-        """End all streams and tasks. The disk needs no cleanup: it is always consistent."""
+        """Close all streams and stop all tasks. The disk needs no cleanup, because it is always
+        consistent.
+        """
         self.peers.close()
         self.state_view.close()
         self.local.close()
@@ -534,10 +572,12 @@ class Daemon:
         self.metrics.refused(because)
 
     def _follow(self, agreed: Members) -> None:
-        """HAD names the members that the pool has agreed on."""
+        """Switch to the list of head nodes that the pool has agreed on, which HAD has just sent.
+        That list overrides the configuration file.
+        """
         old, term_offsets = self.driver.rules, agreed.term_offsets
         members = tuple([Name(daemon.name) for daemon in agreed.daemons])
-        if old.me not in members:  # This one was removed: it has no peers.
+        if old.me not in members:  # This head node was removed from the pool, so it has no peers.
             members, term_offsets = (old.me,), (old.term_offset,)
         self.book.move([daemon for daemon in agreed.daemons if daemon.name != old.me])
         self.peers.follow(members)
@@ -596,7 +636,9 @@ class Daemon:
     # --- A reload: runtime.reload.Reloadable ---
 
     def reload(self, operator: str) -> None:
-        """Start a reload; it logs its own result."""
+        """Begin to read the configuration again, in the background. The result is written to the
+        log.
+        """
         self._reloads.ask(operator)
 
     def reloading(self) -> None:
@@ -608,12 +650,15 @@ class Daemon:
         self._systemd.ready("replicating")
 
     def adopt(self, found: FoundFiles, outcome: Outcome) -> Outcome:
+        """Put a reloaded configuration into force. Return the outcome, with a warning for each
+        change that needs a restart.
+        """
         config = found.merged
         if found.pair is not None and self._prepared.tls is not None:
             self._prepared.tls.renew(found.pair)
         self.log.reopen(found.log, debug=config.log.debug)
         self.config = config
-        rules = self.driver.rules  # HAD may have named other members than the file.
+        rules = self.driver.rules  # HAD may have sent other head nodes than the file lists.
         self.driver.rules = replace(
             rules_of(config), members=rules.members, term_offsets=rules.term_offsets
         )
@@ -629,7 +674,9 @@ class Daemon:
     # --- HTTP ---
 
     def _serve_http(self) -> None:
-        """Raises PortError."""
+        """Start the HTTP server at REPLICATION_HTTP_ADDRESS, if that is set. Raise PortError if the
+        address cannot be used.
+        """
         address = self.spec.http_address
         if address is None:
             return

@@ -1,4 +1,6 @@
-"""Feeds events to the policy and carries out its effects, above all the work on files."""
+"""This file feeds events to the replication policy and carries out the effects that the policy
+returns, above all the work on files.
+"""
 
 import asyncio
 import contextlib
@@ -63,11 +65,14 @@ from hadelect.runtime.clock import boottime_ms
 #
 # Nothing else touches the policy's state.
 #
-# Events are taken in the order they came; effects are carried out before the next event.
+# Events are handled in the order in which they came. The effects of one event are carried out
+# before the next event is handled.
 
 
 class Core(Protocol):
-    """The policy, or a smaller one in a test."""
+    """Core is the interface of the replication policy. The module core/replication/policy.py
+    implements it, and tests may use a simpler policy.
+    """
 
     def boot(self, rules: ReplicationRules, found: Found, now: Millis, /) -> Decided: ...
     def step(
@@ -79,7 +84,9 @@ class Core(Protocol):
 
 @frozen_struct
 class World:
-    """Everything the effects touch."""
+    """World holds the parts of the daemon through which the driver carries out the policy's
+    effects.
+    """
 
     files: "FileWork"
     peers: Peers
@@ -91,7 +98,11 @@ class World:
 
 
 class Driver:
-    """Implements ReplicationEffectHandler. Create it inside a running event loop."""
+    """A Driver holds the policy's state, feeds events to the policy one at a time, and carries out
+    the resulting effects.
+
+    It implements ReplicationEffectHandler. Create it inside a running event loop.
+    """
 
     def __init__(
         self,
@@ -99,7 +110,9 @@ class Driver:
         core: Core,
         crashed: Callable[[], None],
     ) -> None:
-        """`crashed` is called when a step or an effect raised: the end of this process."""
+        """Create a driver whose policy is not started yet. `crashed` is called if a step or an
+        effect raises an exception, and must end the process.
+        """
         self.rules = rules
         self._core = core
         self._crashed = crashed
@@ -115,7 +128,9 @@ class Driver:
 
     @property
     def replica(self) -> Replica:
-        """The last report, with the current lag. Thread-safe."""
+        """Return the policy's last report about the local copy, with the lag brought up to date.
+        Any thread may call this.
+        """
         if self._state is None:
             return self._reported
         return replace(
@@ -125,7 +140,9 @@ class Driver:
     # --- Events ---
 
     def boot(self, world: World, found: Found) -> None:
-        """Boot the policy, then handle the events that came before."""
+        """Start the policy from what was found on disk. Then handle the events that were submitted
+        before the start.
+        """
         self._world = world
         with self._guard():
             self._busy = True
@@ -136,13 +153,17 @@ class Driver:
         self._drain()
 
     def submit(self, event: Event) -> None:
-        """Handle an event now, or right after the step that is running."""
+        """Pass an event to the policy. If a step is running or the policy is not started yet, queue
+        the event until the policy is free.
+        """
         self._inbox.append(event)
         if not self._busy and self._world is not None:
             self._drain()
 
     async def ask(self, command: Callable[[int], Accept | AskRestore]) -> effects.Answer:
-        """An operator's command; returns when the policy has answered it."""
+        """Pass an operator's command to the policy, wait for the answer, and return it. `command`
+        builds the event from a new id.
+        """
         number = self._next_command
         self._next_command += 1
         answer: asyncio.Future[effects.Answer] = self._loop.create_future()
@@ -238,31 +259,42 @@ class Driver:
 
 # --- REPLICATION_SNAPSHOT_COMMAND: the scheduler writes out its state before a snapshot ---
 #
-# It runs only while the scheduler may run, and for at most COMMAND_TIMEOUT; then its process
-# group is killed. Any exit code but 0 postpones the snapshot, while the scheduler may run.
+# The command runs only while the scheduler may run, and for at most COMMAND_TIMEOUT. Then its
+# process group is killed. While the scheduler may run, any exit code but 0 postpones the snapshot.
 
-COMMAND_TIMEOUT = 60.0  # Seconds.
-POLL_SECONDS = 0.1  # Seconds between two checks whether the scheduler may still run.
-KILL_LIMIT = 5.0  # Seconds to wait for a killed command.
-MAX_OUTPUT = 300  # Characters of its output that are reported.
+COMMAND_TIMEOUT = 60.0  # This is in seconds.
+POLL_SECONDS = 0.1  # This often we check whether the scheduler may still run.
+KILL_LIMIT = 5.0  # We wait this many seconds for a killed command.
+MAX_OUTPUT = 300  # At most this many characters of the command's output are reported.
 
 
 class CommandFailed(Exception):
-    """The command did not exit with 0."""
+    """CommandFailed is raised if REPLICATION_SNAPSHOT_COMMAND cannot be run, takes too long, or
+    exits with another code than 0.
+    """
 
 
 class SnapshotCommand:
+    """A SnapshotCommand runs REPLICATION_SNAPSHOT_COMMAND, which makes the scheduler write out its
+    state before a snapshot.
+    """
+
     def __init__(self, argv: Callable[[], Sequence[str]], wanted: Callable[[], bool]) -> None:
-        """`wanted`: whether the scheduler may run; otherwise the command has no purpose."""
+        """Store two callbacks. `argv` returns the configured command. `wanted` returns whether the
+        scheduler may be running, because otherwise the command has no purpose.
+        """
         self._argv = argv
         self._wanted = wanted
 
     async def run(self, term: Term) -> None:
-        """Raises CommandFailed."""
+        """Run REPLICATION_SNAPSHOT_COMMAND, if it is set and the scheduler may be running. Raise
+        CommandFailed if the command fails.
+        """
         argv = self._argv()
         if not argv or not self._wanted():
             return
-        with TemporaryFile() as output:  # No pipe: a leftover process could keep that open.
+        # A pipe would not do, because a leftover process could keep it open.
+        with TemporaryFile() as output:
             await self._run(argv, term, output)
 
     async def _run(self, argv: Sequence[str], term: Term, output: IO[bytes]) -> None:
@@ -286,7 +318,8 @@ class SnapshotCommand:
         except TimeoutError:
             raise CommandFailed(f"{name} did not end within {COMMAND_TIMEOUT:g} s") from None
         finally:
-            with contextlib.suppress(ProcessLookupError, PermissionError):  # Such as sudo's.
+            # We may lack the permission to kill a process, for example one that sudo has started.
+            with contextlib.suppress(ProcessLookupError, PermissionError):
                 os.killpg(process.pid, signal.SIGKILL)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(KILL_LIMIT):
@@ -297,7 +330,9 @@ class SnapshotCommand:
             raise CommandFailed(f"{name} ended with {process.returncode}: {tail or 'no output'}")
 
     async def _wait_for(self, process: asyncio.subprocess.Process) -> None:
-        """Return early if the scheduler may no longer run: a stop must not wait for this."""
+        """Wait until the command exits. Return early if the scheduler has ended, because a planned
+        stop must not wait for the command.
+        """
         while self._wanted():
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(POLL_SECONDS):
@@ -307,13 +342,17 @@ class SnapshotCommand:
 
 # --- Between two pieces of work: the shadow catches up with the live files ---
 #
-# In short pieces, so that other work on the store waits for one of them at most.
+# This is done in short pieces, so that other work on the store waits for at most one piece.
 
-SURVEY_SECONDS = 300.0  # Between two scans of the whole shadow.
-IDLE_SECONDS = 0.5  # Without work: a long scan will hardly delay any.
+SURVEY_SECONDS = 300.0  # This is the time between two scans of the whole shadow.
+IDLE_SECONDS = 0.5  # After this long without work, a long scan is unlikely to delay other work.
 
 
 class CatchUpTask:
+    """A CatchUpTask brings the second copy of the state (the shadow) up to date with the
+    scheduler's files, between other work.
+    """
+
     def __init__(self, store: Store, worker: Worker, warn: Callable[[str], None]) -> None:
         self._store = store
         self._worker = worker
@@ -321,11 +360,17 @@ class CatchUpTask:
         self._wanted = asyncio.Event()
 
     def wake(self) -> None:
-        """Call after any work on the files."""
+        """Tell the task that the second copy of the state may be out of date. Call this after any
+        work on the files.
+        """
         self._wanted.set()
 
     async def run(self, *, scans_all: bool) -> None:
-        """Never returns. Without `scans_all`, the periodic comparison covers the shadow."""
+        """Keep the second copy of the state up to date, until this task is cancelled.
+
+        With `scans_all`, also scan all of the second copy every SURVEY_SECONDS. That is not needed
+        if the periodic comparison runs in the background, because it covers the second copy.
+        """
         survey_at = time.monotonic() + SURVEY_SECONDS
         while True:
             self._wanted.clear()
@@ -343,7 +388,9 @@ class CatchUpTask:
         return self._wanted.is_set()
 
     async def _try(self, piece: Callable[[], bool | None]) -> None:
-        """Repeat it while it returns True."""
+        """Call `piece` in the store's thread again and again, for as long as it returns True. If it
+        fails, log a warning.
+        """
         try:
             with store_errors("the shadow of STATE_FILE"):
                 while await self._worker.do(piece):
@@ -376,7 +423,9 @@ FAILURES: tuple[tuple[type[Exception], Failure], ...] = (
 
 @frozen_struct
 class FileTools:
-    """The dependencies of FileWork."""
+    """FileTools holds the parts of the daemon that are needed to scan, snapshot, fetch, install and
+    restore the scheduler's files.
+    """
 
     store: Store
     worker: Worker
@@ -384,13 +433,17 @@ class FileTools:
     downloads: Downloads
     command: SnapshotCommand
     metrics: Metrics
-    done: Callable[[], None]  # Called after each piece of work.
+    done: Callable[[], None]  # `done` is called after each piece of work.
     warn: Callable[[str], None]
     restart: Callable[[], None]  # Only a new process recovers from ParentReplacedError.
 
 
 class FileWork:
-    """Create it inside a running event loop."""
+    """FileWork carries out the work on files that the policy asks for, and submits each result to
+    the policy as an event.
+
+    Create it inside a running event loop.
+    """
 
     def __init__(
         self, tools: FileTools, submit: Callable[[Event], None], crashed: Callable[[], None]
@@ -409,12 +462,21 @@ class FileWork:
         self._running[effect.id] = task
 
     def cancel(self, effect: effects.Cancel) -> None:
-        """Cancel a transfer, but after its first step: an unstarted task would not answer."""
+        """Cancel the running transfer that has this id.
+
+        The cancellation is delayed until the task has begun, because a task that is cancelled
+        before it begins would never answer the policy.
+        """
         if task := self._running.get(effect.id):
             asyncio.get_running_loop().call_soon(task.cancel)
 
     def persist(self, record: Provenance) -> None:
-        """The store's thread does one thing after the other, so no later work overtakes this."""
+        """Begin to write the provenance (who last wrote the scheduler's files) to disk, without
+        waiting for the write.
+
+        The store's thread does its work in order, so no later work on the files overtakes this
+        write.
+        """
         tools, loop = self._tools, asyncio.get_running_loop()
 
         def write() -> None:
@@ -426,7 +488,11 @@ class FileWork:
         tools.worker.begin(write)
 
     def waive(self) -> None:
-        """Blocks, because the start is allowed right afterwards."""
+        """Allow the next start of the scheduler although the state files are missing.
+
+        This blocks until the permission is written, because HAD is allowed to start right
+        afterwards.
+        """
         try:
             self._tools.store.expected_files.waive()
         except OSError as error:
@@ -463,7 +529,11 @@ class FileWork:
             self._tools.metrics.worked(work, result, seconds)
 
     async def _whole_version(self) -> Version | None:
-        """Return the version to restore if the held one lacks what a deletion took first."""
+        """Return the last version from before the state was deleted, and make a saved copy of it.
+
+        This is needed if the newest version was taken in the middle of the deletion. Return None if
+        it was not, or if the store fails.
+        """
         try:
             return await self._tools.worker.do(self._tools.store.after_deletion)
         except StoreError as error:
@@ -544,7 +614,7 @@ class FileWork:
             await self._tools.downloads.fetch(effect.source, effect.lineage)
         except asyncio.CancelledError:
             if self._tools.store.received != effect.lineage:
-                raise  # Otherwise it was already complete.
+                raise  # A fetch that was already complete is answered as a success.
         finally:
             ticker.cancel()
             self._report_rot()
@@ -604,13 +674,19 @@ class FileWork:
             )
 
     def _show_not_copied(self, texts: tuple[str, ...]) -> None:
-        """A failover would lose these entries, whatever the lag says."""
+        """Show warnings in `hadelect status` about the files that the last snapshot could not read.
+        An empty `texts` ends the warnings.
+
+        A failover would lose these files, whatever the lag says.
+        """
         if texts != self._not_copied:
             self._not_copied = texts
             self._submit(Warned("files", texts))
 
     def _warn(self, warnings: tuple[str, ...]) -> None:
-        """Warn once of each socket or device that is not replicated."""
+        """Log those of the store's warnings that are new, such as one about a socket or device that
+        is not replicated.
+        """
         for text in warnings:
             if text not in self._warnings:
                 self._tools.warn(text)

@@ -1,9 +1,12 @@
-"""The connection with the HAD of this member: one stream over the Unix socket, opened by HAD.
+"""This file handles the connection with the HAD on the same machine. That is one stream over the
+Unix socket, which HAD opens.
 
-1. HAD gets a message at least every second; after three without one it counts us as dead.
-2. A new stream replaces the old one: HAD was restarted.
-3. The last report is repeated on every new stream; answers go to the stream that asked.
-4. Messages for operators wait until a HAD is connected.
+1. HAD gets a message at least every second. After three seconds without a message, HAD treats this
+   daemon as dead.
+2. A new stream replaces the old one, because it means that HAD was restarted.
+3. The last report about the copy is repeated on every new stream. An answer goes only to the stream
+   that asked.
+4. Messages for operators are stored until a HAD is connected.
 """
 
 import asyncio
@@ -34,13 +37,17 @@ from hadelect.runtime.net.wire import (
     text,
 )
 
-HEARTBEAT_SECONDS = 0.8  # The longest time between two messages to HAD.
+HEARTBEAT_SECONDS = 0.8  # This is the longest time between two messages to HAD.
 LAST_WRITE_SECONDS = 0.3
-MAX_WAITING = 200  # With more unread messages, HAD's stream is ended.
+MAX_WAITING = 200  # If more messages than this wait to be sent, the stream is ended.
 
 
 class LocalHad:
-    """Create it inside a running event loop."""
+    """LocalHad is the replication daemon's end of the connection with the HAD on the same machine.
+
+    It turns HAD's messages into events for the policy, and sends reports and answers back. Create
+    it inside a running event loop.
+    """
 
     def __init__(
         self,
@@ -69,7 +76,9 @@ class LocalHad:
 
     @property
     def controllee_may_run(self) -> bool:
-        """It was started under this leadership, and HAD has not reported its end."""
+        """Return whether the scheduler may be running here: this head node leads, has started the
+        scheduler, and HAD has not yet asked to copy its last writes.
+        """
         return self.update.leads and self.update.started and not self._flushing
 
     # --- Messages to HAD ---
@@ -87,7 +96,9 @@ class LocalHad:
             self._send(pb.ToHad(failed=pb.Failed(id=effect.id, because=because)))
 
     def tell(self, because: str, *, warning: bool) -> None:
-        """Send a line for HAD's log and history, now or when a HAD connects."""
+        """Send HAD a message for its log and history. If no HAD is connected, store the message
+        until one connects.
+        """
         if self._current is None:
             self._unsent.keep(because, warning=warning)
         self._send(pb.ToHad(said=pb.Said(because=because[:MAX_WORDS], warning=warning)))
@@ -103,7 +114,12 @@ class LocalHad:
     # --- The stream ---
 
     async def follow(self, _requests: Any, context: Any) -> None:
-        """The Follow call; its messages are bytes."""
+        """Serve HAD's gRPC call Follow until the stream ends. The new stream replaces an earlier
+        one.
+
+        The call is refused unless it comes over the Unix socket. Its messages arrive as bytes, and
+        are parsed here.
+        """
         if not str(context.peer()).startswith("unix:"):
             await context.abort(grpc.StatusCode.PERMISSION_DENIED, "by the Unix socket only")
         stream = HadStream(context, self._counts)
@@ -127,12 +143,18 @@ class LocalHad:
                 self._on_disconnect()
 
     def _on_disconnect(self) -> None:
-        """A new stream may be another HAD's, which numbers its requests from 1 again."""
+        """Forget what HAD has said, and tell the policy that HAD is gone.
+
+        The policy then drops HAD's open requests. The next stream may come from a restarted HAD,
+        which numbers its requests from 1 again.
+        """
         self.update, self._flushing = LeaderUpdate(None), False
         self._submit(HadGone())
 
     def _on_message(self, stream: "HadStream", data: bytes) -> None:
-        """Raises ProtocolError."""
+        """Parse one message of HAD and act on it. Raise ProtocolError if it is malformed, or is
+        meant for another pool, member or protocol version.
+        """
         message = parsed(pb.FromHad, data)
         if message.protocol != PROTOCOL:
             raise ProtocolError(f"protocol {message.protocol}, we speak {PROTOCOL}: restart both")
@@ -150,7 +172,7 @@ class LocalHad:
             self.compare(partial(stream.send, done))
         event = event_of(message)
         if event is None:
-            return  # Not for the policy, or a message of a later release.
+            return  # The message is not for the policy, or comes from a later release.
         if isinstance(event, LeaderUpdate):
             self.update = event
             self._flushing = self._flushing and event.leads
@@ -160,7 +182,11 @@ class LocalHad:
 
 
 def event_of(message: pb.FromHad) -> Event | None:
-    """None if the message is unknown or no event. Raises ProtocolError."""
+    """Return the policy's event for a message of HAD, or None if the message is unknown or is not
+    meant for the policy.
+
+    Raise ProtocolError if a field is invalid.
+    """
 
     def number(value: int, what: str) -> int:
         return bounded(value, what, MAX_NUMBER)
@@ -185,7 +211,9 @@ def event_of(message: pb.FromHad) -> Event | None:
 
 
 def take_leader_update(told: pb.Told) -> LeaderUpdate:
-    """Raises ProtocolError."""
+    """Convert HAD's protobuf message about who leads into the policy's event. Raise ProtocolError
+    if a field is invalid.
+    """
     return LeaderUpdate(
         Name(text(told.leader, "leader")) if told.leader else None,
         Term(bounded(told.term, "term", MAX_NUMBER)),
@@ -202,7 +230,9 @@ def take_leader_update(told: pb.Told) -> LeaderUpdate:
 
 
 class HadStream:
-    """One stream of HAD's."""
+    """A HadStream is one open gRPC stream to the local HAD. It queues outgoing messages, and sends
+    the daemon's counters as a heartbeat.
+    """
 
     def __init__(self, stream: Any, counts: Callable[[], pb.Counts]) -> None:
         self._stream = stream
@@ -213,7 +243,9 @@ class HadStream:
         self._ended = asyncio.Event()
 
     def report(self, replica: Replica) -> None:
-        """A newer one replaces one that still waits."""
+        """Queue a report about the local copy for HAD. It replaces an earlier report that has not
+        been sent yet.
+        """
         self._replica = replica
         self._wanted.set()
 
@@ -227,7 +259,9 @@ class HadStream:
         self._ended.set()
 
     async def run(self, take: Callable[[bytes], None]) -> None:
-        """Read and write until either side ends the stream. Raises ProtocolError."""
+        """Pass each incoming message to `take`, and send the queued messages, until either side
+        ends the stream. A ProtocolError of `take` is passed on.
+        """
         loop = asyncio.get_running_loop()
         ended = loop.create_task(self._ended.wait())
         reader = loop.create_task(self._read_all(take))
@@ -235,7 +269,9 @@ class HadStream:
         tasks = (ended, reader, writer)
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        finally:  # Let a write finish: after a cancelled one, the call's status cannot be sent.
+        finally:
+            # Let a running write finish. After a cancelled write, gRPC cannot send the status of
+            # the call.
             self._ended.set()
             self._wanted.set()
             await asyncio.wait((writer,), timeout=LAST_WRITE_SECONDS)
@@ -260,7 +296,8 @@ class HadStream:
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(HEARTBEAT_SECONDS):
                     await self._wanted.wait()
-            if loop.time() >= counts_at:  # Even if other messages keep the stream busy.
+            # The counters are sent even if other messages keep the stream busy.
+            if loop.time() >= counts_at:
                 counts_at = loop.time() + HEARTBEAT_SECONDS
                 await self._write(pb.ToHad(counts=self._counts()))
             self._wanted.clear()

@@ -1,6 +1,8 @@
-"""Looks at the disks every few seconds, also while the state does not change.
+"""This file checks the free room on the disks every few seconds, even while the state does not
+change.
 
-Anybody may fill a disk, or delete our directory in order to make room.
+Any program may fill a disk at any time, and an administrator may delete the store's directory to
+make room.
 """
 
 import asyncio
@@ -20,8 +22,8 @@ class RoomDeps:
     store: Store
     worker: Worker
     submit: Callable[[Event], None]
-    warn: Callable[[str], None]  # Writes to the log.
-    deleted: Callable[[], None]  # Called when versions or saved copies are gone.
+    warn: Callable[[str], None]  # `warn` writes to the log.
+    deleted: Callable[[], None]  # `deleted` is called after versions or saved copies were deleted.
     restart: Callable[[], None]
 
 
@@ -29,10 +31,14 @@ class RoomWatch:
     def __init__(self, deps: RoomDeps) -> None:
         self._deps = deps
         self._warnings: tuple[str, ...] = ()
-        self._has_told_of_versions = False  # The log says it once for each shortage.
+        # The log mentions dropped versions only once for each shortage of room.
+        self._has_told_of_versions = False
 
     async def run(self) -> None:
-        """Returns only when the daemon must restart."""
+        """Check the free room every few seconds, free some if it is short, and report warnings.
+
+        Return only if the daemon must restart, because somebody has deleted a part of the store.
+        """
         deps = self._deps
         while True:
             await asyncio.sleep(CHECK_SECONDS)

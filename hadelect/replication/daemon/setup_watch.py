@@ -1,7 +1,10 @@
-"""Watches for set-ups that cannot work: warns of them, and keeps the store from doing harm.
+"""This file watches for set-ups in which replication cannot work. It warns of them, and stops the
+store from doing harm.
 
-A warning goes when its cause does. None of them keeps the daemon or a scheduler from starting.
-A member whose scheduler would not start on the state takes no part in a planned move.
+Examples are a directory that two head nodes share, and a mount below STATE_FILE. A warning ends
+when its cause is removed. No warning prevents the start of the daemon or of a scheduler. But if the
+scheduler is not configured to use STATE_FILE, a planned move from or to this head node needs
+--force.
 """
 
 import asyncio
@@ -30,15 +33,17 @@ from hadelect.runtime.threads import NoThreadError, in_a_daemon_thread
 from hadelect.schedulers.state_faults import crowded_state, scheduler_faults
 from hadelect.schedulers.table import program_of
 
-CHECK_SECONDS = 10.0  # Between two checks of paths and accounts.
-SCHEDULER_SECONDS = 9.0  # Between two looks at the scheduler's configuration.
-PROGRAM_SECONDS = 60.0  # The same, if each look runs a program.
+CHECK_SECONDS = 10.0  # This is the time between two checks of paths and accounts.
+SCHEDULER_SECONDS = 9.0  # This is the time between two checks of the scheduler's configuration.
+PROGRAM_SECONDS = 60.0  # This replaces SCHEDULER_SECONDS if each check has to run a program.
 
 
 @frozen_struct
 class SetupDeps:
-    config: Callable[[], Config]  # The one in force.
-    read_scheduler: Callable[[], ControlleeSpec]  # It reads files, and may raise ConfigError.
+    config: Callable[[], Config]  # `config` returns the configuration in force.
+    # `read_scheduler` reads the scheduler's settings from the files again, and may raise
+    # ConfigError.
+    read_scheduler: Callable[[], ControlleeSpec]
     peers: Callable[[], tuple[Name, ...]]
     leads: Callable[[], bool]
     submit: Callable[[Event], None]
@@ -46,7 +51,11 @@ class SetupDeps:
 
 
 class SetupWatch:
-    """Implements peers.SetupCheck. Create it inside a running event loop."""
+    """A SetupWatch checks regularly that paths, accounts and the scheduler's configuration allow
+    replication, and warns if they do not.
+
+    It implements peers.SetupCheck. Create it inside a running event loop.
+    """
 
     def __init__(self, deps: SetupDeps) -> None:
         config = deps.config()
@@ -56,19 +65,27 @@ class SetupWatch:
         self._comparison = FileComparison(Name(config.me.name), self._roots)
         self._members = SharingMembers(config.state_dir, deps.warn)
         self._sharing: tuple[Name, ...] = ()
-        self._uncompared: dict[Name, bool] = {}  # Whether the log has said so.
+        # `_uncompared` has the peers that could not be tested for shared files, and says for each
+        # whether that has been logged.
+        self._uncompared: dict[Name, bool] = {}
         self._warned: dict[str, tuple[str, ...]] = {}
         self._paths_due, self._scheduler_due = asyncio.Event(), asyncio.Event()
         self._peer_accounts: dict[Name, tuple[Account, ...]] = {}
-        self.accounts: tuple[Account, ...] = ()  # Ours, for the peers.
+        self.accounts: tuple[Account, ...] = ()  # `accounts` has our own accounts, for the peers.
 
     def start(self) -> None:
-        """Call before any peer is up. Raises NewerError."""
+        """Read from disk which head nodes are known to share our files, and tell the policy. Call
+        this before any peer connects.
+
+        Raise NewerError if a later release has written that file.
+        """
         self._members.read()
         self._tell_sharing()
 
     def check_again(self) -> None:
-        """The configuration or the members have changed."""
+        """Repeat all checks of the set-up at once. Call this after the configuration or the list of
+        head nodes has changed.
+        """
         self._tell_sharing()
         self._paths_due.set()
         self._scheduler_due.set()
@@ -80,7 +97,12 @@ class SetupWatch:
     # --- For the store, in its thread ---
 
     def obstacle(self, replaces: bool) -> str:
-        """Why the store must not write now; "" = it may. See Store.obstacle."""
+        """Return why a faulty set-up makes it unsafe for the store to write now, or "" if the store
+        may write.
+
+        `replaces` means that the store is about to replace the scheduler's files, rather than take
+        a version of them.
+        """
         found: Iterable[str] = state_faults.mounts_in_shadows(self._roots)
         if replaces:
             shared = () if self._deps.leads() else self._sharing_faults()
@@ -100,7 +122,12 @@ class SetupWatch:
             self._paths_due.set()
 
     async def _log_uncompared(self) -> None:
-        """Only for the log: a directory on a file server may well be this member's own."""
+        """Log a warning if STATE_FILE may be on a file server, and it could not be tested whether a
+        peer uses the same files.
+
+        The warning does not appear in `hadelect status`, because a directory on a file server may
+        well belong to this head node alone.
+        """
         for peer in [peer for peer, logged in self._uncompared.items() if not logged]:
             for root in await in_a_daemon_thread("setup", lambda: _not_local(self._roots)):
                 self._deps.warn(
@@ -134,7 +161,9 @@ class SetupWatch:
             self._paths_due.set()
 
     async def run(self) -> None:
-        """Never returns."""
+        """Repeat the checks of the paths, the accounts and the scheduler's configuration, until
+        this task is cancelled.
+        """
         is_costly = program_of(self._deps.config().controllee).asks_a_tool
         seconds = PROGRAM_SECONDS if is_costly else SCHEDULER_SECONDS
         await asyncio.gather(
@@ -156,7 +185,12 @@ class SetupWatch:
         await self._log_uncompared()
 
     async def _check_scheduler(self) -> None:
-        """The files are read anew, because HAD may have reloaded them without this daemon."""
+        """Check that the scheduler is configured to keep its state in STATE_FILE, and that no other
+        programs keep their files there. Update the warnings.
+
+        The configuration files are read again, because HAD may have reloaded them without this
+        daemon.
+        """
 
         def check() -> tuple[tuple[str, ...], tuple[str, ...]]:
             try:

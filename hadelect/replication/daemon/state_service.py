@@ -1,4 +1,6 @@
-"""The State service behind `hadelect state`, on the Unix socket only."""
+"""This file implements the gRPC service State, which serves the `hadelect state` commands. It
+accepts calls only over the Unix socket.
+"""
 
 import asyncio
 import contextlib
@@ -39,13 +41,15 @@ from hadelect.runtime.net.wire import put_replica, put_version
 @frozen_struct
 class PeerView:
     name: Name
-    trouble: str  # "": connected.
+    trouble: str  # `trouble` says why the peer is not connected. It is "" if the peer is connected.
     advert: Advert | None
 
 
 @frozen_struct
 class StateSources:
-    """The sources of the view."""
+    """StateSources holds the parts of the daemon from which `hadelect state` gets its information,
+    and on which its commands act.
+    """
 
     pool: str
     me: Name
@@ -56,14 +60,18 @@ class StateSources:
     downloads: Downloads
     replica: Callable[[], Replica]
     peers: Callable[[], Sequence[PeerView]]
-    # Takes all warnings about the store, when they change.
+    # `alarm` is called with all warnings about the store whenever they change.
     alarm: Callable[[tuple[str, ...]], None]
     finder: CopyFinder
     state_dir: Path
 
 
 class StateView:
-    """Create it inside a running event loop."""
+    """A StateView caches the list of versions and saved copies, and builds the reply to `hadelect
+    state list` from it.
+
+    Create it inside a running event loop.
+    """
 
     def __init__(self, sources: StateSources) -> None:
         self._sources = sources
@@ -77,7 +85,7 @@ class StateView:
         self._changed = asyncio.Event()
 
     def refresh(self) -> None:
-        """Read the store again, in the background."""
+        """Begin to read the versions and saved copies from the store again, in the background."""
         if self._closed:
             return
         self._again = True
@@ -85,12 +93,13 @@ class StateView:
             self._reading = asyncio.get_running_loop().create_task(self._read_store())
 
     def close(self) -> None:
-        """Stop reading the store."""
+        """Cancel the background reading of the store, and ignore all later requests to refresh."""
         self._closed = True
         if self._reading is not None:
             self._reading.cancel()
 
     async def refreshed(self) -> None:
+        """Read the versions and saved copies from the store again, and wait until that is done."""
         self.refresh()
         assert self._reading is not None
         await asyncio.shield(self._reading)
@@ -115,7 +124,12 @@ class StateView:
         self.touch()
 
     def raise_alarms(self) -> None:
-        """Their advice depends on who leads and who is in reach, so call this every second."""
+        """Build the warnings about saved copies with an alarm and about a replaced directory, and
+        report them if they have changed.
+
+        Call this every second, because their advice depends on who leads and on which head nodes
+        are reachable.
+        """
         sources = self._sources
         alarms = [self._warning_of(copy) for copy in self.asides if copy.alarms]
         if sources.store.provenance_file.is_away_from_home:
@@ -125,7 +139,11 @@ class StateView:
             sources.alarm(self._alarms)
 
     def _warning_of(self, copy: SavedCopy) -> str:
-        """A version is the same on all members. For other files, the command names their owner."""
+        """Return the warning about a saved copy that has an alarm, with the advice that fits now.
+
+        A saved version is the same on all head nodes. Other saved files are not, so for them the
+        advised restore command says which head node has the copy.
+        """
         me, alone = self._sources.me, not self._sources.peers()
         restore = restore_command(copy.name, "" if copy.digest or alone else me)
         forget = f"`{HADELECT} state forget {copy.name}` on {me} deletes it and ends this warning"
@@ -147,7 +165,11 @@ class StateView:
         return copy.taken_at <= min(since)
 
     def newer_state_out_of_reach(self) -> str:
-        """Return in words what a restore here would give up unseen, or "" if there is nothing."""
+        """Return a sentence that says which unreachable head nodes may have a newer state than this
+        one. Return "" if there is no such risk.
+
+        A restore on this head node would override that newer state.
+        """
         sources = self._sources
         replica, update = sources.replica(), sources.local.update
         follows = update.leader is not None and not update.leads
@@ -158,12 +180,14 @@ class StateView:
         return f"{away} is out of reach, and may have a newer state than {here}"
 
     def touch(self) -> None:
-        """Wake the followers: the view has changed."""
+        """Wake all callers that wait in `change`, because the information in this view has
+        changed.
+        """
         changed, self._changed = self._changed, asyncio.Event()
         changed.set()
 
     async def change(self, seconds: float) -> None:
-        """Wait for the next change, at most `seconds`."""
+        """Wait until the information in this view changes, but at most for `seconds`."""
         try:
             async with asyncio.timeout(seconds):
                 await self._changed.wait()
@@ -213,6 +237,7 @@ def directory_warning(roots: Sequence[Path]) -> str:
 
 
 def put_kept(version: KeptVersion) -> pb.KeptVersion:
+    """Convert the description of a stored version into its protobuf message."""
     return pb.KeptVersion(
         version=put_version(version.lineage.version),
         taken_at=utc_text(version.taken_at),
@@ -223,6 +248,7 @@ def put_kept(version: KeptVersion) -> pb.KeptVersion:
 
 
 def put_aside(one: SavedCopy) -> pb.KeptAside:
+    """Convert the description of a saved copy into its protobuf message."""
     return pb.KeptAside(
         name=one.name,
         path=str(one.path),
@@ -250,9 +276,10 @@ def put_peer(view: PeerView) -> pb.PeerState:
 #
 # Anyone who may write to the socket may give commands. Each is logged with author and reason.
 
-FOLLOW_SECONDS = 1.0  # Between two replies to a follower, at the longest …
-REST_SECONDS = 0.2  # … and at the shortest.
-TOLD_SECONDS, TOLD_POLL_SECONDS = 5.0, 0.01  # Waiting for HAD's news that the scheduler has ended.
+FOLLOW_SECONDS = 1.0  # A follower gets a reply after this time without a change.
+REST_SECONDS = 0.2  # This is the shortest time between two replies to a follower.
+# A restore waits this long for HAD's news that the scheduler has ended, and checks this often.
+TOLD_SECONDS, TOLD_POLL_SECONDS = 5.0, 0.01
 PAGE_BYTES = 256 * 1024
 VERSION_NAME = re.compile(r"(\d{1,16})\.(\d{1,16})")
 
@@ -334,14 +361,22 @@ class StateService(StateServicer):
         return await self._restore(source, reason(request.reason, request.operator))
 
     async def _hear_of_stop(self) -> None:
-        """HAD's news comes over another connection than its request, and may arrive later."""
+        """Wait up to TOLD_SECONDS until HAD has reported that the scheduler has ended.
+
+        That report comes over another connection than HAD's request to restore, so it may arrive
+        later than the request.
+        """
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(TOLD_SECONDS):
                 while self._local.controllee_may_run and not self._local.update.stopped:  # noqa: ASYNC110 - LocalHad has no event for it.
                     await asyncio.sleep(TOLD_POLL_SECONDS)
 
     def adopt_if_ordered(self) -> None:
-        """Call this when the policy has just booted."""
+        """Begin to adopt the files on this head node as the pool's state, if `hadelect activate`
+        has left an order to do so.
+
+        Call this right after the policy has started.
+        """
         if take_adoption_order(self._state_dir):
             self._first_adoption = asyncio.create_task(self._restore(None, "cut-over"))
 
@@ -359,7 +394,8 @@ class StateService(StateServicer):
         newer_state = self._view.newer_state_out_of_reach()
         answer = await self._driver.ask(lambda number: AskRestore(number, source, because))
         if answer.ok:
-            with contextlib.suppress(OSError):  # Then `status` goes on saying it.
+            # If this fails, `status` goes on reporting an unfinished restore.
+            with contextlib.suppress(OSError):
                 await self._worker.do(lambda: unfinished_restore.remove(self._state_dir))
             await self.finder.release()
         await self._view.refreshed()
@@ -427,7 +463,9 @@ class StateService(StateServicer):
         return pb.OrderReply(ok=True, text=f"{request.aside} is deleted")
 
     async def _version(self, text: str) -> Version:
-        """Raises StoreError."""
+        """Return the stored version that `text` names as TERM.SEQUENCE. Raise StoreError if this
+        head node has no such version.
+        """
         place = VERSION_NAME.fullmatch(text)
         versions = await self._worker.do(self._store.versions)
         for kept in versions:
@@ -439,6 +477,9 @@ class StateService(StateServicer):
 
 
 def reason(text: str, operator: str) -> str:
+    """Return the reason for an operator's command, followed by the operator's name. Both are
+    shortened and made safe to print.
+    """
     why = printable(text[:1000].strip()) or "no reason given"
     return f"{why} ({printable(operator[:100]) or 'somebody'})"
 

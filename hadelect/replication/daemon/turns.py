@@ -1,12 +1,14 @@
-"""Keeps the replication daemon and HAD's stand-in for it (runtime/stand_in.py) apart.
+"""This file makes sure that the replication daemon and its stand-in do not run at the same time.
 
-Both need the same port, socket and store. Whichever comes second would find them in use, and the
-real daemon would then end with exit code 78 and stay down. So both take one lock first:
+The stand-in is a temporary replication daemon that HAD starts to copy the scheduler's last writes
+(runtime/stand_in.py). Both need the same port, socket and store. Whichever came second would find
+them in use, and the real daemon would then exit with code 78 and stay down. So both first take one
+lock:
 
 1. The real daemon has the lock only while it starts. If a stand-in runs, the daemon waits for it.
-2. The stand-in has the lock until it ends. It waits some seconds for a daemon that is stopping.
+2. The stand-in has the lock until it exits. It waits some seconds for a daemon that is stopping.
 
-A second real daemon is still refused, because the first one has given the lock back.
+A second real daemon is still refused, because the first one has released the lock.
 """
 
 import contextlib
@@ -18,15 +20,22 @@ from pathlib import Path
 
 from hadelect.supervisor.linux import die_with_parent
 
-TURN = "replication.turn"  # In HAD_STATE_DIR.
+TURN = "replication.turn"  # This lock file is in HAD_STATE_DIR.
 LOOK_SECONDS = 0.05
 
 
 class Turn:
-    """The lock. If its file cannot be made, the checks of the start say what is wrong."""
+    """A Turn is the file lock that keeps the replication daemon and HAD's temporary stand-in for it
+    from starting at the same time.
+
+    If the lock file cannot be created, no lock is taken. The daemon's later checks then report what
+    is wrong.
+    """
 
     def __init__(self, state_dir: Path, waits: Callable[[], None]) -> None:
-        """Take the lock. `waits` is called first if another process has it."""
+        """Take the lock, and block until it is free. If another process has the lock, call `waits`
+        before blocking.
+        """
         self._fd: int | None = None
         with contextlib.suppress(OSError):
             self._fd = os.open(state_dir / TURN, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -41,13 +50,17 @@ class Turn:
 
 
 def tie_to(had_pid: str) -> bool:
-    """Let the kernel kill this stand-in when its HAD ends. Return False if HAD is gone already."""
+    """Make the kernel kill this process when its parent, the HAD with this pid, exits. Return False
+    if that HAD has already exited.
+    """
     die_with_parent()
     return str(os.getppid()) == had_pid
 
 
 def is_released(store_lock: Path, within_seconds: float) -> bool:
-    """Wait until no replication daemon has the store open. Return False if one still has."""
+    """Wait up to `within_seconds` until no replication daemon has the store open. Return False if
+    one still has it open.
+    """
     deadline = time.monotonic() + within_seconds
     with contextlib.suppress(OSError), store_lock.open("rb") as file:
         while not _try_lock(file.fileno()):

@@ -1,11 +1,16 @@
-"""Watches whether the scheduler sees the same files at STATE_FILE as this daemon does.
+"""This file watches whether the scheduler sees the same files at STATE_FILE as this daemon does.
 
-1. A difference that is seen twice hinders planned moves. Once it has lasted longer than a rotation
-   of logs may take, it is a warning, too.
-2. Detached files are held open. What the scheduler has written to them becomes a saved copy when
-   the scheduler ends or lets go of them, or when this daemon stops.
-3. That copy is made before the store does anything else, and until then no version is taken over
-   what the scheduler has written to the second copy: that would destroy it.
+A file is detached if the scheduler still writes to it, although another file is at its path now.
+For example, `sed -i` detaches a file that the scheduler has open. Writes to a detached file are not
+replicated.
+
+1. If a difference is seen twice, a planned move needs --force. If the difference lasts longer than
+   a rotation of logs may take, it is also a warning.
+2. This daemon keeps detached files open. What the scheduler has written to them becomes a saved
+   copy when the scheduler ends or closes them, or when this daemon stops.
+3. That saved copy is made before the store does anything else. Until then, no version is taken if
+   the scheduler has written to the second copy of the state, because a new version would destroy
+   these writes.
 """
 
 import asyncio
@@ -35,30 +40,40 @@ from hadelect.runtime.threads import NoThreadError, in_a_daemon_thread
 
 @frozen_struct
 class Timing:
-    """All are seconds. Each difference is reported within 10 s."""
+    """Timing holds the intervals, in seconds, of the search for files that the scheduler writes to
+    but that are not replicated.
 
-    look: float = 1.0  # The time between two looks at a scheduler that runs.
-    confirm: float = 0.2  # What lasts no longer than this is a step of the scheduler's own.
-    warn: float = 8.0  # A detached file is a warning after this time.
-    keep: float = 2.0  # A file that was closed is kept so long: the scheduler may be ending.
-    mounts: float = 7.0  # The time between two searches for bind mounts that find none.
-    retry: float = 30.0  # The time between two attempts to save a copy.
+    With the defaults, each such file is reported within 10 s.
+    """
+
+    look: float = 1.0  # `look` is the time between two searches while this head node leads.
+    # A file that is detached for less than `confirm` is treated as a normal step of the scheduler.
+    confirm: float = 0.2
+    warn: float = 8.0  # A file that is detached for `warn` becomes a warning.
+    # A file that the scheduler has closed stays open here for `keep`, because the scheduler may be
+    # ending.
+    keep: float = 2.0
+    mounts: float = 7.0  # `mounts` is the time between two searches for bind mounts that find none.
+    retry: float = 30.0  # `retry` is the time between two attempts to save a copy.
 
 
 @frozen_struct
 class ViewDeps:
-    config: Callable[[], Config]  # The one in force.
+    config: Callable[[], Config]  # `config` returns the configuration in force.
     local: LocalHad
     store: Store
     worker: Worker
     submit: Callable[[Event], None]
     warn: Callable[[str], None]
-    saved: Callable[[], None]  # It is called after a copy was saved.
+    saved: Callable[[], None]  # `saved` is called after a saved copy was made.
 
 
 @dataclass(slots=True)
 class Sighting:
-    """A detached file, and when it was seen first and last, on the monotonic clock."""
+    """A Sighting records when a detached file was first and last seen, on the monotonic clock.
+
+    A file is detached if the scheduler still uses it, although another file is at its path now.
+    """
 
     file: Detached
     first: float
@@ -70,7 +85,11 @@ class Sighting:
 
 
 class ViewWatch:
-    """Create it inside a running event loop."""
+    """A ViewWatch finds files that the scheduler writes to but that are no longer at STATE_FILE. It
+    warns of them, and saves their content.
+
+    Create it inside a running event loop.
+    """
 
     def __init__(self, deps: ViewDeps) -> None:
         spec = deps.config().replication
@@ -82,15 +101,19 @@ class ViewWatch:
         self._due = asyncio.Event()
         self._search: DetachedFiles | None = None
         self._sightings: dict[Inode, Sighting] = {}
-        self._unsaved: list[Detached] = []  # They wait for room. The store's thread sets it.
+        # `_unsaved` has the files that could not be saved yet. Only the store's thread changes it.
+        self._unsaved: list[Detached] = []
         self._retry_at = math.inf
-        self._mounts: dict[Path, str] = {}  # The faults of the last search, by mount point.
+        # `_mounts` has the faults that the last search found, by mount point.
+        self._mounts: dict[Path, str] = {}
         self._mounts_at = -math.inf
         self._warned: dict[str, Warned] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def run(self) -> None:
-        """Never returns."""
+        """Search regularly for replaced files that the scheduler still uses, and for harmful bind
+        mounts, until this task is cancelled.
+        """
         while True:
             self._due.clear()
             with contextlib.suppress(NoThreadError):
@@ -109,13 +132,22 @@ class ViewWatch:
     # --- What HAD says, and the end of this daemon ---
 
     def on_had_event(self) -> None:
-        """Call this before the policy hears of it: the scheduler may have started or ended."""
+        """React to a message of HAD, which may mean that the scheduler has started or ended.
+
+        If the scheduler has ended, its writes to replaced files are saved. Call this before the
+        policy gets the message, so that they are saved before any other work on the store.
+        """
         self._end_run_if_over()
         if self._deps.local.update.leads:
             self._due.set()
 
     def before_stop(self, then: Callable[[], None]) -> None:
-        """The scheduler is about to be stopped. Call `then` once its detached files are held."""
+        """Find and open the replaced files that the scheduler still writes to, and then call
+        `then`.
+
+        Call this before the scheduler is stopped, because such a file may vanish when the scheduler
+        closes it.
+        """
 
         async def hold() -> None:
             with contextlib.suppress(NoThreadError):
@@ -130,7 +162,10 @@ class ViewWatch:
         task.add_done_callback(self._tasks.discard)
 
     async def close(self) -> None:
-        """Save what we hold: the scheduler may end before the next daemon has found it again."""
+        """Save what the scheduler has written to replaced files, because this daemon is stopping.
+
+        The scheduler may end before the next daemon has found these files again.
+        """
         for task in self._tasks:
             task.cancel()
         if self._save(self._lasting(self.timing.confirm)):
@@ -139,7 +174,11 @@ class ViewWatch:
     # --- Detached files ---
 
     async def look(self) -> None:
-        """Raises NoThreadError."""
+        """Search the scheduler's processes once for files that have been replaced at STATE_FILE,
+        and update the warning.
+
+        Raise NoThreadError if no thread can be started for the search.
+        """
         async with self._looking:
             self._end_run_if_over()
             if not self._sightings and not self._deps.local.update.leads:
@@ -147,7 +186,8 @@ class ViewWatch:
                 return
             before, config = self._search, self._deps.config()
             search, found = await in_a_daemon_thread("view", lambda: _find(before, config))
-            if self._search is before:  # Otherwise that run has ended meanwhile.
+            # If `_search` has changed, that run of the scheduler has ended meanwhile.
+            if self._search is before:
                 self._search = search
                 self._note(found, time.monotonic())
 
@@ -166,7 +206,11 @@ class ViewWatch:
         self._report(Warned("detached", (text,), hinders=True, shown=longest.lasted >= timing.warn))
 
     def _drop(self, closed: list[Sighting]) -> None:
-        """The scheduler runs on without these files. After a rotation, nothing is saved."""
+        """Forget replaced files that the running scheduler has closed.
+
+        If the scheduler used one of them long enough for a warning, save its writes first. After a
+        short use, as in a rotation of logs, nothing is saved.
+        """
         if any(one.lasted >= self.timing.warn for one in closed):
             self._save(self._lasting(self.timing.warn))
         for one in closed:
@@ -185,7 +229,13 @@ class ViewWatch:
     # --- The saved copy ---
 
     def obstacle(self, replaces: bool) -> str:
-        """Return why the store must not write now. It calls this in its own thread."""
+        """Return why the store must not write now, or "" if it may. The store calls this in its own
+        thread.
+
+        The store must not overwrite its second copy of the state while that copy has unsaved writes
+        of the scheduler. `replaces` means that the store is about to replace the scheduler's files,
+        rather than take a version of them.
+        """
         if any(file.is_second_copy for file in self._unsaved):
             return "the second copy of STATE_FILE has writes of the scheduler that are not saved"
         is_used = any(one.file.is_second_copy for one in self._sightings.copy().values())
@@ -194,7 +244,11 @@ class ViewWatch:
         return ""
 
     def _save(self, files: list[Detached]) -> bool:
-        """Return whether there is anything to save. No later work of the store overtakes it."""
+        """Begin to make a saved copy of these replaced files, and of those that could not be saved
+        before. Return whether there is anything to save.
+
+        The copy is made in the store's thread, so no later work on the store overtakes it.
+        """
         self._retry_at, deps = math.inf, self._deps
         name = deps.config().controllee.name
 
@@ -231,7 +285,12 @@ class ViewWatch:
     # --- Bind mounts ---
 
     async def _check_mounts(self) -> None:
-        """A mount must be found twice, because a hook or a container may be about to remove it."""
+        """Search all mount namespaces for harmful bind mounts of the state, if a search is due, and
+        update the warning.
+
+        A mount is reported only if two searches in a row find it, because a hook or a container may
+        be about to remove it.
+        """
         if not self._mounts and time.monotonic() < self._mounts_at + self.timing.mounts:
             return
         self._mounts_at, roots = time.monotonic(), self._roots
@@ -269,7 +328,12 @@ def _find(
 
 
 def _save_copy(store: Store, roots: Sequence[Path], files: list[Detached], scheduler: str) -> str:
-    """Return a line for the log, or "" if nothing had to be saved. Raises StoreError."""
+    """Make a saved copy of the state as the scheduler saw it, including its writes to the replaced
+    `files`.
+
+    Return a message for the log, or "" if nothing had to be saved. Raise StoreError if the copy
+    cannot be written.
+    """
     if not files:
         return ""
     name = f"{store.held.version if store.held else 'none'}-written"
