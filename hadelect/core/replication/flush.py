@@ -1,9 +1,13 @@
-"""HAD's Flush brings a leader's last write to another member before the leadership ends.
+"""These functions answer Flush, which is HAD's request to copy the ended scheduler's last writes to
+another head node.
 
-HAD waits for the answer for at most REPLICATION_FLUSH_TIMEOUT.
+HAD sends the request before the leader resigns, and waits at most REPLICATION_FLUSH_TIMEOUT for the
+answer.
 """
 
-from hadelect.core.frozen import replace
+from enum import Enum, auto
+
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication import lineages, provenance
 from hadelect.core.replication.effects import ActionDone, Matter
 from hadelect.core.replication.events import Flush
@@ -11,8 +15,29 @@ from hadelect.core.replication.state import Draft, Flushing, ReplicationRules, S
 from hadelect.core.vocabulary import Name
 
 
+class FlushStatus(Enum):
+    WAITING = auto()
+    DONE = auto()
+    FAILED = auto()
+
+
+@frozen_struct
+class FlushOutcome:
+    """A FlushOutcome says whether the copy of the scheduler's last writes to another head node is
+    still running, is done, or has failed.
+    """
+
+    status: FlushStatus
+    because: str = ""  # `because` is empty unless the status is FAILED.
+
+
+def failed(because: str) -> FlushOutcome:
+    return FlushOutcome(FlushStatus.FAILED, because)
+
+
 def on_flush(state: Draft, asked: Flush) -> None:
-    # HAD asks again if we were restarted, and its leadership may have a new term by then.
+    # HAD repeats its request if this daemon was restarted, and the leader may have a new term by
+    # then.
     term = state.had.update.term if state.writes else asked.term
     flushing = Flushing(asked.id, term, asked.successor, state.now, state.job.serial)
     state.had = replace(state.had, flushing=replace(flushing, patience_ms=asked.patience_ms))
@@ -24,41 +49,47 @@ def continue_flush(rules: ReplicationRules, state: Draft) -> None:
     if flushing is None:
         return
     outcome = flush_outcome(rules, state, flushing)
-    if outcome is None:
+    if outcome.status is FlushStatus.WAITING:
         return
-    version = state.version
-    if outcome:
-        state.warn(Matter.FLUSHED, f"{version} is not known to be elsewhere: {outcome}", version)
+    version, because = state.version, outcome.because
+    if outcome.status is FlushStatus.FAILED:
+        state.warn(Matter.FLUSHED, f"{version} is not known to be elsewhere: {because}", version)
     else:
         where = flushing.successor or "another member"
         state.tell(Matter.FLUSHED, f"{version} is at {where}", version)
     state.had = replace(state.had, flushing=None)
-    state.do(ActionDone(flushing.id, ok=not outcome, because=outcome))
+    state.do(ActionDone(flushing.id, ok=outcome.status is FlushStatus.DONE, because=because))
 
 
-def flush_outcome(rules: ReplicationRules, state: State, flushing: Flushing) -> str | None:
-    """Return why the Flush has failed, or "" if it is done, or None while it goes on."""
+def flush_outcome(rules: ReplicationRules, state: State, flushing: Flushing) -> FlushOutcome:
+    """Return whether the scheduler's last writes have reached the successor, may still reach it, or
+    cannot reach it in time.
+    """
     if not lineages.may_write(state, flushing.term):
-        return f"here is {state.version} of a later leadership: nothing is taken"
+        return failed(f"here is {state.version} of a later leadership: nothing is taken")
     lasted, wanted = state.now - flushing.since, flushing.successor
     if not flushing.snapped:
-        if state.live.missing or (state.live.looked and not provenance.are_ours(state)):
-            return f"nothing is left to take: {state.live.missing or 'the files were replaced'}"
-        return (state.job.trouble or "it takes too long") if lasted >= rules.flush_ms else None
+        if state.live.missing or (state.live.scanned and not provenance.may_become_version(state)):
+            why = state.live.missing or "the files were replaced"
+            return failed(f"nothing is left to take: {why}")
+        if lasted >= rules.flush_ms:
+            return failed(state.job.trouble or "it takes too long")
+        return FlushOutcome(FlushStatus.WAITING)
     if state.held is None or wanted in state.shares_with or is_elsewhere(rules, state, wanted):
-        return ""
+        return FlushOutcome(FlushStatus.DONE)
     if lasted >= rules.flush_ms:
-        return f"{wanted or 'nobody'} has not confirmed {state.version} in time"
+        return failed(f"{wanted or 'nobody'} has not confirmed {state.version} in time")
     if not may_be_reached(rules, state, flushing):
-        return f"the replication daemon of {wanted or 'any other member'} cannot be reached"
-    return None
+        return failed(f"the replication daemon of {wanted or 'any other member'} cannot be reached")
+    return FlushOutcome(FlushStatus.WAITING)
 
 
 def may_be_reached(rules: ReplicationRules, state: State, flushing: Flushing) -> bool:
-    """Return whether the successor's daemon is connected, or may connect soon.
+    """Return whether the successor's replication daemon is connected, or is still worth waiting
+    for.
 
-    A daemon that is away may be restarting. HAD says how long to wait for it. That wait is short if
-    a third member has our version, because the successor can fetch it from there.
+    A daemon that is not connected may be restarting. HAD says how long to wait for it. The wait is
+    short if a third head node has our version, because the successor can fetch it from there.
     """
     wanted = [peer for peer in state.peers if flushing.successor in {None, peer.name}]
     if any(peer.up for peer in wanted) or state.now < state.began + rules.silent_ms:
@@ -70,7 +101,9 @@ def may_be_reached(rules: ReplicationRules, state: State, flushing: Flushing) ->
 
 
 def is_elsewhere(rules: ReplicationRules, state: State, wanted: Name | None) -> bool:
-    """Return whether `wanted` is in reach and holds our version. None stands for any member."""
+    """Return whether the head node `wanted` is reachable and has our version. If `wanted` is None,
+    any other head node will do.
+    """
     return any(
         lineage is not None and lineage.version == state.version and wanted in {None, peer.name}
         for peer, lineage in lineages.reachable(rules, state)
