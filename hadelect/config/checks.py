@@ -23,24 +23,24 @@ LONGEST_SOCKET_PATH = 107  # Bytes; the size of sun_path in the kernel.
 
 
 def check_all(settings: Settings, config: Config) -> None:
-    pool(settings, config)
-    voters(settings, config)
-    timing(settings, config)
-    security(settings, config)
-    controllee(settings, config)
+    _check_pool_name(settings, config)
+    _check_voters(settings, config)
+    _check_timing(settings, config)
+    _check_security(settings, config)
+    _check_scheduler(settings, config)
     commands.check_commands(settings, config)
-    places(settings, config)
-    not_yet(settings)
-    master(settings)
-    encoding(settings)
-    comments(settings)
+    _check_paths(settings, config)
+    _check_shared_port(settings)
+    _check_condor_master(settings)
+    _check_encoding(settings)
+    _check_comments(settings)
     replication.check(settings, config)
-    lock(settings, config)
+    _check_lock_file(settings, config)
     service_address.check(settings, config)
     settings.warn_unknown()
 
 
-def pool(settings: Settings, config: Config) -> None:
+def _check_pool_name(settings: Settings, config: Config) -> None:
     """Check the pool's name. Peers refuse a member with an invalid one, and in mode none that
     member would lead beside them.
     """
@@ -52,7 +52,7 @@ def pool(settings: Settings, config: Config) -> None:
         )
 
 
-def voters(settings: Settings, config: Config) -> None:
+def _check_voters(settings: Settings, config: Config) -> None:
     if not has_members(settings):
         return
     counts = Counter((entry.host.lower(), entry.port) for entry in config.voters)
@@ -92,7 +92,7 @@ def _count(config: Config, host: str, port: int) -> int:
     return sum(1 for entry in config.members if (entry.host.lower(), entry.port) == (host, port))
 
 
-def timing(settings: Settings, config: Config) -> None:
+def _check_timing(settings: Settings, config: Config) -> None:
     """Check the relations on which the safety of a lease depends."""
     if settings.refused & {"HAD_LEASE_DURATION", "HAD_HEARTBEAT_INTERVAL", "HAD_LEASE_MARGIN"}:
         return  # The intended value is unknown.
@@ -145,7 +145,7 @@ def timing(settings: Settings, config: Config) -> None:
         )
 
 
-def security(settings: Settings, config: Config) -> None:
+def _check_security(settings: Settings, config: Config) -> None:
     tls = ("HAD_TLS_CERT", "HAD_TLS_KEY", "HAD_TLS_CA")
     given = [name for name in tls if settings.text(name)]
     if 0 < len(given) < len(tls):
@@ -154,7 +154,7 @@ def security(settings: Settings, config: Config) -> None:
     for name in given:
         file = settings.path(name)
         if file is not None and not os.access(file, os.R_OK):
-            settings.not_there(
+            settings.absence_error(
                 name, "must be a file that can be read", "correct the path or its permissions"
             )
     if given or all(is_loopback(entry.host) for entry in config.voters):
@@ -191,7 +191,7 @@ def trusts_hosts(settings: Settings) -> bool:
     )
 
 
-def controllee(settings: Settings, config: Config) -> None:
+def _check_scheduler(settings: Settings, config: Config) -> None:
     name = settings.controllee
     if config.witness or (settings.unresolved and config.witnesses):  # A witness needs none.
         return
@@ -210,14 +210,14 @@ def controllee(settings: Settings, config: Config) -> None:
         remedy = f"correct {name}; arguments go to {name}_ARGS"
         if not settings.is_set(name):
             remedy = f"set {name}, or name another scheduler, such as HAD_CONTROLLEE = SLURMCTLD"
-        settings.not_there(name, "this program does not exist", remedy)
+        settings.absence_error(name, "this program does not exist", remedy)
     elif not os.access(program, os.X_OK):
         settings.error(name, "this program is not executable", f"chmod +x {program}")
-    _fence(settings, config)
-    _user(settings, config)
+    _check_fence(settings, config)
+    _check_user(settings, config)
 
 
-def _fence(settings: Settings, config: Config) -> None:
+def _check_fence(settings: Settings, config: Config) -> None:
     """Report what the supervisor would refuse at the start, as far as the file shows it."""
     sure = config.fence_tree != "subreaper" or config.allow_unfenced
     if config.arbitration != "none" and not sure:
@@ -228,7 +228,7 @@ def _fence(settings: Settings, config: Config) -> None:
         )
 
 
-def _user(settings: Settings, config: Config) -> None:
+def _check_user(settings: Settings, config: Config) -> None:
     name, user = f"{settings.controllee}_USER", config.controllee.user
     if not user:
         return
@@ -236,13 +236,13 @@ def _user(settings: Settings, config: Config) -> None:
         uid = pwd.getpwnam(user).pw_uid
     except (KeyError, ValueError):
         remedy = "create the user, or correct the name"
-        settings.not_there(name, "no such user on this host", remedy)
+        settings.absence_error(name, "no such user on this host", remedy)
         return
     if os.geteuid() not in {0, uid}:
         settings.error(name, "only root runs programs as another user", f"run as root or {user}")
 
 
-def places(settings: Settings, config: Config) -> None:
+def _check_paths(settings: Settings, config: Config) -> None:
     """Check files and sockets, so that problems are reported before the start."""
     socket = os.fsencode(config.control_socket)
     if len(socket) > LONGEST_SOCKET_PATH:
@@ -257,22 +257,22 @@ def places(settings: Settings, config: Config) -> None:
             f"replication.sock in it must be at most {LONGEST_SOCKET_PATH} bytes long",
             "set a shorter HAD_STATE_DIR",
         )
-    _writable(settings, "HAD_STATE_DIR", config.state_dir)
-    _log(settings, "HAD_LOG", config.log.path)
+    _check_writable(settings, "HAD_STATE_DIR", config.state_dir)
+    _check_log(settings, "HAD_LOG", config.log.path)
     if config.replication is not None:
-        _log(settings, "REPLICATION_LOG", config.replication.log.path)
+        _check_log(settings, "REPLICATION_LOG", config.replication.log.path)
 
 
-def _log(settings: Settings, name: str, path: Path | None) -> None:
+def _check_log(settings: Settings, name: str, path: Path | None) -> None:
     if path is None:
         return
     if path.is_dir():
         settings.error(name, "must be a file, this is a directory", "name a file in it")
     else:
-        _writable(settings, name, path.parent)
+        _check_writable(settings, name, path.parent)
 
 
-def _writable(settings: Settings, name: str, directory: Path) -> None:
+def _check_writable(settings: Settings, name: str, directory: Path) -> None:
     """Check that the directory can be written or created, by creating one in it."""
     nearest = directory
     while not os.path.lexists(nearest) and nearest != nearest.parent:
@@ -293,7 +293,7 @@ def _writable(settings: Settings, name: str, directory: Path) -> None:
         )
 
 
-def comments(settings: Settings) -> None:
+def _check_comments(settings: Settings) -> None:
     """Warn about a `#` where any text is allowed: it is part of the value there, not a comment."""
     for name, row in settings.variables:
         text = settings.text(name)
@@ -308,7 +308,7 @@ def comments(settings: Settings) -> None:
             settings.warn(name, message, values.COMMENT_REMEDY)
 
 
-def not_yet(settings: Settings) -> None:
+def _check_shared_port(settings: Settings) -> None:
     """Warn about settings that have no effect in this release."""
     shared = settings.macros.find("HAD_USE_SHARED_PORT")
     refused = "HAD_LIST" in settings.refused  # Then the error says it.
@@ -317,7 +317,7 @@ def not_yet(settings: Settings) -> None:
         settings.warnings.append(str(Finding(shared.place, text, "remove it")))
 
 
-def master(settings: Settings) -> None:
+def _check_condor_master(settings: Settings) -> None:
     """Warn if condor_master starts what hadelect starts: there would be two schedulers."""
     for name in ("DAEMON_LIST", "MASTER_HA_LIST"):
         found = settings.macros.find(name)
@@ -339,7 +339,7 @@ def _started_by_master(settings: Settings, variable: str, found: Definition) -> 
         settings.warnings.append(str(Finding(found.place, text, remedy)))
 
 
-def encoding(settings: Settings) -> None:
+def _check_encoding(settings: Settings) -> None:
     """Warn about characters that have become others, or look like others."""
     for name, row in settings.variables:
         found = settings.macros.find(name)
@@ -360,7 +360,7 @@ def encoding(settings: Settings) -> None:
             settings.warn(name, text, "type the dash again")
 
 
-def lock(settings: Settings, config: Config) -> None:
+def _check_lock_file(settings: Settings, config: Config) -> None:
     named = settings.is_set("HAD_LOCK_FILE")
     if config.arbitration != "lock":
         if named:

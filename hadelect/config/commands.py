@@ -60,8 +60,8 @@ def ready_of(settings: Settings) -> ActionSpec | None:
 
 def check_commands(settings: Settings, config: Config) -> None:
     for spec in (*dict(config.actions).values(), *([config.ready] if config.ready else ())):
-        runnable(settings, spec)
-    _probe(settings, config)
+        check_runnable(settings, spec)
+    _check_probe(settings, config)
     if settings.is_set(FENCE) and config.arbitration != "none":
         settings.warn(
             FENCE,
@@ -77,7 +77,7 @@ def check_commands(settings: Settings, config: Config) -> None:
         )
 
 
-def runnable(settings: Settings, spec: ActionSpec) -> None:
+def check_runnable(settings: Settings, spec: ActionSpec) -> None:
     program = spec.argv[0]
     if not program.startswith("/"):
         found = shutil.which(program)
@@ -85,12 +85,12 @@ def runnable(settings: Settings, spec: ActionSpec) -> None:
         settings.error(spec.name, allowed, f"write {found}" if found else "begin it with /")
     elif not Path(program).is_file():
         remedy = "correct the path, or install it"
-        settings.not_there(spec.name, f"{program} does not exist", remedy)
+        settings.absence_error(spec.name, f"{program} does not exist", remedy)
     elif not os.access(program, os.X_OK):
         settings.error(spec.name, f"{program} is not executable", f"chmod +x {program}")
 
 
-def _probe(settings: Settings, config: Config) -> None:
+def _check_probe(settings: Settings, config: Config) -> None:
     probe = dict(config.actions).get("CHECK")
     name = f"{settings.controllee}_CHECK"
     if probe is None:
@@ -174,31 +174,31 @@ def check_external(settings: Settings, config: Config) -> None:
             f"set {', '.join(missing)}; or {name}_UNIT alone, if it is a systemd unit",
         )
     for suffix in EXTERNAL_COMMANDS:
-        _program(settings, name + suffix, command(settings, suffix))
-    _program(settings, f"{name}_KILL", settings.arguments(f"{name}_KILL"))
+        _check_program(settings, name + suffix, command(settings, suffix))
+    _check_program(settings, f"{name}_KILL", settings.arguments(f"{name}_KILL"))
     if config.controllee.user:
         settings.error(
             f"{name}_USER",
             "the other manager decides who it runs as",
             "remove the line; hadelect's commands run as hadelect's user",
         )
-    _can_be_killed(settings, config)
-    _unit(settings, config)
+    _check_can_be_killed(settings, config)
+    _check_unit(settings, config)
 
 
-def _program(settings: Settings, name: str, words: tuple[str, ...]) -> None:
+def _check_program(settings: Settings, name: str, words: tuple[str, ...]) -> None:
     program = words[0] if words else ""
     if words and shutil.which(program) is None:
         if "=" in program:  # Only a shell understands PASSWORD=x PROGRAM.
             program = "what it begins with"
-        settings.not_there(
+        settings.absence_error(
             name,
             f"{program} is no program that can be run",
             "write the path of an existing one",
         )
 
 
-def _can_be_killed(settings: Settings, config: Config) -> None:
+def _check_can_be_killed(settings: Settings, config: Config) -> None:
     """Check that something can surely kill the scheduler in time."""
     name, external = settings.controllee, config.controllee.external
     assert external is not None
@@ -219,19 +219,21 @@ def _can_be_killed(settings: Settings, config: Config) -> None:
         )
 
 
-def _unit(settings: Settings, config: Config) -> None:
+def _check_unit(settings: Settings, config: Config) -> None:
     name, external = f"{settings.controllee}_UNIT", config.controllee.external
     unit = settings.text(name)
     if external is None or not unit:
         return
-    if _mount() is None:
+    if _cgroup_mount() is None:
         settings.error(
             name,
             "this host has no cgroup v2, whose cgroup.kill (Linux 5.14) kills a unit",
             f"use {settings.controllee}_KILL instead",
         )
-    elif unit.startswith("/") and not unit.startswith(f"{_mount()}/"):
-        settings.error(name, f"must be a unit, or a directory below {_mount()}", "correct the path")
+    elif unit.startswith("/") and not unit.startswith(f"{_cgroup_mount()}/"):
+        settings.error(
+            name, f"must be a unit, or a directory below {_cgroup_mount()}", "correct the path"
+        )
     restart = _unit_properties(unit).get("Restart", "no")
     if restart not in {"no", ""}:
         say = settings.warn if config.arbitration == "none" else settings.error
@@ -264,7 +266,7 @@ def cgroup_of(unit: str) -> str:
     """The directory of a unit's cgroup, even if it does not exist now."""
     if unit.startswith("/"):
         return unit.rstrip("/")
-    return f"{_mount() or '/sys/fs/cgroup'}{path_below(unit, _unit_properties(unit))}"
+    return f"{_cgroup_mount() or '/sys/fs/cgroup'}{path_below(unit, _unit_properties(unit))}"
 
 
 def path_below(unit: str, variables: dict[str, str]) -> str:
@@ -272,11 +274,11 @@ def path_below(unit: str, variables: dict[str, str]) -> str:
     unit = unit if "." in unit else f"{unit}.service"
     return (
         variables.get("ControlGroup")
-        or f"{_below(variables.get('Slice') or 'system.slice')}/{unit}"
+        or f"{_slice_directory(variables.get('Slice') or 'system.slice')}/{unit}"
     )
 
 
-def _below(slice_name: str) -> str:
+def _slice_directory(slice_name: str) -> str:
     """The directory of a slice: a-b.slice lies in a.slice, and -.slice is the root."""
     parts = slice_name.removesuffix(".slice").split("-")
     if parts == ["", ""]:
@@ -284,7 +286,7 @@ def _below(slice_name: str) -> str:
     return "".join(f"/{'-'.join(parts[: n + 1])}.slice" for n in range(len(parts)))
 
 
-def _mount() -> str | None:
+def _cgroup_mount() -> str | None:
     """Where cgroup v2 is mounted; None = nowhere."""
     try:
         lines = Path("/proc/self/mountinfo").read_text(encoding="utf-8").splitlines()

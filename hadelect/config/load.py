@@ -81,7 +81,7 @@ def _checked(settings: Settings, me: Address | None) -> Config:
     config = _compose(settings, me)
     checks.check_all(settings, config)
     if settings.errors:
-        raise _refusal(settings)
+        raise _config_error(settings)
     return replace(config, warnings=tuple(settings.warnings))
 
 
@@ -102,7 +102,7 @@ def load_replication(
         member = replication.member_of(settings, port, host)
     if settings.errors:
         settings.in_force()  # Finds further errors.
-        raise _refusal(settings)
+        raise _config_error(settings)
     config = _checked(settings, _own_entry(settings, None, member, host))
     found = config.replication
     if found is None:
@@ -114,11 +114,11 @@ def load_replication(
         text = f"{found.me.name} has another port than -p {port}"
         settings.error(replication.LIST, text, "make the two agree")
     if settings.errors:
-        raise _refusal(settings)
+        raise _config_error(settings)
     return config
 
 
-def _refusal(settings: Settings) -> ConfigError:
+def _config_error(settings: Settings) -> ConfigError:
     alone = len(settings.errors) == 1
     may_come = settings.absent.issuperset(settings.errors) and settings.has_run()
     return ConfigError(
@@ -212,7 +212,7 @@ def _monitor(settings: Settings) -> MonitorSpec:
     return MonitorSpec(
         state=settings.path("HAD_MONITOR_STATE") or Path("/"),
         missing=settings.seconds("HAD_MONITOR_MISSING"),
-        bound=_silence(settings) + _start_takes(settings),
+        bound=_failover_seconds(settings) + _start_delay(settings),
         max_lag=settings.seconds("REPLICATION_MAX_LAG"),
         command=settings.arguments("HAD_MONITOR_COMMAND"),
         sendmail=settings.path("HAD_MONITOR_SENDMAIL") or Path("/"),
@@ -220,12 +220,12 @@ def _monitor(settings: Settings) -> MonitorSpec:
     )
 
 
-def _silence(settings: Settings) -> float:
+def _failover_seconds(settings: Settings) -> float:
     lease = timing_in_force(settings).lease
     return bound_of_lease(lease, settings.word("HAD_ARBITRATION"))
 
 
-def _start_takes(settings: Settings) -> float:
+def _start_delay(settings: Settings) -> float:
     """Seconds that the administrator's own commands may add to a start of the scheduler."""
     hook = settings.seconds("HAD_HOOK_TIMEOUT") if settings.text("HAD_PRE_START") else 0.0
     grace = settings.seconds(f"{settings.controllee}_START_GRACE")
@@ -260,7 +260,7 @@ def _settings(
     language = parser.read(path, sets, environ, builtins(host.name, host.addresses))
     settings = Settings(language)
     if _uses_lock(settings):
-        settings.prefer(_lock_variables(settings.macros, settings.controllee))
+        settings.set_htcondor_defaults(_lock_variables(settings.macros, settings.controllee))
     return settings
 
 

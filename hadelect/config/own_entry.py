@@ -67,7 +67,7 @@ def find(entries: tuple[Address, ...], port: int | None, host: Host) -> Address:
     if len(ours) == 1:
         return ours[0]
     if not ours:
-        raise _absent(asked, port, host, silent)
+        raise _no_entry_error(asked, port, host, silent)
     raise Refused(
         f"{' and '.join(entry.name for entry in ours)} could both be this member",
         "say which: HAD_ARGS = -p PORT, --member ENTRY or HAD_MEMBER = ENTRY",
@@ -106,7 +106,9 @@ def same_member(
     return None
 
 
-def _absent(asked: list[Address], port: int | None, host: Host, silent: set[str]) -> Refused:
+def _no_entry_error(
+    asked: list[Address], port: int | None, host: Host, silent: set[str]
+) -> Refused:
     """Unresolved if a name server or this host's address may appear soon, otherwise Refused."""
     with_port = f" with port {port}" if port is not None else ""
     own = ", ".join(sorted(host.addresses)) or host.name

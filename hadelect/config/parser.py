@@ -60,7 +60,7 @@ class Macros:
         key = name.lower()
         text = text.strip()
         if "$(" in text:
-            text = self._as_it_was(key, text)
+            text = self._replace_self_references(key, text)
         if len(text) > LONGEST_VALUE:
             raise Refused(f"longer than {LONGEST_VALUE} characters", "shorten it")
         if key in schema.MOVED_BY:
@@ -72,7 +72,7 @@ class Macros:
         before = self._written(name.lower())
         self.define(name, f"{before}{separator}{text.strip()}" if before else text, place)
 
-    def _as_it_was(self, key: str, text: str) -> str:
+    def _replace_self_references(self, key: str, text: str) -> str:
         """Replace references to the name itself by the value that it has had."""
 
         def value(match: re.Match[str]) -> str:
@@ -756,13 +756,13 @@ def _read_files(
             continue
         if file.suffix == ".conf":
             _read(language, file)
-        elif file.suffix.lower() in {"", ".conf", ".config", ".txt"} and _seems_ours(file):
+        elif file.suffix.lower() in {"", ".conf", ".config", ".txt"} and _sets_had_variables(file):
             text = "is not read: its name does not end with .conf"
             language.warnings.append(Finding(Place(str(file)), text, "rename or remove it"))
     return language
 
 
-def _seems_ours(file: Path) -> bool:
+def _sets_had_variables(file: Path) -> bool:
     """Whether a file that HTCondor would read sets anything of HAD."""
     if re.search(schema.EXCLUDED, file.name) or not file.is_file():
         return False

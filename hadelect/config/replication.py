@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from hadelect.config import own_entry, values
-from hadelect.config.commands import runnable
+from hadelect.config.commands import check_runnable
 from hadelect.config.errors import Refused, Unresolved
 from hadelect.config.model import ActionSpec, Address, Config, LogSpec, ReplicationSpec
 from hadelect.config.own_entry import is_loopback
@@ -81,16 +81,16 @@ def member_of(settings: Settings, port: int | None, host: own_entry.Host) -> str
 def check(settings: Settings, config: Config) -> None:
     if not settings.boolean("HAD_USE_REPLICATION"):
         return
-    _daemons(settings, config)
-    _security(settings, config)
+    _check_daemons(settings, config)
+    _check_security(settings, config)
     if config.replication is not None:
         check_files(settings, config, config.replication.roots)
-        _key(settings, config.replication.key_file)
-        _command(settings, config)
-        _http(settings, config)
+        _check_key(settings, config.replication.key_file)
+        _check_command(settings, config)
+        _check_http(settings, config)
 
 
-def _daemons(settings: Settings, config: Config) -> None:
+def _check_daemons(settings: Settings, config: Config) -> None:
     daemons = settings.members(LIST)
     if len(daemons) != len(config.members):
         settings.error(
@@ -112,7 +112,7 @@ def _daemons(settings: Settings, config: Config) -> None:
         taken.add((entry.host.lower(), entry.port))
 
 
-def _security(settings: Settings, config: Config) -> None:
+def _check_security(settings: Settings, config: Config) -> None:
     outside = not all(is_loopback(entry.host) for entry in settings.members(LIST))
     if outside and config.tls is None and not settings.text(KEY):
         settings.warn(
@@ -122,13 +122,13 @@ def _security(settings: Settings, config: Config) -> None:
         )
 
 
-def _command(settings: Settings, config: Config) -> None:
+def _check_command(settings: Settings, config: Config) -> None:
     assert config.replication is not None
     if argv := config.replication.snapshot_command:
-        runnable(settings, ActionSpec("REPLICATION_SNAPSHOT_COMMAND", argv, 0))
+        check_runnable(settings, ActionSpec("REPLICATION_SNAPSHOT_COMMAND", argv, 0))
 
 
-def _http(settings: Settings, config: Config) -> None:
+def _check_http(settings: Settings, config: Config) -> None:
     assert config.replication is not None
     ours, had = config.replication.http_address, config.http_address
     if ours is not None and had is not None and ours[1] == had[1] != 0:
@@ -139,7 +139,7 @@ def _http(settings: Settings, config: Config) -> None:
         )
 
 
-def _key(settings: Settings, path: Path | None) -> None:
+def _check_key(settings: Settings, path: Path | None) -> None:
     if path is None:
         return
     try:
@@ -180,8 +180,8 @@ def check_files(settings: Settings, config: Config, roots: tuple[Path, ...]) -> 
         for other in roots[:index]:
             if root.is_relative_to(other) or other.is_relative_to(root):
                 settings.error(STATE, f"{root} and {other} overlap", "name one of them")
-        _apart_from_ours(settings, config, root)
-        _beside(settings, root)
+        _check_no_own_files(settings, config, root)
+        _check_parent_directory(settings, root)
 
 
 def never(root: Path) -> Iterator[tuple[str, str]]:
@@ -197,7 +197,7 @@ def never(root: Path) -> Iterator[tuple[str, str]]:
         )
 
 
-def _apart_from_ours(settings: Settings, config: Config, root: Path) -> None:
+def _check_no_own_files(settings: Settings, config: Config, root: Path) -> None:
     """Keep the state apart from this member's own files. Otherwise another member's records would
     overwrite them, and the log would change the state for ever.
     """
@@ -216,7 +216,7 @@ def _apart_from_ours(settings: Settings, config: Config, root: Path) -> None:
             settings.error(STATE, f"{name} ({path}) lies in {root}", f"set {name} elsewhere")
 
 
-def _beside(settings: Settings, root: Path) -> None:
+def _check_parent_directory(settings: Settings, root: Path) -> None:
     """Check the directory of `root`: it gets a second copy, on the same file system."""
     parent = root.parent
     if not parent.is_dir():

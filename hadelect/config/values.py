@@ -340,7 +340,7 @@ class Settings:
         self.errors: list[str] = [finding.line for finding in language.errors]
         self.unresolved = False  # Names cannot be resolved, and one may be this member's.
         self.whose = False  # Nothing shows which entry is this member's.
-        self.absent: set[str] = set()  # The errors of `not_there`.
+        self.absent: set[str] = set()  # The errors of `absence_error`.
         self.is_client = False  # They are read only to ask the members.
         self.refused: set[str] = set()  # Names whose written value was replaced by the default.
         self.warnings: list[str] = [finding.line for finding in language.warnings]
@@ -356,7 +356,7 @@ class Settings:
         """Every variable with its name in force (<X> is replaced), in the order of the schema."""
         return tuple(self._rows.items())
 
-    def prefer(self, defaults: dict[str, tuple[str, Place]]) -> None:
+    def set_htcondor_defaults(self, defaults: dict[str, tuple[str, Place]]) -> None:
         """Use these values, where nobody has set one."""
         self._htcondors = defaults
 
@@ -370,10 +370,10 @@ class Settings:
         return self._parsed(name, boolean)
 
     def seconds(self, name: str) -> float:
-        return self._parsed(name, self._within(name))
+        return self._parsed(name, self._range_parser(name))
 
     def count(self, name: str) -> int:
-        return int(self._parsed(name, self._within(name, whole=True)))
+        return int(self._parsed(name, self._range_parser(name, whole=True)))
 
     def size(self, name: str) -> int:
         return self._parsed(name, size)
@@ -468,7 +468,7 @@ class Settings:
     def error(self, name: str, allowed: str, remedy: str = "") -> None:
         self._note(self.errors, name, allowed, remedy)
 
-    def not_there(self, name: str, allowed: str, remedy: str) -> None:
+    def absence_error(self, name: str, allowed: str, remedy: str) -> None:
         """An error about a file or a user that a mount or a directory service may still bring."""
         before = len(self.errors)
         self.error(name, allowed, remedy)
@@ -557,7 +557,7 @@ class Settings:
         unknown = 0
         for definition in self.macros.definitions():
             name = definition.name.upper().removeprefix("HAD.")
-            ours = name.startswith(("HAD_", "REPLICATION_", self._controllees_own()))
+            ours = name.startswith(("HAD_", "REPLICATION_", self._scheduler_prefix()))
             if not ours or name in known or name.lower() in referenced:
                 continue
             unknown += 1
@@ -575,7 +575,7 @@ class Settings:
 
     # --- internal ---------------------------------------------------------------------------------
 
-    def _controllees_own(self) -> str:
+    def _scheduler_prefix(self) -> str:
         """The prefix that only hadelect reads: HTCondor has its own NEGOTIATOR_* variables."""
         name = self.controllee.upper()
         return f"{name}_CHECK" if name in HTCONDOR_DAEMONS else f"{name}_"
@@ -607,7 +607,7 @@ class Settings:
                 default = pristine.default(name)
             return parse(pristine.expand(default))
 
-    def _within(self, name: str, *, whole: bool = False) -> Callable[[str], float]:
+    def _range_parser(self, name: str, *, whole: bool = False) -> Callable[[str], float]:
         row = self._rows[name]
 
         def parse(text: str) -> float:

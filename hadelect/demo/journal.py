@@ -222,11 +222,11 @@ class Failover:
         }
 
 
-def released_by(cause: str) -> str:
+def describe_cause(cause: str) -> str:
     return _CAUSES.get(cause, f"cause: {cause}" if cause else "its history does not say how")
 
 
-def take_over(verdict: Verdict, old: Run) -> Gap | None:
+def gap_after(verdict: Verdict, old: Run) -> Gap | None:
     """The change from `old` to the next scheduler, if there is one yet."""
     who = (old.member, old.term, old.pid)  # Its last line is a later one now.
     changes = (gap for gap in verdict.gaps if gap.after != gap.before)

@@ -30,10 +30,10 @@ from hadelect.demo.journal import (
     Gap,
     Run,
     Summary,
+    describe_cause,
+    gap_after,
     judge,
     recent,
-    released_by,
-    take_over,
 )
 from hadelect.demo.pool import DemoPool
 from hadelect.runtime.admin.health import Verdict, judge_pool
@@ -217,7 +217,7 @@ class Demonstration:
         self.log(f"{blow} of {member.name}, leader of term {old.term}", "red")
         gap = await self._wait_for_takeover(old)
         cause = await self._cause(gap.after) if gap else ""
-        failover = Failover(blow, member.name, gap, released_by(cause))
+        failover = Failover(blow, member.name, gap, describe_cause(cause))
         self.done.append(failover)
         self.log(f"  {failover.text}", "green" if failover.happened else "bold red")
         await member.recover(blow)
@@ -225,7 +225,7 @@ class Demonstration:
     async def _wait_for_takeover(self, old: Run) -> Gap | None:
         deadline = time.monotonic() + TAKE_OVER_SECONDS
         while time.monotonic() < deadline:
-            if gap := take_over(recent(self.pool.journal), old):
+            if gap := gap_after(recent(self.pool.journal), old):
                 return gap
             await asyncio.sleep(POLL_SECONDS)
         return None

@@ -91,7 +91,7 @@ class ControlleeManager:
         """Kill the tree, verify that it is gone, then send the death notice."""
         self._send = None
         if self._tree is None:
-            self._give_notice()
+            self._send_death_notice()
             return
         self._tree.is_orphan = True
         self._kill(self._tree)
@@ -171,7 +171,7 @@ class ControlleeManager:
         spec = self.spec
         if spec is None or self._send is None:
             return
-        if self._obstacle():
+        if self._pending_kill():
             self._retry_later()
             return
         if self._tree is None and spec.runs_something and not self._spawn(spec):
@@ -185,7 +185,7 @@ class ControlleeManager:
             fds = (tree.pidfd,) if tree else ()
             self.report(do, fds, secret_hash=self._terms.secret_hash, **facts)
 
-    def _obstacle(self) -> KillLoop | None:
+    def _pending_kill(self) -> KillLoop | None:
         return self._leftover or (self._tree.kill_loop if self._tree else None)
 
     def _spawn(self, spec: Spec) -> bool:
@@ -199,7 +199,7 @@ class ControlleeManager:
         tree.add_external_fence(spec, self._children)
         self._tree = tree
         self._children.expect(tree.pid)
-        self._loop.watch(tree.channel.fileno(), lambda mask: self._on_init(tree, mask))
+        self._loop.watch(tree.channel.fileno(), lambda mask: self._on_init_readable(tree, mask))
         self._loop.watch(tree.pidfd, lambda _: self._on_init_ended(tree))
         return True
 
@@ -211,7 +211,7 @@ class ControlleeManager:
     def _on_retry(self) -> None:
         """Tell the daemon every second why it is not ready, and try again."""
         self._retry_is_due = False
-        if self._announced_init < 0 and (obstacle := self._obstacle()):
+        if self._announced_init < 0 and (obstacle := self._pending_kill()):
             because = f"what runs here already cannot be killed{why_not_gone(obstacle.fence)}"
             self.report("leftover", because=because)
         self._get_ready()
@@ -316,7 +316,7 @@ class ControlleeManager:
 
     # --- Events of the tree ---
 
-    def _on_init(self, tree: Tree, mask: int) -> None:
+    def _on_init_readable(self, tree: Tree, mask: int) -> None:
         if not self._receive(tree) or mask & GONE:
             self._loop.unwatch(tree.channel.fileno())
             self._kill(tree)
@@ -383,7 +383,7 @@ class ControlleeManager:
         self._tree = None
         because = tree.why_ended(self._children.status(tree.pid))
         if tree.is_orphan:
-            self._give_notice()
+            self._send_death_notice()
         elif tree.stop_reason:
             self._terms.release(tree.term)
             self._report_released(tree.term, tree.stop_reason)
@@ -402,7 +402,7 @@ class ControlleeManager:
         hashes = {"secret": self._terms.revealed, "next_secret_hash": self._terms.secret_hash}
         self.report("stopped", (), term=term, because=because, asked=True, **hashes)
 
-    def _give_notice(self) -> None:
+    def _send_death_notice(self) -> None:
         """Tell every peer that the dead daemon's leadership is over, with its secret as proof."""
         term, spec = self._terms.term, self.spec
         if spec and spec.address:

@@ -97,7 +97,7 @@ def in_place(path: str, fd: int) -> tuple[int, str]:
     (flock) before it got the name. If there is no room for a new file, returns `fd` and the reason.
     Raises OSError.
     """
-    if not _is_copied(fd):
+    if not _is_copy_on_write(fd):
         return fd, ""
     try:
         new = _make(path, os.pread(fd, SLOTS * SLOT_BYTES, 0), like=os.fstat(fd))
@@ -113,7 +113,7 @@ def _make(path: str, content: bytes, like: os.stat_result | None = None) -> int:
     fd = os.open(new, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o640)
     try:
         with contextlib.suppress(OSError):
-            _forbid_copies(fd)
+            _disable_copy_on_write(fd)
         if os.write(fd, content.ljust(SLOTS * SLOT_BYTES, b"\0")) < SLOTS * SLOT_BYTES:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         if like:
@@ -144,7 +144,7 @@ def _flags(fd: int) -> int:
     return flags[0]
 
 
-def _forbid_copies(fd: int) -> None:
+def _disable_copy_on_write(fd: int) -> None:
     """Only works on an empty file. Raises OSError if the file system never copies."""
     old = _flags(fd)
     new = old & ~_COMPRESSED
@@ -153,13 +153,13 @@ def _forbid_copies(fd: int) -> None:
     fcntl.ioctl(fd, _SET_FLAGS, array.array("i", [new | _NO_COPY, 0]))
 
 
-def _is_copied(fd: int) -> bool:
+def _is_copy_on_write(fd: int) -> bool:
     """Whether the file system copies what is overwritten in it, and could do without."""
     try:
         if _flags(fd) & _NO_COPY:
             return False
         # btrfs accepts it without effect; a file system that never copies refuses it.
-        _forbid_copies(fd)
+        _disable_copy_on_write(fd)
         return not _flags(fd) & _NO_COPY
     except OSError:
         return False

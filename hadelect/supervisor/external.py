@@ -70,7 +70,7 @@ class ExternalFence:
         self._start = start
         self._cgroup_fence = CgroupFence(external.cgroup) if external.cgroup else None
         self._kill_command: Command | None = None  # KILL or STOP, while it runs.
-        self._kill_will_count = False  # When it began, nothing of ours could start the scheduler.
+        self._kill_is_final = False  # When it began, nothing of ours could start the scheduler.
         self._kill_code: int | None = None  # The exit code of the last one that counts.
         self._was_killed = False  # One that counts has ended.
         self._status_command: Command | None = None
@@ -101,7 +101,7 @@ class ExternalFence:
             self.was_found = True  # But not was_running: it may be the unit's ExecStartPre.
             self.because = f"{self._external.cgroup} holds a process"
         self._check_kill_command()
-        if not self._is_ours_gone():
+        if not self._is_init_gone():
             self.because = self.because or "a command of hadelect's own has not ended"
             return False
         if self._cgroup_has_processes() or self._kill_command:
@@ -127,14 +127,14 @@ class ExternalFence:
         is_hasty = external.kill and not self._kill_failed
         limit_ms = external.kill_limit_ms if is_hasty else _STOP_LIMIT_MS
         self._status_due = boottime_ms() + limit_ms
-        self._kill_will_count = self.was_running or self._is_ours_gone()
+        self._kill_is_final = self.was_running or self._is_init_gone()
         argv = external.kill or external.stop
         self._kill_command = external.run(argv, limit_ms, self.term, self._reaper, self._start)
 
     def _cgroup_has_processes(self) -> bool:
         return self._cgroup_fence is not None and self._external.has_processes()
 
-    def _is_ours_gone(self) -> bool:
+    def _is_init_gone(self) -> bool:
         return self._inner is None or self._inner.is_gone()
 
     def _is_proved_by_cgroup(self) -> bool:
@@ -145,14 +145,14 @@ class ExternalFence:
         if command and command.has_ended():
             name = "KILL" if self._external.kill else "STOP"
             self.because = f"{name} {command.describe_end()}"
-            self._kill_code, self._was_killed = command.code, self._kill_will_count
+            self._kill_code, self._was_killed = command.code, self._kill_is_final
             command.close()
             self._kill_command = None
 
     def _is_stopped_by_status(self) -> bool:
         external = self._external
         if self._status_command is None:
-            self._status_command = self._ask()
+            self._status_command = self._start_status()
         if not self._status_command.has_ended():
             return False
         code, words = self._status_command.code, self._status_command.describe_end()
@@ -171,7 +171,7 @@ class ExternalFence:
         self._was_killed = self.asks_status_first = False  # Begin again with KILL or STOP.
         return False
 
-    def _ask(self) -> Command:
+    def _start_status(self) -> Command:
         external = self._external
         limit_ms = external.status_limit_ms
         # KILL and STATUS share one limit.
@@ -397,9 +397,9 @@ class ExternalInit(Init):
             seconds = (boottime_ms() - self._started_at) / 1000
             because = f"it was stopped or ended after {seconds:.1f} s, not by us"
             # Without a cgroup we cannot tell whether its manager is about to restart it.
-            self._end_stopped(because, is_told=self._external.cgroup != "")
+            self._end_stopped(because, manager_knows=self._external.cgroup != "")
         elif self._phase == STOPPING and not runs and self._action is None:
-            self._end_stopped("stopped by STOP", is_told=True)
+            self._end_stopped("stopped by STOP", manager_knows=True)
 
     def _watch_events(self) -> None:
         """Let the kernel tell us at once when the cgroup is empty."""
@@ -452,13 +452,13 @@ class ExternalInit(Init):
     def _on_child(self) -> None:
         self._children.reap()
 
-    def _end_stopped(self, because: str, *, is_told: bool) -> NoReturn:
+    def _end_stopped(self, because: str, *, manager_knows: bool) -> NoReturn:
         """It seems to be stopped already. The supervisor verifies it.
 
-        `is_told`: its manager knows that it is stopped. Else the supervisor runs KILL first.
+        `manager_knows`: its manager knows that it is stopped. Else the supervisor runs KILL first.
         """
         body: packets.Body = {"do": "ended", "because": because, **packets.NO_FAULTS}
-        packets.send(self._channel, {**body, "stopped": is_told})
+        packets.send(self._channel, {**body, "stopped": manager_knows})
         os._exit(0)
 
     def _end(

@@ -111,11 +111,11 @@ class SubreaperFence:
             return below
         adopted = children_of(self._reaper)[self._reaper]
         others = (pid for pid in adopted if pid != self._pid and pid not in self.spared)
-        strays = [pid for pid in others if not _is_of_a_hook(pid)]
+        strays = [pid for pid in others if not _comes_from_hook(pid)]
         return below + [pid for stray in strays for pid in (stray, *descendants(stray))]
 
 
-def _is_of_a_hook(pid: int) -> bool:
+def _comes_from_hook(pid: int) -> bool:
     """Looks at the environment of its exec. A scheduler never has this variable."""
     try:
         with open(f"/proc/{pid}/environ", "rb") as file:

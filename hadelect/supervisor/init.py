@@ -199,7 +199,7 @@ class Init:
         self._loop.after(timeout, lambda: self._end(f"SIGKILL: it did not stop in {timeout} ms"))
 
     def _send_stop_signal(self) -> None:
-        others = self._others() if self._daemonised else [self._main_pid]
+        others = self._tree_pids() if self._daemonised else [self._main_pid]
         for number in (self._spec.stop_signal, signal.SIGCONT):  # A stopped process must wake up.
             for pid in others:
                 _signal(pid, number)
@@ -251,7 +251,7 @@ class Init:
             self._on_exec(0)
         words = f"its first process ended with {describe_exit(status)}"
         seconds = (boottime_ms() - self._started_at) / 1000
-        others = self._others()
+        others = self._tree_pids()
         in_grace = seconds * 1000 <= self._spec.start_grace_ms
         killed = f"SIGKILL to the processes that it left: {len(others)}"
         if not others:
@@ -267,7 +267,7 @@ class Init:
         self._main_is_root = len(children_of(os.getpid())[os.getpid()]) == 1
         self._report_main("daemonised")
 
-    def _others(self) -> list[int]:
+    def _tree_pids(self) -> list[int]:
         """All living processes of the tree except us, our own children first."""
         if self._kind != "namespace":
             return descendants(os.getpid())
@@ -387,7 +387,7 @@ class PreforkedProgram:
 
     def renew(self) -> None:
         """Program, environment or user have changed: let another process wait for the start."""
-        self._give_up()
+        self._discard_process()
         if self._spec.user and os.geteuid() == 0:
             for fd in (self._out, self._err):  # As in process_tree._fork.
                 os.fchown(fd, self._spec.user.uid, self._spec.user.gid)
@@ -399,14 +399,14 @@ class PreforkedProgram:
         try:
             os.write(self._start_pipe, message)
         except BrokenPipeError:  # The waiting process was killed.
-            self._give_up()
+            self._discard_process()
             self._fork()
             os.write(self._start_pipe, message)
         for fd in (self._start_pipe, self._out, self._err):
             os.close(fd)
         return self._pid, self._error_pipe
 
-    def _give_up(self) -> None:
+    def _discard_process(self) -> None:
         """The waiting process ends when its pipe closes."""
         os.close(self._start_pipe)
         os.close(self._error_pipe)

@@ -59,11 +59,11 @@ class Assigned:
 
 
 def devices() -> list[Device]:
-    return [Device(message) for message in _ask(_GET_LINK, _DUMP, bytes(_LINK.size))]
+    return [Device(message) for message in _request(_GET_LINK, _DUMP, bytes(_LINK.size))]
 
 
 def addresses() -> list[Assigned]:
-    return [Assigned(message) for message in _ask(_GET_ADDRESS, _DUMP, bytes(_ADDRESS.size))]
+    return [Assigned(message) for message in _request(_GET_ADDRESS, _DUMP, bytes(_ADDRESS.size))]
 
 
 def add(ip: bytes, prefix: int, device: int, seconds: int) -> None:
@@ -75,20 +75,20 @@ def add(ip: bytes, prefix: int, device: int, seconds: int) -> None:
     lifetimes = struct.pack("IIII", 0 if is_v6 else seconds, seconds, 0, 0)
     flags = struct.pack("I", _NO_DAD * is_v6 | _NO_PREFIX_ROUTE * (prefix == 8 * len(ip)))
     more = _attribute(_IFA_CACHEINFO, lifetimes) + _attribute(_IFA_FLAGS, flags)
-    _ask(_NEW_ADDRESS, _ACK | _CREATE_OR_REPLACE, _named(ip, prefix, device) + more)
+    _request(_NEW_ADDRESS, _ACK | _CREATE_OR_REPLACE, _address_message(ip, prefix, device) + more)
 
 
 def remove(ip: bytes) -> None:
     """Remove it from every device where it is not fixed."""
     for one in [one for one in addresses() if one.ip == ip and not one.is_fixed]:
         try:
-            _ask(_DELETE_ADDRESS, _ACK, _named(ip, one.prefix, one.device))
+            _request(_DELETE_ADDRESS, _ACK, _address_message(ip, one.prefix, one.device))
         except OSError as error:
             if error.errno != errno.EADDRNOTAVAIL:  # Its lifetime has just ended.
                 raise
 
 
-def _named(ip: bytes, prefix: int, device: int) -> bytes:
+def _address_message(ip: bytes, prefix: int, device: int) -> bytes:
     family = socket.AF_INET6 if len(ip) == 16 else socket.AF_INET
     head = _ADDRESS.pack(family, prefix, 0, 0, device)
     return head + _attribute(_IFA_LOCAL, ip) + _attribute(_IFA_ADDRESS, ip)
@@ -112,7 +112,7 @@ def _records(data: bytes, length_format: str) -> Iterator[bytes]:
         at += max(4, (length + 3) & ~3)
 
 
-def _ask(kind: int, flags: int, body: bytes) -> list[bytes]:
+def _request(kind: int, flags: int, body: bytes) -> list[bytes]:
     answers: list[bytes] = []
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as kernel:
         kernel.send(_HEADER.pack(_HEADER.size + len(body), kind, _REQUEST | flags, 1, 0) + body)

@@ -224,7 +224,7 @@ class Supervisor:
         code = exit_code(status)
         if self._asked_to_end and os.WIFSIGNALED(status) and os.WTERMSIG(status) in _END_SIGNALS:
             code = 0
-        ends = self._ends_with(code)
+        ends = self._should_exit(code)
         waited = boottime_ms() - daemon.gone_at
         if not self._is_idle and waited < (_FINAL_TREE_LIMIT_MS if ends else _TREE_LIMIT_MS):
             self._loop.after(_CHECK_MS, lambda: self._end_or_restart(daemon, status))
@@ -242,7 +242,7 @@ class Supervisor:
     def _is_idle(self) -> bool:
         return self._manager.is_idle and self._commands.is_idle
 
-    def _ends_with(self, code: int) -> bool:
+    def _should_exit(self, code: int) -> bool:
         on_purpose = code == 0 or (code == CONFIGURATION and not self._manager.was_ready)
         return on_purpose or self._asked_to_end or self._manager.spec is None
 

@@ -5,10 +5,10 @@ from hadelect.demo.journal import (
     Blow,
     Failover,
     Summary,
+    describe_cause,
+    gap_after,
     judge,
     milliseconds,
-    released_by,
-    take_over,
 )
 
 
@@ -27,8 +27,8 @@ MOVED = journal(("a", 1, 0, 100), ("b", 65, 127, 300))
 def test_take_over() -> None:
     """The change from the old scheduler to the next one, as soon as there is one."""
     (old, *_) = judge(MOVED).runs
-    assert take_over(judge(journal(("a", 1, 0, 100))), old) is None
-    gap = take_over(judge(MOVED), old)
+    assert gap_after(judge(journal(("a", 1, 0, 100))), old) is None
+    gap = gap_after(judge(MOVED), old)
     assert gap is not None
     assert (gap.after.member, gap.length) == ("b", 27 * MS)
 
@@ -36,13 +36,13 @@ def test_take_over() -> None:
 def test_a_scheduler_held_up_is_no_take_over() -> None:
     """A scheduler that pauses and continues has not been replaced."""
     verdict = judge(journal(("a", 1, 0, 100), ("a", 1, 500, 600)))
-    assert take_over(verdict, verdict.runs[0]) is None
+    assert gap_after(verdict, verdict.runs[0]) is None
 
 
 def story(text: str, blow: Blow = Blow.KILL_DAEMON) -> Summary:
     verdict = judge(text)
-    gap = take_over(verdict, verdict.runs[0])
-    return Summary((Failover(blow, "a", gap, released_by("notice")),), verdict)
+    gap = gap_after(verdict, verdict.runs[0])
+    return Summary((Failover(blow, "a", gap, describe_cause("notice")),), verdict)
 
 
 def test_a_good_story() -> None:
@@ -94,7 +94,7 @@ def test_no_blow_at_all_proves_nothing() -> None:
 
 def test_words() -> None:
     """The release is by proof, by time or not known; it is never guessed."""
-    assert released_by("silence") == "by time (lease ran out)"
-    assert released_by("") == "its history does not say how"
-    assert released_by("cold_start") == "cause: cold_start"
+    assert describe_cause("silence") == "by time (lease ran out)"
+    assert describe_cause("") == "its history does not say how"
+    assert describe_cause("cold_start") == "cause: cold_start"
     assert [milliseconds(n) for n in (3_400_000, 27_200_000)] == ["3.4 ms", "27 ms"]

@@ -7,7 +7,7 @@ KEEPER = (
         "notice before verification",
         "supervisor/controllee_manager.py",
         "        self._tree.is_orphan = True\n        self._kill(self._tree)\n",
-        "        self._tree.is_orphan = True\n        self._give_notice()\n"
+        "        self._tree.is_orphan = True\n        self._send_death_notice()\n"
         "        self._kill(self._tree)\n",
         "a peer starts beside a tree that hangs in the kernel",
         test("supervisor/test_stuck.py::test_daemon_killed"),
