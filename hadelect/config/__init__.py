@@ -1,1 +1,1 @@
-"""Turns files, environment and --set into one frozen, checked Config."""
+"""Turns the configuration files, the environment and --set into one frozen, checked Config."""

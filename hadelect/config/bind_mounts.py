@@ -1,8 +1,9 @@
-"""Bind mounts through which a process reaches STATE_FILE under another path.
+"""Finds bind mounts through which a process reaches STATE_FILE under another path.
 
-An installation exchanges each entry of STATE_FILE with its hidden second copy. A bind mount of the
-entry, or of anything in it, stays with the files. So it shows the second copy after every second
-installation. A bind mount of the directory above the entry is safe.
+Each entry of STATE_FILE has a hidden second copy beside it. To update a standby, the replication
+daemon exchanges the entry with that second copy. A bind mount of the entry, or of anything in it,
+follows the files in this exchange. So after every second update, the bind mount shows the hidden
+copy instead of the live one. A bind mount of the directory above the entry is safe.
 """
 
 import contextlib
@@ -15,23 +16,34 @@ from hadelect.core.frozen import frozen_struct
 
 
 def second_copy_of(root: Path) -> Path:
+    """Return the path of the hidden copy in which the replication daemon prepares the next version
+    of this entry of STATE_FILE.
+    """
     return root.with_name(f".{root.name}.hadelect")
 
 
 @frozen_struct
 class Alias:
-    """A process finds at `theirs` the file or directory that we find at `ours`."""
+    """An Alias is a pair of paths to the same file or directory: another mount shows at `theirs`
+    what we find at `ours`.
+    """
 
     theirs: Path
     ours: Path
 
 
 class StatePaths:
-    """Knows where the entries of STATE_FILE lie within their file systems at this moment."""
+    """A StatePaths records on which device, and where on that device, each entry of STATE_FILE
+    lies.
+
+    With this, it can recognise other mounts that show the same files.
+    """
 
     def __init__(self, roots: Sequence[Path]) -> None:
         self.roots = tuple(Path(os.path.realpath(root.parent), root.name) for root in roots)
-        self._parents: list[tuple[Path, str, Path]] = []  # Our path, the device, the path on it.
+        # Each tuple describes the parent directory of an entry: our path to it, its device, and its
+        # path within that device.
+        self._parents: list[tuple[Path, str, Path]] = []
         for parent in dict.fromkeys(root.parent for root in self.roots):
             holder = mount_holding(parent)
             if holder is not None and parent.is_relative_to(holder.point):
@@ -39,7 +51,9 @@ class StatePaths:
                 self._parents.append((parent, holder.device, inner))
 
     def aliases(self, mount: Mount) -> Iterator[Alias]:
-        """Yield the paths at which this mount shows a directory above an entry, or a part of it."""
+        """Yield an Alias for each parent directory of a STATE_FILE entry that this mount shows, as
+        a whole or in part.
+        """
         for parent, device, inner in self._parents:
             if mount.device != device:
                 continue
@@ -51,12 +65,14 @@ class StatePaths:
 
 @frozen_struct
 class BindMount:
-    """A writable mount of an entry of STATE_FILE, of its second copy, or of a part of either."""
+    """A BindMount is a writable bind mount of an entry of STATE_FILE, of the entry's hidden second
+    copy, or of a part of either.
+    """
 
     point: Path
     root: Path
     shows_second_copy: bool
-    pid: int | None  # A process that has this mount. None means that we have it ourselves.
+    pid: int | None  # `pid` is a process that has this mount, or None if our own process has it.
 
     @property
     def fault(self) -> str:
@@ -70,9 +86,10 @@ class BindMount:
 
 
 def bind_mounts(roots: Sequence[Path], pids: Sequence[int] = ()) -> list[BindMount]:
-    """Return our own bind mounts of the state, and those that only these processes have.
+    """Return the bind mounts of the state `roots` that this process or one of the processes `pids`
+    has.
 
-    A scheduler cannot keep its state on a read-only mount, so such a mount is left out.
+    Read-only mounts are left out, because a scheduler cannot store its state on them.
     """
     paths = StatePaths(roots)
     sides = [(root, side) for root in paths.roots for side in (root, second_copy_of(root))]
@@ -93,7 +110,9 @@ def bind_mounts(roots: Sequence[Path], pids: Sequence[int] = ()) -> list[BindMou
 
 
 def other_namespaces() -> list[int]:
-    """Return one process of each other mount namespace that we may inspect."""
+    """Return the pid of one process in each mount namespace that is not our own, as far as we may
+    inspect the processes.
+    """
     first: dict[str, str] = {}
     with contextlib.suppress(OSError):
         for name in ("self", *filter(str.isdecimal, os.listdir("/proc"))):  # noqa: PTH208 - Path costs much more

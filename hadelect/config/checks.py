@@ -1,6 +1,8 @@
-"""Checks that need more than one value: relations, safety, and what the machine must have.
+"""The checks that need more than one value: relations between variables, safety, and what the
+machine must provide.
 
-Every check only adds findings. All checks run, so that all errors are reported at once.
+A check only adds errors and warnings to the Settings, and raises nothing. All checks run, so that
+all errors are reported at once.
 """
 
 import os
@@ -18,8 +20,8 @@ from hadelect.config.schema import Kind
 from hadelect.config.values import MOST_VOTERS, Settings, timing_written
 from hadelect.core.texts.pool_name import SUFFIX
 
-LONGEST_POOL = 255  # Characters.
-LONGEST_SOCKET_PATH = 107  # Bytes; the size of sun_path in the kernel.
+LONGEST_POOL = 255  # The limit is in characters.
+LONGEST_SOCKET_PATH = 107  # The kernel's sun_path has room for this many bytes.
 
 
 def check_all(settings: Settings, config: Config) -> None:
@@ -41,8 +43,10 @@ def check_all(settings: Settings, config: Config) -> None:
 
 
 def _check_pool_name(settings: Settings, config: Config) -> None:
-    """Check the pool's name. Peers refuse a member with an invalid one, and in mode none that
-    member would lead beside them.
+    """Add an error if HAD_POOL is empty, too long or not printable.
+
+    The peers would refuse a member with such a name. In mode none, that member would then become a
+    second leader.
     """
     if not (0 < len(config.pool) <= LONGEST_POOL and config.pool.isprintable()):
         settings.error(
@@ -76,12 +80,12 @@ def _check_voters(settings: Settings, config: Config) -> None:
 
 
 def double(one: Address, other: Address) -> tuple[str, str]:
-    """What is wrong with two entries that are one member, and the remedy."""
+    """Return the error text and the remedy for two list entries that are the same member."""
     return f"{one.name} and {other.name} are the same member", f"remove {other.name}"
 
 
 def has_members(settings: Settings) -> bool:
-    """Whether HAD_LIST has an entry. If not, this adds an error."""
+    """Return whether HAD_LIST has an entry. If it has none, also add an error to `settings`."""
     if values.entries(settings.text("HAD_LIST")):
         return True
     settings.error("HAD_LIST", "required", "list the members: HAD_LIST = cm1:51450, cm2:51450")
@@ -93,7 +97,9 @@ def _count(config: Config, host: str, port: int) -> int:
 
 
 def _check_timing(settings: Settings, config: Config) -> None:
-    """Check the relations on which the safety of a lease depends."""
+    """Check that the heartbeat interval, the lease and the margin fit together, because the safety
+    of the lease depends on that.
+    """
     if settings.refused & {"HAD_LEASE_DURATION", "HAD_HEARTBEAT_INTERVAL", "HAD_LEASE_MARGIN"}:
         return  # The intended value is unknown.
     asked = timing_written(settings)
@@ -176,10 +182,11 @@ def _check_security(settings: Settings, config: Config) -> None:
 
 
 def trusts_hosts(settings: Settings) -> bool:
-    """Whether HTCondor's own variables trust hosts, while HAD_ALLOW_INSECURE is not set.
+    """Return whether HTCondor's ALLOW_* or HOSTALLOW_* variables are set, while HAD_ALLOW_INSECURE
+    is not set.
 
-    HTCondor's sample configuration sets HOSTALLOW_*: so it works unchanged
-    (docs/reference/htcondor.md).
+    In that case hadelect runs without TLS, and only warns. HTCondor's sample configuration sets
+    HOSTALLOW_*, and should work unchanged (see docs/reference/htcondor.md).
     """
     if settings.is_set("HAD_ALLOW_INSECURE"):
         return False
@@ -193,7 +200,8 @@ def trusts_hosts(settings: Settings) -> bool:
 
 def _check_scheduler(settings: Settings, config: Config) -> None:
     name = settings.controllee
-    if config.witness or (settings.unresolved and config.witnesses):  # A witness needs none.
+    # A witness needs no scheduler.
+    if config.witness or (settings.unresolved and config.witnesses):
         return
     if "HAD_CONTROLLEE" in settings.refused:
         return  # The intended value is unknown.
@@ -218,7 +226,9 @@ def _check_scheduler(settings: Settings, config: Config) -> None:
 
 
 def _check_fence(settings: Settings, config: Config) -> None:
-    """Report what the supervisor would refuse at the start, as far as the file shows it."""
+    """Add an error if HAD_FENCE_TREE = subreaper is not allowed in this mode. The supervisor would
+    refuse that setting at its start.
+    """
     sure = config.fence_tree != "subreaper" or config.allow_unfenced
     if config.arbitration != "none" and not sure:
         settings.error(
@@ -243,7 +253,9 @@ def _check_user(settings: Settings, config: Config) -> None:
 
 
 def _check_paths(settings: Settings, config: Config) -> None:
-    """Check files and sockets, so that problems are reported before the start."""
+    """Check that the paths of the sockets are short enough, and that HAD_STATE_DIR and the logs can
+    be written.
+    """
     socket = os.fsencode(config.control_socket)
     if len(socket) > LONGEST_SOCKET_PATH:
         settings.error(
@@ -273,7 +285,10 @@ def _check_log(settings: Settings, name: str, path: Path | None) -> None:
 
 
 def _check_writable(settings: Settings, name: str, directory: Path) -> None:
-    """Check that the directory can be written or created, by creating one in it."""
+    """Add an error for the variable `name` unless the directory is writable or can be created.
+
+    The test creates and removes a temporary directory.
+    """
     nearest = directory
     while not os.path.lexists(nearest) and nearest != nearest.parent:
         nearest = nearest.parent
@@ -294,13 +309,15 @@ def _check_writable(settings: Settings, name: str, directory: Path) -> None:
 
 
 def _check_comments(settings: Settings) -> None:
-    """Warn about a `#` where any text is allowed: it is part of the value there, not a comment."""
+    """Warn about values that seem to end with a `# comment`. In this language, such a comment is
+    part of the value.
+    """
     for name, row in settings.variables:
         text = settings.text(name)
         if row.kind is Kind.ARGUMENTS:
             found = any(word.startswith("#") for word in settings.arguments(name))
         elif row.kind is Kind.ENVIRONMENT and text.startswith('"'):
-            continue  # In quotes a # is intended; behind them it is an error.
+            continue  # Inside the quotes, a # is intended. After them, it is an error anyway.
         else:
             found = row.kind in {Kind.TEXT, Kind.ENVIRONMENT} and values.has_comment(text)
         if found:
@@ -309,20 +326,22 @@ def _check_comments(settings: Settings) -> None:
 
 
 def _check_shared_port(settings: Settings) -> None:
-    """Warn about settings that have no effect in this release."""
+    """Warn that HAD_USE_SHARED_PORT has no effect, if it is set to true."""
     shared = settings.macros.find("HAD_USE_SHARED_PORT")
-    refused = "HAD_LIST" in settings.refused  # Then the error says it.
+    refused = "HAD_LIST" in settings.refused  # That error mentions the shared port already.
     if shared is not None and shared.text.lower() in TRUE and not refused:
         text = "HAD_USE_SHARED_PORT has no effect: each HAD has a port of its own"
         settings.warnings.append(str(Finding(shared.place, text, "remove it")))
 
 
 def _check_condor_master(settings: Settings) -> None:
-    """Warn if condor_master starts what hadelect starts: there would be two schedulers."""
+    """Warn if condor_master is configured to start a daemon that hadelect starts or replaces. Two
+    schedulers could run then.
+    """
     for name in ("DAEMON_LIST", "MASTER_HA_LIST"):
         found = settings.macros.find(name)
         if found is not None and found.place.source in settings.language.htcondors:
-            _started_by_master(settings, name, found)  # Else condor_master does not read it.
+            _started_by_master(settings, name, found)  # condor_master reads only HTCondor's files.
 
 
 def _started_by_master(settings: Settings, variable: str, found: Definition) -> None:
@@ -340,12 +359,14 @@ def _started_by_master(settings: Settings, variable: str, found: Definition) -> 
 
 
 def _check_encoding(settings: Settings) -> None:
-    """Warn about characters that have become others, or look like others."""
+    """Warn about values with bytes that are not UTF-8, or with spaces or dashes that only look like
+    the ASCII ones.
+    """
     for name, row in settings.variables:
         found = settings.macros.find(name)
         if found is None:
             continue
-        # Other bytes have become text such as \xfc.
+        # The parser has turned bytes that are not UTF-8 into escapes such as \xfc.
         foreign = found.place.source in settings.language.not_utf8
         if foreign and re.search(r"\\x[89a-f][0-9a-f]", found.text):
             text = "the file is not UTF-8, so this value is not what was written"

@@ -1,6 +1,7 @@
-"""The administrator's commands (probe, hooks, fence command), and their checks.
+"""Reads and checks the commands that an administrator configures: probes, hooks, the fence command,
+and the commands of another manager.
 
-A command that cannot be run is an error at the start, not at the failover.
+A command that cannot be run is reported when hadelect starts, and not only at the first failover.
 """
 
 import os
@@ -19,14 +20,20 @@ READY_SECONDS = 30.0  # A <X>_READY that takes longer has failed.
 
 
 def scheduler_argv(settings: Settings) -> tuple[str, ...]:
-    """Return the scheduler's program and arguments, or nothing if another manager runs it."""
+    """Return the scheduler's program and its arguments. The result is empty if another manager,
+    such as systemd, runs the scheduler.
+    """
     name = settings.controllee
     program = "" if is_external(settings) else settings.text(name)
     return (program, *settings.arguments(f"{name}_ARGS")) if program else ()
 
 
 def actions_of(settings: Settings, *, leads: bool) -> tuple[tuple[str, ActionSpec], ...]:
-    """The commands that this member may run, by the values of core.vocabulary.ActionKind."""
+    """Return the configured hooks, probe and fence command that this member may run.
+
+    Each is paired with its value of core.vocabulary.ActionKind. `leads` is false on a witness,
+    which runs only HAD_ON_LEADER_CHANGE.
+    """
     probe = f"{settings.controllee}_CHECK"
     hooks = settings.seconds("HAD_HOOK_TIMEOUT")
     names = [(ON_LEADER_CHANGE, ON_LEADER_CHANGE, hooks)]
@@ -40,6 +47,7 @@ def actions_of(settings: Settings, *, leads: bool) -> tuple[tuple[str, ActionSpe
 
 
 def check_of(settings: Settings) -> CheckSpec:
+    """Return the interval and the limits of the scheduler's health probe."""
     probe = f"{settings.controllee}_CHECK"
     interval, timeout, failures = names = [probe + suffix for suffix in PROBE_SUFFIXES]
     if settings.text(probe) or not settings.text("HAD_SCHEDULER"):
@@ -53,6 +61,7 @@ def check_of(settings: Settings) -> CheckSpec:
 
 
 def ready_of(settings: Settings) -> ActionSpec | None:
+    """Return the command <X>_READY, or None if it is not set."""
     name = f"{settings.controllee}_READY"
     argv = settings.arguments(name)
     return ActionSpec(name, argv, READY_SECONDS) if argv else None
@@ -107,31 +116,36 @@ def _check_probe(settings: Settings, config: Config) -> None:
         )
 
 
-# --- external ---
+# --- A scheduler that another manager runs, such as systemd ---
 #
-# A scheduler that another manager runs, such as systemd: its variables and their checks.
-#
-# If systemd does not answer, nothing is refused because of that. If it answers, its answer
-# counts.
+# Some checks ask systemd about the unit. If systemd does not answer, these checks are skipped, and
+# the configuration is not refused.
 
-# The required commands, and their defaults for a systemd unit.
+# These are the required commands, with their defaults for a systemd unit.
 EXTERNAL_COMMANDS = {
     "_START": ("systemctl", "start"),
     "_STOP": ("systemctl", "stop"),
     "_STATUS": ("systemctl", "is-active", "--quiet"),
 }
 SYSTEMD_RUNS = Path("/run/systemd/system")  # This directory exists only where systemd runs.
-ANSWER_SECONDS = 2.0  # For systemctl to answer.
+ANSWER_SECONDS = 2.0  # systemctl gets this much time to answer.
 
 
 def is_external(settings: Settings) -> bool:
-    """Whether any of its variables is set."""
+    """Return whether another manager, such as systemd, runs the scheduler.
+
+    That is the case if <X>_START, <X>_STOP, <X>_STATUS, <X>_KILL or <X>_UNIT is set.
+    """
     names = (*EXTERNAL_COMMANDS, "_KILL", "_UNIT")
     return any(settings.text(settings.controllee + suffix) for suffix in names)
 
 
 def command(settings: Settings, suffix: str) -> tuple[str, ...]:
-    """The command as it is written, or the default for the systemd unit if one is named."""
+    """Return the command in <X>_START, <X>_STOP or <X>_STATUS, as `suffix` selects.
+
+    If that variable is not set and <X>_UNIT names a systemd unit, return the matching systemctl
+    command.
+    """
     name = settings.controllee
     given, unit = settings.arguments(name + suffix), settings.text(f"{name}_UNIT")
     if given or not unit or unit.startswith("/"):
@@ -140,7 +154,9 @@ def command(settings: Settings, suffix: str) -> tuple[str, ...]:
 
 
 def external_of(settings: Settings) -> ExternalSpec | None:
-    """None = hadelect itself runs the scheduler."""
+    """Return the settings for a scheduler that another manager runs, or None if hadelect runs the
+    scheduler itself.
+    """
     name = settings.controllee
     if not is_external(settings):
         return None
@@ -199,7 +215,9 @@ def _check_program(settings: Settings, name: str, words: tuple[str, ...]) -> Non
 
 
 def _check_can_be_killed(settings: Settings, config: Config) -> None:
-    """Check that something can surely kill the scheduler in time."""
+    """Check that a scheduler under another manager can be killed within the margin of the lease,
+    through <X>_UNIT or <X>_KILL.
+    """
     name, external = settings.controllee, config.controllee.external
     assert external is not None
     if not (external.kill or external.cgroup):
@@ -245,7 +263,9 @@ def _check_unit(settings: Settings, config: Config) -> None:
 
 
 def sure_way(name: str, external: ExternalSpec) -> str:
-    """Describe how the scheduler is surely killed, and what only the other manager can ensure."""
+    """Return a text for `check config` that says how hadelect kills a scheduler which another
+    manager runs, and how it verifies the kill.
+    """
     if external.cgroup:
         how = f"by its cgroup {external.cgroup}"
     elif external.kill:
@@ -259,18 +279,24 @@ def sure_way(name: str, external: ExternalSpec) -> str:
     )
 
 
-# --- the unit's cgroup ---
+# --- The unit's cgroup ---
 
 
 def cgroup_of(unit: str) -> str:
-    """The directory of a unit's cgroup, even if it does not exist now."""
+    """Return the directory of a systemd unit's cgroup, even if the cgroup does not exist now.
+
+    `unit` may also be the absolute path of that directory.
+    """
     if unit.startswith("/"):
         return unit.rstrip("/")
     return f"{_cgroup_mount() or '/sys/fs/cgroup'}{path_below(unit, _unit_properties(unit))}"
 
 
 def path_below(unit: str, variables: dict[str, str]) -> str:
-    """The path of the unit's cgroup below the mount point. `variables`: systemd's answer."""
+    """Return the path of the unit's cgroup below the mount point of cgroup v2.
+
+    `variables` contains the unit's properties from `systemctl show`.
+    """
     unit = unit if "." in unit else f"{unit}.service"
     return (
         variables.get("ControlGroup")
@@ -279,7 +305,10 @@ def path_below(unit: str, variables: dict[str, str]) -> str:
 
 
 def _slice_directory(slice_name: str) -> str:
-    """The directory of a slice: a-b.slice lies in a.slice, and -.slice is the root."""
+    """Return the cgroup path of a systemd slice.
+
+    For example, a-b.slice has the path /a.slice/a-b.slice. The root slice -.slice has the path "".
+    """
     parts = slice_name.removesuffix(".slice").split("-")
     if parts == ["", ""]:
         return ""
@@ -287,7 +316,7 @@ def _slice_directory(slice_name: str) -> str:
 
 
 def _cgroup_mount() -> str | None:
-    """Where cgroup v2 is mounted; None = nowhere."""
+    """Return the mount point of cgroup v2, or None if it is not mounted."""
     try:
         lines = Path("/proc/self/mountinfo").read_text(encoding="utf-8").splitlines()
     except OSError:
@@ -296,7 +325,9 @@ def _cgroup_mount() -> str | None:
 
 
 def _unit_properties(unit: str) -> dict[str, str]:
-    """Systemd's properties of a unit. Empty if systemd does not run or does not answer."""
+    """Return the unit's properties ControlGroup, Slice and Restart from systemd. The result is
+    empty if systemd does not run or does not answer.
+    """
     if unit.startswith("/") or not SYSTEMD_RUNS.is_dir():
         return {}
     command = ["systemctl", "show", "--property=ControlGroup,Slice,Restart", "--", unit]

@@ -1,6 +1,7 @@
 """Errors and warnings about a configuration, written so that an administrator can correct it.
 
-A finding is one line: the place, what is written there, what is allowed, and the remedy.
+Each error or warning is one line. It gives the place, the value that is written there, what is
+allowed, and the remedy.
 """
 
 from collections.abc import Iterable
@@ -11,7 +12,9 @@ from hadelect.core.frozen import frozen_struct
 
 @frozen_struct
 class Place:
-    """Where a value comes from: a line of a file, the environment, the command line, a default."""
+    """A Place says where a value comes from: a line of a file, the environment, the command line,
+    or a default.
+    """
 
     source: str
     line: int = 0
@@ -21,11 +24,15 @@ class Place:
 
 
 class PublicLine(str):
-    """A line that everybody may read, in logs and status. `in_full` also shows private values."""
+    """A PublicLine is an error or warning about the configuration without any value that may be a
+    password.
+
+    It is safe for logs and `status`. Its attribute `in_full` is the same line with those values.
+    """
 
     __slots__ = ("in_full", "variable")
     in_full: str
-    variable: str  # The one that the line is about, or empty.
+    variable: str  # This is the variable that the line is about. It may be empty.
 
     def __new__(cls, public: str, in_full: str) -> Self:
         line = super().__new__(cls, public)
@@ -34,23 +41,31 @@ class PublicLine(str):
 
 
 def is_about(line: str, variable: str) -> bool:
+    """Return whether this error or warning is about the configuration variable `variable`."""
     return isinstance(line, PublicLine) and line.variable == variable
 
 
 def in_full(line: str) -> str:
-    """Only for the operator who checks a configuration on this machine."""
+    """Return an error or warning including its private values, such as a command with a password.
+
+    Show the result only to the administrator who checks the configuration on this machine.
+    """
     return line.in_full if isinstance(line, PublicLine) else line
 
 
 @frozen_struct
 class Finding:
+    """A Finding is one error or warning about the configuration, with its place and its remedy."""
+
     place: Place
-    text: str  # The written value, and what is allowed.
+    text: str  # `text` quotes the written value, and says what is allowed.
     remedy: str = ""
-    public: str = ""  # `text` without a value that may be a password; "" = there is none.
+    # `public` is `text` without any value that may be a password. If `public` is empty, `text` is
+    # safe to show.
+    public: str = ""
 
     def __str__(self) -> str:
-        """The line that everybody may read."""
+        """Return the finding as one line, without any value that may be a password."""
         return self._line(self.public or self.text)
 
     @property
@@ -63,7 +78,9 @@ class Finding:
 
 
 class Refused(ValueError):
-    """A value that its variable does not allow; with what is allowed, and the remedy."""
+    """A Refused says that a variable has an invalid value. It contains what is allowed, and the
+    remedy.
+    """
 
     def __init__(self, allowed: str, remedy: str = "") -> None:
         super().__init__(allowed)
@@ -72,15 +89,20 @@ class Refused(ValueError):
 
 
 class Unresolved(Refused):
-    """Names cannot be resolved now; the configuration itself may be right."""
+    """An Unresolved says that this host's entry cannot be found at the moment, because a name does
+    not resolve or the host has no address yet. The configuration itself may be right.
+    """
 
 
 class ConfigError(Exception):
-    """Everything that is wrong with this configuration, one line each; the exit code is 78.
+    """A ConfigError lists everything that is wrong with a configuration, one problem in each line.
+    It normally leads to exit code 78.
 
-    `unreadable`: a file could not be read, so its content is unknown.
-    `passing`: the configuration may be right and another try may succeed; the exit code is 75.
-    `whose`: the only problem is that nothing shows which member this host is.
+    Three flags mark special cases:
+    - `unreadable` means that a file could not be read, so its content is unknown.
+    - `passing` means that the problem may be temporary, so a later attempt may succeed. The exit
+      code is then 75.
+    - `whose` means that the only problem is that we cannot tell which member this host is.
     """
 
     def __init__(
@@ -101,22 +123,26 @@ class ConfigError(Exception):
 
     @property
     def lines(self) -> tuple[str, ...]:
-        """For people: a warning may name the cause, such as a misspelt HAD_LIST."""
+        """Return the problems and then the warnings, as lines to print.
+
+        The warnings are included because one of them may explain a problem, for example a misspelt
+        HAD_LIST.
+        """
         return (*self.problems, *(f"warning: {warning}" for warning in self.warnings))
 
 
-# Python counts these as unprintable, but people write them: the joiners of Persian and Indian words
-# and of emoji, and blanks of all widths.
+# Python treats these characters as unprintable, but people write them: the joiners in Persian and
+# Indian words and in emoji, and spaces of all widths.
 _JOINERS = "\u200c\u200d"
 _BLANKS = "\u00a0\u1680\u202f\u205f\u3000" + "".join(map(chr, range(0x2000, 0x200B)))
 _KEPT = frozenset(_JOINERS + _BLANKS)
 
 
 def printable(text: str) -> str:
-    """The text as one line that is safe for every terminal and log.
+    """Return the text as one line that is safe for every terminal and log.
 
     Characters that move the cursor, begin a line or change the direction of writing become escapes,
-    so that nobody can forge a line. Ordinary text stays as it is; a tab becomes a blank.
+    so that nobody can forge a line. A tab becomes a space. Ordinary text stays as it is.
     """
     return text if text.isprintable() else "".join(map(_shown, text))
 
@@ -127,9 +153,11 @@ def _shown(char: str) -> str:
     return " " if char == "\t" else repr(char)[1:-1]
 
 
-CHANGED = "(changed)"  # Shown instead of a private value, old or new.
+CHANGED = "(changed)"  # This is shown instead of the old and the new value of a private variable.
 
 
 def from_to(old: str, new: str) -> str:
-    """The change as text for people."""
+    """Return the change of a variable's value as "old -> new". For a private value, return only
+    "(changed)".
+    """
     return CHANGED if new == CHANGED else f"{old or 'unset'} -> {new or 'unset'}"

@@ -1,4 +1,6 @@
-"""Warnings about the administrator's hooks: one that cannot work, and one that is missing."""
+"""Warns about a hook that cannot work on this machine, and about a hook that is needed but
+missing.
+"""
 
 import os
 import re
@@ -8,13 +10,16 @@ from pathlib import Path
 from hadelect.config.model import Config
 from hadelect.config.shared_place import guard_command, mount_point_of, mounts_to_guard
 
-SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"  # Of a service.
+# This is the PATH that a systemd service gets.
+SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 MOUNT_PROGRAMS = ("mount", "mountpoint", "findmnt")
 
 
 def missing_arping(config: Config) -> tuple[str, ...]:
-    """Warn if a hook moves a service address with arping, as docs/admin/hooks.md does, and arping
-    is not installed. The hook would fail, or hide it, at the first failover.
+    """Return a warning for each hook script that uses arping, if arping is not installed.
+
+    Such a script usually announces an address that it has moved. Without this warning, the problem
+    would show only at the first failover.
     """
     if shutil.which("arping", path=f"{SYSTEM_PATH}:{os.environ.get('PATH', '')}"):
         return ()
@@ -28,7 +33,10 @@ def missing_arping(config: Config) -> tuple[str, ...]:
 
 
 def missing_guard(config: Config) -> tuple[str, ...]:
-    """Warn if the scheduler would start on an empty directory while its share is not mounted."""
+    """Return a warning for each shared file system of STATE_FILE that HAD_PRE_START does not check.
+
+    If that file system is not mounted, the scheduler would start on an empty directory.
+    """
     if config.replication is not None or config.witness:
         return ()
     lock_file = config.lock_file if config.arbitration == "lock" else None
@@ -44,9 +52,10 @@ def missing_guard(config: Config) -> tuple[str, ...]:
 
 
 def _looks_after_mount(argv: tuple[str, ...], point: Path) -> bool:
-    """Return whether this command seems to check or mount `point`.
+    """Return whether this command seems to mount `point`, or to check that it is mounted.
 
-    A script may get the place from a variable, so any script that deals with mounts is trusted.
+    Any script that uses mount, mountpoint or findmnt is accepted, because the script may get the
+    path from a variable.
     """
     words = re.split(r"""[\s;&|'"]+""", " ".join(argv))
     if any(Path(word).name in MOUNT_PROGRAMS for word in words):
@@ -57,7 +66,9 @@ def _looks_after_mount(argv: tuple[str, ...], point: Path) -> bool:
 
 
 def _script_runs(program: str, script: Path) -> bool:
-    """Whether `script` is one, and has that word outside comments."""
+    """Return whether the file `script` begins with #! and mentions `program` outside its
+    comments.
+    """
     try:
         lines = script.read_text(errors="replace").splitlines() if script.is_file() else []
     except OSError:

@@ -1,7 +1,8 @@
-"""Builds the frozen, checked Config: reads and parses files, finds this member's entry, checks.
+"""Builds the frozen, checked Config: reads the files, finds this member's entry, and runs the
+checks.
 
-A peer whose name cannot be resolved is a peer that is down, not an error. Names are resolved
-here only to find this member's own entry.
+A peer whose name cannot be resolved is treated as a peer that is down, and not as an error. Names
+are resolved here only to find this member's own entry, and to notice a member that is listed twice.
 """
 
 import hashlib
@@ -29,7 +30,7 @@ from hadelect.config.values import Settings, timing_in_force
 from hadelect.core.frozen import replace
 from hadelect.core.texts.pool_name import HADELECT
 
-# A placeholder while errors are collected; it never leaves this module.
+# This stands for our own entry while errors are being collected. It never leaves this module.
 _NOBODY = Address("", "localhost", 0)
 T = TypeVar("T")
 _FULL_DEBUG = ("D_FULLDEBUG", "D_ALL", "D_ANY")
@@ -42,10 +43,12 @@ def load(
     port: int | None = None,
     member: str | None = None,
 ) -> Config:
-    """The configuration of one member. Raises ConfigError with everything that is wrong.
+    """Read and check the configuration of this member. Raises ConfigError with everything that is
+    wrong.
 
-    `sets` are the NAME=VALUE of --set, `port` is -p, `member` is --member. This reads files, writes
-    to directories to test them, and may resolve a name: do not call it on the event loop.
+    `sets` contains the NAME=VALUE of each --set, `port` is the option -p, and `member` is the
+    option --member. Do not call this on the event loop: it reads files, writes to directories to
+    test them, and may resolve names.
     """
     host = own_entry.this_host()
     settings = _settings(path, sets, environ, host)
@@ -59,10 +62,10 @@ def load_again(
     port: int | None = None,
     member: str | None = None,
 ) -> Config:
-    """The configuration for a reload of the member `running`.
+    """Read the configuration again for a reload of the member `running`.
 
-    If the new list lacks this member, that is a warning and not an error: somebody has taken it
-    out.
+    If the lists do not contain this member any more, that is only a warning, because somebody may
+    be removing the member from the pool.
     """
     host = own_entry.this_host()
     settings = _settings(path, sets, None, host)
@@ -92,16 +95,17 @@ def load_replication(
     port: int | None = None,
     member: str | None = None,
 ) -> Config:
-    """The configuration for a replication daemon. `port` is that of its entry in REPLICATION_LIST.
+    """Read and check the configuration for a replication daemon.
 
-    Raises ConfigError, also if this member has nothing to replicate.
+    `port` is the port of the daemon's entry in REPLICATION_LIST. Raises ConfigError if the
+    configuration is wrong, and also if this member replicates no state.
     """
     host = own_entry.this_host()
     settings = _settings(path, sets, environ, host)
     if not member and not settings.text("HAD_MEMBER"):
         member = replication.member_of(settings, port, host)
     if settings.errors:
-        settings.in_force()  # Finds further errors.
+        settings.in_force()  # This parses all other values, to report their errors, too.
         raise _config_error(settings)
     config = _checked(settings, _own_entry(settings, None, member, host))
     found = config.replication
@@ -134,10 +138,10 @@ def load_pool(
     sets: Sequence[str] = (),
     environ: Mapping[str, str] | None = None,
 ) -> PoolView:
-    """The addresses of the members and how to connect, for a client that only asks them.
+    """Read what a client needs to reach the members: their addresses and the TLS settings.
 
-    This works on a machine that is no member, and where the scheduler is not installed. Raises
-    ConfigError.
+    This also works on a machine that is not a member, and where the scheduler is not installed.
+    Raises ConfigError.
     """
     settings = _settings(path, sets, environ, own_entry.this_host())
     view = _view(settings)
@@ -149,17 +153,24 @@ def load_pool(
 
 
 def load_lease(path: Path | None, sets: Sequence[str]) -> float:
-    """The lease that a member with this configuration proposes, in seconds. Raises ConfigError."""
+    """Return the length of the lease in this configuration, in seconds. The pool may have agreed on
+    another length. Raises ConfigError.
+    """
     return _read(path, sets, lambda settings: timing_in_force(settings).lease)
 
 
 def load_scheduler(path: Path | None, sets: Sequence[str]) -> ControlleeSpec:
-    """Return how the files now say that the scheduler is run. Raises ConfigError."""
+    """Read the configuration files again, and return only the settings with which the scheduler is
+    run. Raises ConfigError.
+    """
     return _read(path, sets, lambda settings: controllee_of(settings, leads=True))
 
 
 def _read(path: Path | None, sets: Sequence[str], view: Callable[[Settings], T]) -> T:
-    """One part of the configuration. Only mistakes in that part raise ConfigError."""
+    """Read the configuration, and return the part that the function `view` extracts.
+
+    An invalid value raises ConfigError only if `view` reads that value.
+    """
     settings = _settings(path, sets, None, own_entry.this_host())
     part = view(settings)
     if settings.errors:
@@ -168,8 +179,11 @@ def _read(path: Path | None, sets: Sequence[str], view: Callable[[Settings], T])
 
 
 def load_in_spite_of_errors(path: Path | None, sets: Sequence[str]) -> PoolView:
-    """What is right in a broken configuration, to find a member that runs all the same. Defaults if
-    this user may not read it. Raises ConfigError if a file was named that cannot be read.
+    """Read what a client needs to reach the members, and ignore all mistakes in the configuration.
+
+    A member may still be running although its file is broken. If the default file cannot be read,
+    the default values are returned. Raises ConfigError if a file that the user has named cannot be
+    read.
     """
     host = own_entry.this_host()
     try:
@@ -204,7 +218,7 @@ def _uses_lock(settings: Settings) -> bool:
 
 
 def load_monitor(path: Path | None, sets: Sequence[str]) -> MonitorSpec:
-    """The settings of `hadelect monitor`. Raises ConfigError."""
+    """Read the settings of `hadelect monitor`. Raises ConfigError."""
     return _read(path, sets, _monitor)
 
 
@@ -226,7 +240,7 @@ def _failover_seconds(settings: Settings) -> float:
 
 
 def _start_delay(settings: Settings) -> float:
-    """Seconds that the administrator's own commands may add to a start of the scheduler."""
+    """Return by how many seconds HAD_PRE_START and <X>_START may delay a start of the scheduler."""
     hook = settings.seconds("HAD_HOOK_TIMEOUT") if settings.text("HAD_PRE_START") else 0.0
     grace = settings.seconds(f"{settings.controllee}_START_GRACE")
     return hook + (grace if commands.is_external(settings) else 0.0)
@@ -236,16 +250,19 @@ TIMING = ("HAD_HEARTBEAT_INTERVAL", "HAD_LEASE_DURATION", "HAD_LEASE_MARGIN")
 
 
 def load_timing(path: Path) -> tuple[str, ...]:
-    """The timing of that pool as NAME=VALUE, for a demonstration. Raises ConfigError."""
+    """Return the heartbeat interval, lease and margin in this file as NAME=VALUE texts, so that
+    `hadelect demo` can use the same timing. Raises ConfigError.
+    """
     settings = _read(path, (), lambda settings: settings)
     return tuple(f"{name}={settings.text(name)}" for name in TIMING if settings.text(name))
 
 
 def load_for_reload(path: Path | None, sets: Sequence[str]) -> PoolView:
-    """Return what is right in the file, for a client that lets the member judge the rest.
+    """Read what `hadelect reload` needs to reach the member, and ignore all mistakes in the
+    configuration.
 
-    The member also judges a changed HAD_POOL, so only the lists say which pool is meant. Raises
-    ConfigError if the file cannot be read.
+    The member itself reports the mistakes, including a changed HAD_POOL. So the result does not
+    insist on the pool's name. Raises ConfigError if the file cannot be read.
     """
     return replace(_view(_settings(path, sets, None, own_entry.this_host())), is_named=False)
 
@@ -267,9 +284,10 @@ def _settings(
 def _own_entry(
     settings: Settings, port: int | None, member: str | None, host: own_entry.Host
 ) -> Address | None:
-    """Find this member's entry by --member or HAD_MEMBER, otherwise by port and own addresses.
+    """Return this member's entry in HAD_LIST or HAD_WITNESS_LIST.
 
-    None = an error was noted.
+    --member or HAD_MEMBER selects the entry. Without them, the port and this host's addresses
+    select it. Return None if that fails, in which case an error is reported through `settings`.
     """
     before = len(settings.errors)
     listed = settings.members("HAD_LIST") + settings.members("HAD_WITNESS_LIST")
@@ -289,14 +307,16 @@ def _own_entry(
         settings.error("HAD_ARGS", refused.allowed, remedy)
         return None
     try:
-        # --member and HAD_MEMBER decide alone: several members on one machine may share HAD_ARGS.
+        # With --member or HAD_MEMBER, the port in HAD_ARGS is ignored, because several members on
+        # one machine may share HAD_ARGS.
         if wanted:
             return _named(listed, wanted, port)
         return own_entry.find(listed, port or written, host)
     except Refused as refused:
         settings.unresolved = isinstance(refused, Unresolved)
         elsewhere = written and any(own_entry.is_local(entry.host, host) for entry in listed)
-        # An entry of this host, but with another port, is a mistake.
+        # If this host has an entry with another port, the host is a member and its configuration
+        # has a mistake.
         settings.whose = not wanted and not elsewhere
         settings.error(source, refused.allowed, refused.remedy)
         return None
@@ -394,11 +414,15 @@ def _tls(settings: Settings) -> TlsSpec | None:
 
 
 def _digest(settings: Settings) -> str:
-    """Twelve hex digits of all values that should be equal on all members. Paths are left out."""
+    """Return a hash of all values that should be equal on all members, as twelve hexadecimal
+    digits. Paths are not included.
+    """
     lines = [
         f"{row.name}={settings.value(name, row)!r}" for name, row in settings.variables if row.equal
     ]
-    if address := service_address_of(settings):  # Without one, as in releases that know none.
+    # Without a service address, the digest must equal that of releases which do not know this
+    # variable.
+    if address := service_address_of(settings):
         lines.append(str(address.interface))
     return hashlib.sha256("\n".join(lines).encode("utf-8", "backslashreplace")).hexdigest()[:12]
 
@@ -409,8 +433,11 @@ def _max_flight(settings: Settings) -> int:
 
 
 def _lock_variables(macros: Macros, controllee: str) -> dict[str, tuple[str, Place]]:
-    """What HA_LOCK_URL, HA_LOCK_HOLD_TIME and HA_POLL_PERIOD mean for hadelect. As in HTCondor,
-    HA_<X>_… comes first. They count only where nobody has set hadelect's own.
+    """Translate HTCondor's HA_LOCK_URL, HA_LOCK_HOLD_TIME and HA_POLL_PERIOD into defaults for
+    hadelect's own variables in mode lock.
+
+    The result maps the name of hadelect's variable to its value and the place of that value. As in
+    HTCondor, a variable HA_<X>_… wins over the general one.
     """
     found = {}
     for ours, end in (
@@ -424,10 +451,10 @@ def _lock_variables(macros: Macros, controllee: str) -> dict[str, tuple[str, Pla
         try:
             text = macros.expand(theirs.text).strip()
         except Refused:
-            continue  # HTCondor's own tools report it.
+            continue  # HTCondor's own tools report this mistake.
         if end == "LOCK_URL":
             text = f"{text.removeprefix('file:').rstrip('/')}/{controllee}.lock"
-        elif not text.isdigit():  # HTCondor takes its default then.
+        elif not text.isdigit():  # HTCondor ignores such a value, too.
             continue
         found[ours] = (text, theirs.place)
     return found

@@ -1,6 +1,7 @@
-"""The mounts that a process sees, from /proc/PID/mountinfo.
+"""Reads the mounts that a process sees, from /proc/PID/mountinfo.
 
-Device numbers do not show a bind mount of the same file system; this table does.
+This table also shows a bind mount within one file system, which a comparison of device numbers
+would miss.
 """
 
 import os
@@ -16,16 +17,19 @@ MOUNTINFO = Path("/proc/self/mountinfo")
 @frozen_struct
 class Mount:
     id: int
-    parent: int  # The id of the mount that it is mounted on.
+    parent: int  # This is the id of the mount on which this one is mounted.
     point: Path
     file_system: str
     device: str
-    source: Path  # The directory or file of that device which is mounted.
+    source: Path  # `source` is the directory or file within the device that is mounted.
     is_writable: bool
 
 
 def mounts(pid: int | None = None) -> tuple[Mount, ...]:
-    """Those of that process, or our own. The oldest is first; there are none without /proc."""
+    """Return the mounts that the process `pid` sees, or those of this process if `pid` is None.
+
+    The oldest mount comes first. The result is empty if /proc cannot be read.
+    """
     table = Path(f"/proc/{pid}/mountinfo") if pid else MOUNTINFO
     try:
         return _parsed_table(table.read_bytes())
@@ -33,7 +37,8 @@ def mounts(pid: int | None = None) -> tuple[Mount, ...]:
         return ()
 
 
-@lru_cache(maxsize=32)  # The store asks before every version, and the table rarely changes.
+# The replication daemon asks before every version, and the table rarely changes.
+@lru_cache(maxsize=32)
 def _parsed_table(table: bytes) -> tuple[Mount, ...]:
     return tuple(_parsed(line.split(b" ")) for line in table.split(b"\n") if line)
 
@@ -59,7 +64,9 @@ def mount_holding(directory: Path) -> Mount | None:
 
 
 def mounts_within(path: Path) -> list[Path]:
-    """The mount points at or below `path`, without those that a later mount above it hides."""
+    """Return the mount points at or below `path`. Mounts that are hidden by a later mount above
+    them are left out.
+    """
     path = Path(os.path.realpath(path.parent), path.name)
     prefix = f"{path}/"
     found = [mount for mount in mounts() if f"{mount.point}/".startswith(prefix)]
@@ -68,7 +75,7 @@ def mounts_within(path: Path) -> list[Path]:
 
 
 def _mount_id(directory: Path) -> int | None:
-    """The id of the mount that holds this directory; None = unknown."""
+    """Return the id of the mount that contains this directory, or None if that is unknown."""
     try:
         fd = os.open(directory, os.O_PATH | os.O_CLOEXEC)
         try:
@@ -81,7 +88,9 @@ def _mount_id(directory: Path) -> int | None:
 
 
 def file_system_of(path: Path) -> str:
-    """The type of the file system that holds `path`; "" = unknown."""
+    """Return the type of the file system that contains `path`, such as "ext4". Return "" if it is
+    unknown.
+    """
     path = Path(os.path.realpath(path))
     above = [mount for mount in reversed(mounts()) if path.is_relative_to(mount.point)]
     return max(above, key=lambda mount: len(mount.point.parts)).file_system if above else ""

@@ -1,9 +1,9 @@
-"""Finds this member's own entry in the lists.
+"""Finds out which entry of HAD_LIST, HAD_WITNESS_LIST or REPLICATION_LIST belongs to this host.
 
-1. Only names that may be this member's own entry are resolved, and only for a short time: a
-   resolver that hangs delays the start by RESOLVE_SECONDS at most.
-2. If two entries could be this member, that is an error and not a guess (HTCondor takes the
-   last one).
+1. Only names that may be this host's entry are resolved, and only for a short time. A resolver that
+   hangs delays each lookup by at most RESOLVE_SECONDS.
+2. If two entries could belong to this host, that is an error. HTCondor would take the last one, but
+   hadelect does not guess.
 """
 
 import ipaddress
@@ -25,12 +25,15 @@ RESOLVE_SECONDS = 2.0
 
 @frozen_struct
 class Host:
-    """The name and the addresses of this host."""
+    """A Host contains the name and the IP addresses of this machine, and a function that resolves
+    host names.
+    """
 
     name: str
     addresses: frozenset[str]
     resolve: Callable[[Iterable[str]], dict[str, frozenset[str]]]
-    waits: bool = False  # This host has network interfaces, but no address yet.
+    # `waits` is True if this host has a network card, but only loopback addresses so far.
+    waits: bool = False
 
 
 def this_host() -> Host:
@@ -42,10 +45,12 @@ def this_host() -> Host:
 
 
 def find(entries: tuple[Address, ...], port: int | None, host: Host) -> Address:
-    """Return the entry that has one of this host's addresses, and `port` if that is given.
+    """Return the entry that has one of this host's addresses. If `port` is given, the entry must
+    have that port.
 
-    Literal addresses and this host's own name are compared first; only then are names resolved.
-    Raises Refused, or Unresolved if an entry could still be this member.
+    Literal addresses and this host's own name are compared first. Names are resolved only if that
+    finds nothing. Raises Refused if no entry or several entries match, and Unresolved if a later
+    attempt may find the entry.
     """
     silent: set[str] = set()
     asked = [entry for entry in entries if port is None or entry.port == port]
@@ -59,8 +64,9 @@ def find(entries: tuple[Address, ...], port: int | None, host: Host) -> Address:
             for entry in asked
             if any(_is_own(address, host) for address in found.get(entry.host.lower(), ()))
         ]
-    # While the host boots, the resolver may be down. Then a name without an answer belongs to this
-    # host if the short names are equal. A name that resolves to another address never does.
+    # While the host boots, the resolver may be down. A name that gets no answer is therefore
+    # accepted if its first part equals that of this host's name. A name that resolves to another
+    # address is never accepted.
     if not ours:
         unknown = [entry for entry in asked if entry.host.lower() in silent]
         ours = [entry for entry in unknown if _short(entry.host) == _short(host.name)]
@@ -75,8 +81,11 @@ def find(entries: tuple[Address, ...], port: int | None, host: Host) -> Address:
 
 
 def find_double(entries: tuple[Address, ...], host: Host) -> tuple[Address, Address] | None:
-    """Two entries that are one member under two names, as far as their text makes that likely:
-    addresses, or names with the same first part. Only such names are resolved.
+    """Return two entries that are the same member under different names, or None if there are no
+    such entries.
+
+    Only likely pairs are compared: literal addresses, and names with the same first part, such as
+    cm1 and cm1.example.org. No other names are resolved.
     """
     names = [entry for entry in entries if not is_literal(entry.host)]
     alike = {
@@ -92,7 +101,11 @@ def find_double(entries: tuple[Address, ...], host: Host) -> tuple[Address, Addr
 def same_member(
     entries: tuple[Address, ...], found: Mapping[str, frozenset[str]]
 ) -> tuple[Address, Address] | None:
-    """Two entries with one port and an address in common. `found`: the addresses of names."""
+    """Return two entries that have the same port and a common IP address, or None if there are no
+    such entries.
+
+    `found` maps each resolved host name to its addresses.
+    """
 
     def addresses(entry: Address) -> frozenset[str]:
         if is_literal(entry.host):
@@ -100,7 +113,8 @@ def same_member(
         return found.get(entry.host.lower(), frozenset())
 
     for one, other in itertools.combinations(entries, 2):
-        differ = one.host.lower() != other.host.lower()  # The same text twice is another error.
+        # An entry that is listed twice with the same text gets an error of its own.
+        differ = one.host.lower() != other.host.lower()
         if one.port == other.port and differ and addresses(one) & addresses(other):
             return one, other
     return None
@@ -109,7 +123,11 @@ def same_member(
 def _no_entry_error(
     asked: list[Address], port: int | None, host: Host, silent: set[str]
 ) -> Refused:
-    """Unresolved if a name server or this host's address may appear soon, otherwise Refused."""
+    """Return the error which says that no entry of the list belongs to this host.
+
+    The error is Unresolved if a name server or this host's address may still appear, and Refused
+    otherwise. `silent` contains the names that could not be resolved.
+    """
     with_port = f" with port {port}" if port is not None else ""
     own = ", ".join(sorted(host.addresses)) or host.name
     words = f"no entry{with_port} has an address of this host ({own})"
@@ -125,14 +143,16 @@ def _no_entry_error(
 
 
 def is_loopback(host: str) -> bool:
-    """Whether the host of an entry is this machine's loopback. This asks no resolver."""
+    """Return whether `host` is a loopback address or a name such as localhost. This asks no
+    resolver.
+    """
     if host.lower().rstrip(".") in {"localhost", "localhost.localdomain", "ip6-localhost"}:
         return True
     return is_literal(host) and ipaddress.ip_address(host).is_loopback
 
 
 def own_addresses() -> frozenset[str]:
-    """The addresses of this host's interfaces, as the kernel lists them."""
+    """Return the IP addresses of this host's network interfaces, as the kernel lists them."""
     found = set()
     for match in re.finditer(r"\|-- ([0-9.]+)\s+/32 host LOCAL", _read(Path("/proc/net/fib_trie"))):
         found.add(match[1])
@@ -142,7 +162,10 @@ def own_addresses() -> frozenset[str]:
 
 
 def resolve_within_limit(names: Iterable[str]) -> dict[str, frozenset[str]]:
-    """Resolve all names at once. The result has those that answer within RESOLVE_SECONDS."""
+    """Resolve all names in parallel, and return the IP addresses of each name.
+
+    A name that is not resolved within RESOLVE_SECONDS is left out of the result.
+    """
     answers: dict[str, frozenset[str]] = {}
 
     def ask(name: str) -> None:
@@ -173,7 +196,9 @@ def _is_own(address: str, host: Host) -> bool:
 
 
 def _short(name: str) -> str:
-    """The first part of a host name. An address stays whole."""
+    """Return a host name up to its first dot, in lower case. An IP address is returned
+    unchanged.
+    """
     return name if is_literal(name) else name.lower().partition(".")[0]
 
 

@@ -1,8 +1,9 @@
-"""HTCondor's configuration language: reads all sources into named macros.
+"""Parses HTCondor's configuration language, and reads all sources of configuration into named
+macros.
 
-There are three parts: names and their values (Macros), the lines of a file (Language), and the
-order of files and variables (`read`). tests/config/test_htcondor.py compares them with HTCondor's
-own parser.
+The file has three parts. `Macros` stores names and their values. `Language` parses the lines of a
+file. `read` goes through the files, the environment and --set in their order.
+tests/config/test_htcondor.py compares the results with HTCondor's own parser.
 """
 
 import codecs
@@ -20,42 +21,48 @@ from hadelect.core.texts import pool_name
 
 # --- Names, their definitions, and the value of `$(NAME)` ---
 #
-# 1. A definition is stored as written and expanded when its value is needed (HTCondor's lazy
-#    macros). Only a reference to itself is replaced at once.
-# 2. Names are case-insensitive; `HAD.NAME` is looked up before `NAME`.
-# 3. Expansion always ends: loops and excessive growth are errors.
+# 1. A definition is stored as it is written, and is expanded only when its value is needed, as in
+#    HTCondor. Only a reference of a variable to itself is replaced at once.
+# 2. Names are case-insensitive. `HAD.NAME` is looked up before `NAME`.
+# 3. An expansion always ends, because loops and excessive growth are errors.
 #
-# Source: HTCondor manual, "Introduction to Configuration". Function macros are not supported,
-# except `$ENV()`. If a value that is used contains one, that is an error.
+# The source is the HTCondor manual, "Introduction to Configuration". Of its function macros, only
+# `$ENV()` is supported. Any other one is an error if hadelect uses the value that contains it.
 
 NAME = re.compile(r"[A-Za-z0-9_./]+")
-LONGEST_VALUE = 65_536  # Characters, after expansion.
+LONGEST_VALUE = 65_536  # A value has at most this many characters.
 _REFERENCE = re.compile(r"\$([A-Za-z_]*)\(")
 _REFERENCED = re.compile(r"\$\(\s*([\w./]+)")
-# $(NAME) and $(NAME:default), where the default may have references of its own.
+# This matches $(NAME) and $(NAME:default). The default may contain references of its own.
 _SIMPLE = re.compile(r"\$\(\s*([\w./]+)\s*(?::((?:[^()]|\([^()]*\))*))?\)")
 _SUBSYSTEM = "had."
 
 
 @frozen_struct
 class Definition:
-    name: str  # As written.
-    text: str  # As written, not expanded.
+    name: str  # The name has the case in which it was written.
+    text: str  # The references in the text are not expanded.
     place: Place
 
 
 @dataclasses.dataclass(slots=True)
 class Macros:
-    """All definitions read so far. Every other definition replaces a `builtin` one."""
+    """A Macros object stores all definitions that have been read so far, and expands $(NAME).
+
+    `builtin` contains the defaults, which apply only to names without a definition.
+    """
 
     environ: Mapping[str, str]
-    builtin: dict[str, str] = dataclasses.field(default_factory=dict)  # Keys in lower case.
+    # The keys of `builtin` are in lower case.
+    builtin: dict[str, str] = dataclasses.field(default_factory=dict)
     _own: dict[str, Definition] = dataclasses.field(default_factory=dict)
 
     def define(self, name: str, text: str, place: Place) -> None:
-        """Store a definition. Raises Refused if the value grows beyond LONGEST_VALUE.
+        """Store the definition `name = text`. Raises Refused if the value grows beyond
+        LONGEST_VALUE.
 
-        In the definition of HAD.NAME, $(NAME) also counts as a reference to itself.
+        A reference to the name itself is replaced at once by the previous value. In a definition of
+        HAD.NAME, $(NAME) is such a reference, too.
         """
         key = name.lower()
         text = text.strip()
@@ -68,12 +75,16 @@ class Macros:
         self._own[key] = Definition(name, text, place)
 
     def append(self, name: str, separator: str, text: str, place: Place) -> None:
-        """`NAME += text`: what the name stands for, the separator, and the text."""
+        """Carry out `NAME += text`: append the separator and the text to the name's present
+        value.
+        """
         before = self._written(name.lower())
         self.define(name, f"{before}{separator}{text.strip()}" if before else text, place)
 
     def _replace_self_references(self, key: str, text: str) -> str:
-        """Replace references to the name itself by the value that it has had."""
+        """Return the text with each reference to the variable `key` replaced by that variable's
+        previous value.
+        """
 
         def value(match: re.Match[str]) -> str:
             name = match[1].lower()
@@ -89,14 +100,17 @@ class Macros:
         return found.text if found else self.default(key)
 
     def default(self, name: str) -> str:
-        """The value of a name that nobody has defined; "" = none."""
+        """Return the built-in default value of a variable, or "" if it has none."""
         key = name.lower()
         if key == "tilde" and key not in self.builtin:
             self.builtin[key] = schema.home_of_condor()
         return self.builtin.get(key, "")
 
     def find(self, name: str) -> Definition | None:
-        """The definition in force. An empty one counts as none, as in HTCondor."""
+        """Return the definition of HAD.NAME, or else that of NAME, or else None.
+
+        A definition with an empty value is ignored, as in HTCondor.
+        """
         for key in (_SUBSYSTEM + name.lower(), name.lower()):
             found = self._own.get(key)
             if found is not None and found.text:
@@ -107,7 +121,7 @@ class Macros:
         return tuple(self._own.values())
 
     def referenced(self) -> frozenset[str]:
-        """The names that are used as $(NAME), in lower case."""
+        """Return all names that any definition uses as $(NAME), in lower case."""
         texts = (found.text for found in self._own.values() if "$(" in found.text)
         return frozenset(name.lower() for text in texts for name in _REFERENCED.findall(text))
 
@@ -115,17 +129,27 @@ class Macros:
         return self.find(name) is not None or bool(self.default(name))
 
     def expand(self, text: str) -> str:
-        """Return the text with every reference replaced. Raises Refused."""
+        """Return the text with every $(NAME) and $ENV(NAME) replaced by its value. Raises
+        Refused.
+        """
         return (_Expansion(self).expand(text, ()) if "$" in text else text).strip()
 
     def undefined_in(self, text: str) -> tuple[str, ...]:
-        """The names in the text that have no value: the usual cause of an invalid value."""
+        """Return the names that the text uses as $(NAME), but that have no value.
+
+        Such a name is the usual cause of an invalid value.
+        """
         expansion = _Expansion(self)
         expansion.expand(text, ())
         return tuple(dict.fromkeys(expansion.undefined))
 
     def comment_in(self, text: str) -> Definition | None:
-        """The first definition that brings a comment into the text. Raises Refused."""
+        """Return the first definition that the text refers to and that contains a `# comment`, or
+        None if there is none.
+
+        Such a comment becomes part of the expanded text. Raises Refused if the text cannot be
+        expanded.
+        """
         expansion = _Expansion(self)
         expansion.expand(text, ())
         return next((used for used in expansion.used if COMMENT.search(used.text)), None)
@@ -133,7 +157,10 @@ class Macros:
 
 @dataclasses.dataclass(slots=True)
 class _Expansion:
-    """One expansion. It counts its steps, so that it always ends."""
+    """An _Expansion replaces the $(NAME) references in one text.
+
+    It limits its number of steps and the length of the result, so that it always ends.
+    """
 
     macros: Macros
     undefined: list[str] = dataclasses.field(default_factory=list)
@@ -147,7 +174,7 @@ class _Expansion:
         while match := _REFERENCE.search(text, position):
             start, end = match.start(), _closing(text, match.end())
             out.append(text[position:start])
-            if start and text[start - 1] == "$":  # $$(X) is for jobs, not for daemons.
+            if start and text[start - 1] == "$":  # HTCondor expands $$(X) only for jobs.
                 out.append(text[start:end])
             else:
                 out.append(self._value(match[1], text[match.end() : end - 1], trail))
@@ -201,7 +228,9 @@ class _Expansion:
 
 
 def _closing(text: str, start: int) -> int:
-    """The index after the bracket that closes the one before `start`."""
+    """Return the index just after the `)` that matches the `(` before the index `start`. Raises
+    Refused if there is none.
+    """
     depth = 1
     for index in range(start, len(text)):
         depth += {"(": 1, ")": -1}.get(text[index], 0)
@@ -212,29 +241,29 @@ def _closing(text: str, start: int) -> int:
 
 # --- The lines of a file ---
 #
-#     NAME = value          case-insensitive names; the last definition counts. Also NAME : value
-#     NAME += value         adds to what the name stands for, after a blank; `+,=` after a comma
-#     # comment             a line of its own
-#     a value \            a backslash continues on the next line
-#     NAME @=tag … @tag     a value of several lines
-#     include : FILE        relative to the file with this line; `include ifexist`: may be missing
-#     if … elif … else … endif     with `defined NAME`, `version >= X.Y`, a boolean or $(NAME);
-#                                  `!` negates
-#     error : TEXT, warning : TEXT
+#     NAME = value        defines a name, as does `NAME : value`. The last definition wins.
+#     NAME += value       appends after a space. `+,=` appends after a comma.
+#     # comment           is a comment only on a line of its own.
+#     a value \           continues on the next line.
+#     NAME @=tag … @tag   defines a value of several lines.
+#     include : FILE      reads a file, relative to this one. With `ifexist`, it may be missing.
+#     if … else … endif   tests `defined NAME`, `version >= X.Y`, a boolean or $(NAME).
+#                         `!` negates the condition, and `elif` adds a branch.
+#     error : TEXT        reports an error. `warning : TEXT` reports a warning.
 #
-# 1. A line that is not understood becomes a finding with file, line and remedy. Reading goes
-#    on, so that all findings are reported at once. Text in a branch that is not taken is not
-#    checked.
-# 2. A file that defines LOCAL_CONFIG_DIR or LOCAL_CONFIG_FILE is HTCondor's main file. What
-#    they name is read after its last line.
+# 1. A line that is not understood becomes an error with file, line and remedy. Reading goes on, so
+#    that all errors are reported at once. The lines in a branch that is not taken are not checked.
+# 2. A file that defines LOCAL_CONFIG_DIR or LOCAL_CONFIG_FILE is treated as HTCondor's main file.
+#    The files that these variables list are read after its last line.
 #
-# Source: HTCondor manual, "Introduction to Configuration". Commands are never run.
+# The source is the HTCondor manual, "Introduction to Configuration". Unlike HTCondor, hadelect
+# never runs a command that a configuration file includes.
 
 DEEPEST_INCLUDE = 20
-DEEPEST_IF = 63  # As in HTCondor.
+DEEPEST_IF = 63  # HTCondor has the same limit.
 MOST_FILES = 1000
-LARGEST_FILE = 16 * 1024 * 1024  # Bytes.
-MOST_ERRORS = 50  # In one file: with more, it is no configuration.
+LARGEST_FILE = 16 * 1024 * 1024  # The limit is in bytes.
+MOST_ERRORS = 50  # A file with more errors than this is probably not a configuration file.
 TRUE = frozenset({"true", "t", "yes", "y", "1"})
 FALSE = frozenset({"false", "f", "no", "n", "0"})
 
@@ -244,9 +273,12 @@ _OLD_ASSIGNMENT = re.compile(r"([A-Za-z0-9_./]+)\s*:(.*)", re.DOTALL)
 _COMPUTED_NAME = re.compile(
     r"((?:[\w./]*\$\([\w./]+\))+[\w./]*)(\s*(?:=|:|\+[,;|&*]{0,2}=).*)", re.DOTALL
 )
-_ADDRESS = re.compile(r"[\w.$()-]+:[\d$]")  # An entry of HAD_LIST, whose line above lacks its \.
+# This matches HOST:PORT at the beginning of a line. That is not a definition, but an entry of a
+# list whose previous line lacks its backslash.
+_ADDRESS = re.compile(r"[\w.$()-]+:[\d$]")
 _BLOCK = re.compile(r"(\S+?)\s*@=\s*(\S+)")
-# After a comment within a continuation: a line that is no part of the value.
+# This matches a line that begins a new definition or statement. After a comment inside a continued
+# value, such a line is not part of the value.
 _OWN_LINE = re.compile(
     r"[\w$][\w./$()]*\s*(?:=(?![=?!])|@=|\+[,;|&*]{0,2}=|:\s)|\[[^:]*\]$"
     r"|(?:if|elif|else|endif)\b|@?(?:include|use|error|warning)\b[^=]*:",
@@ -258,7 +290,8 @@ _VERSION = re.compile(
     r"version\s*(!?)([<=>])(=?)\s*v?(\d{1,9})\.(\d{1,9})(?:\.(\d{1,9}))?", re.IGNORECASE
 )
 _NUMBER = re.compile(r"-?(?:\d+\.?\d*|\.\d+)(?:e\d+)?", re.IGNORECASE)
-_ALWAYS_DEFINED = re.compile(r"true|false|yes|no|t|f|[\d.]+", re.IGNORECASE)  # To HTCondor.
+# HTCondor treats `if defined X` as true for these words and for numbers.
+_ALWAYS_DEFINED = re.compile(r"true|false|yes|no|t|f|[\d.]+", re.IGNORECASE)
 COMMENT = re.compile(r"(?:^|\s)#")
 _INCLUDE = re.compile(r"@?include\b([^:=]*):(.*)", re.IGNORECASE)
 _NO_INCLUDE = re.compile(r"@?include\s+[^\s=].*", re.IGNORECASE)
@@ -271,7 +304,11 @@ _UNDECODED = re.compile("[\udc80-\udcff]")
 
 
 def read_file(path: Path) -> str:
-    """The text of a file; bytes that are not UTF-8 as surrogates. Raises OSError, ValueError."""
+    """Return the text of a configuration file, which may be in UTF-8, UTF-16 or UTF-32.
+
+    Bytes that are invalid in UTF-8 become surrogates. Raises OSError, or ValueError if the file is
+    too large.
+    """
     with path.open("rb") as file:
         found = file.read(LARGEST_FILE + 1)
     if len(found) > LARGEST_FILE:
@@ -280,7 +317,8 @@ def read_file(path: Path) -> str:
         return found.decode("utf-32", "backslashreplace")
     if found.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # PowerShell writes this.
         return found.decode("utf-16", "backslashreplace")
-    if b"\0" in found[:2]:  # UTF-16 without its mark: the first character is ASCII.
+    # This is UTF-16 without a byte order mark, beginning with an ASCII character.
+    if b"\0" in found[:2]:
         return found.decode("utf-16-be" if found[:1] == b"\0" else "utf-16-le", "backslashreplace")
     return found.removeprefix(codecs.BOM_UTF8).decode("utf-8", "surrogateescape")
 
@@ -300,21 +338,29 @@ class _If:
 
 @dataclasses.dataclass(slots=True)
 class Language:
-    """Reads texts into `macros`, and collects the findings."""
+    """A Language parses configuration files into `macros`, and collects the errors and warnings
+    about their lines.
+    """
 
     macros: Macros
     read_text: Callable[[Path], str] = read_file
     errors: list[Finding] = dataclasses.field(default_factory=list)
     warnings: list[Finding] = dataclasses.field(default_factory=list)
     files: list[Path] = dataclasses.field(default_factory=list)
-    htcondors: set[str] = dataclasses.field(default_factory=set)  # condor_master reads these, too.
-    not_utf8: set[str] = dataclasses.field(default_factory=set)  # Files with other bytes.
-    followed: set[Path] = dataclasses.field(default_factory=set)  # What HTCondor's main file names.
-    _follows: bool = False  # The files of LOCAL_CONFIG_DIR and LOCAL_CONFIG_FILE are being read.
+    # `htcondors` contains the files that condor_master is assumed to read, too: included files,
+    # HTCondor's main file and its local files.
+    htcondors: set[str] = dataclasses.field(default_factory=set)
+    # `not_utf8` contains the files that have bytes which are invalid in UTF-8.
+    not_utf8: set[str] = dataclasses.field(default_factory=set)
+    # `followed` contains the files that were read because of LOCAL_CONFIG_DIR or LOCAL_CONFIG_FILE.
+    followed: set[Path] = dataclasses.field(default_factory=set)
+    # `_follows` is True while the files of LOCAL_CONFIG_DIR and LOCAL_CONFIG_FILE are being read.
+    _follows: bool = False
 
     def read(self, path: Path, depth: int = 0) -> None:
-        """Read one file and the files that it names. Raises OSError or ValueError if `path` cannot
-        be read.
+        """Read one configuration file, and all files that it includes or lists.
+
+        Raises OSError or ValueError if `path` itself cannot be read.
         """
         if len(self.files) >= MOST_FILES:
             text = f"{path}: more than {MOST_FILES} files are read; look for a circle of includes"
@@ -332,7 +378,11 @@ class Language:
             self._follow(path)
 
     def _is_main_file(self, path: Path) -> bool:
-        """HTCondor's; not one that only includes it, whose later lines must win."""
+        """Return whether this file is HTCondor's main configuration file.
+
+        A file that only includes the main file does not qualify, because its later lines must
+        override HTCondor's local files.
+        """
         found = [self.macros.find(name) for name in ("LOCAL_CONFIG_DIR", "LOCAL_CONFIG_FILE")]
         defines = any(one is not None and one.place.source == str(path) for one in found)
         return defines or path.name == "condor_config"
@@ -360,7 +410,9 @@ class Language:
         self.errors += [Finding(block.place, "if without endif", "add endif") for block in stack]
 
     def _line(self, stack: list[_If], line: str, place: Place, depth: int) -> None:
-        """One line that is not simply NAME = value. Raises Refused."""
+        """Parse a line that is not a plain `NAME = value`, such as `if` or `include`. Raises
+        Refused if the line is invalid.
+        """
         if line[0] == ":" and (stack or _CONDITIONAL.match(line, 1)):
             line = line[1:].lstrip()  # The colon hides the line from old versions of HTCondor.
         if match := _BLOCK.fullmatch(line):  # The end of the block is missing.
@@ -390,7 +442,11 @@ class Language:
             )
 
     def _is_wrong_include(self, line: str, place: Place) -> bool:
-        """`include = FILE`. HTCondor's own INCLUDE is the directory of its header files."""
+        """Return whether the line is `include = FILE`, written by mistake for `include : FILE`.
+
+        The value must look like a file, because HTCondor has a real variable INCLUDE for the
+        directory of its header files.
+        """
         match = _ASSIGNMENT.fullmatch(line)
         if match is None or match[1].lower() != "include":
             return False
@@ -398,7 +454,9 @@ class Language:
         return bool(_CONFIGURATION.fullmatch(name)) or self._path(name, place).is_file()
 
     def _definition(self, line: str, place: Place) -> bool:
-        """Read a definition in one of its rare forms. False = this is none."""
+        """Parse a definition in one of its rare forms, such as `NAME += value` or `NAME : value`.
+        Return False if the line is not a definition.
+        """
         if match := _COMPUTED_NAME.fullmatch(line):
             name = self.macros.expand(match[1])
             line = name + match[2] if NAME.fullmatch(name) else line
@@ -418,7 +476,10 @@ class Language:
         return True
 
     def _use(self, category: str, templates: str, place: Place) -> None:
-        """Take from HTCondor's templates what HAD reads."""
+        """Carry out the line `use CATEGORY : TEMPLATES`.
+
+        Of the variables that HTCondor's templates set, only those that HAD reads are defined.
+        """
         if category.lower() not in schema.CATEGORIES:
             wanted = f"{category}:{templates}"
             raise Refused(
@@ -435,13 +496,15 @@ class Language:
             message = f"{_short(f'use {category} : {templates}')}: sets nothing that hadelect reads"
             self.warnings.append(Finding(place, message, "remove it from this file"))
 
-    # --- other files ----------------------------------------------------------------------------
+    # --- Other files ---
 
     def _include(self, how: list[str], target: str, place: Place, depth: int) -> None:
         optional = bool(how) and how[0].lower() in {"ifexist", "ifexists"}
         how = how[1:] if optional else how
         if len(how) == 3 and how[1].lower() == "into" and self._path(how[2], place).is_file():
-            how, target = [], how[2]  # HTCondor reads what the command printed at its first run.
+            # HTCondor stores the command's output in that file at the first run, and reads the file
+            # from then on.
+            how, target = [], how[2]
         if how or target.endswith("|"):
             self._refuse_command(place, f"include {' '.join(how)} : {target}")
             return
@@ -467,7 +530,11 @@ class Language:
         return Path(place.source).parent / self.macros.expand(name)
 
     def _refuse_command(self, place: Place, line: str) -> None:
-        """An error; in HTCondor's own files a warning: there it usually concerns other daemons."""
+        """Report an `include` line that would run a command, which hadelect never does.
+
+        This raises Refused. In HTCondor's local files it only adds a warning, because such a line
+        usually concerns other daemons.
+        """
         remedy = "write the command's output to a file and include that"
         if not self._follows:
             raise Refused("commands are not run", remedy)
@@ -482,14 +549,17 @@ class Language:
         return found.text if found else ""
 
     def _follow(self, main: Path) -> None:
-        """Read what HTCondor reads after its main file, in its order."""
+        """Read the files that LOCAL_CONFIG_DIR and LOCAL_CONFIG_FILE list, in the same order as
+        HTCondor does after its main file.
+        """
         self._follows = True
         self.htcondors.add(str(main))
         directories = self._listed("LOCAL_CONFIG_DIR")
         self._read_directories(main, directories)
         done: list[str] = []
         while waiting := [name for name in self._listed("LOCAL_CONFIG_FILE") if name not in done]:
-            done.append(waiting[0])  # A file may change the list.
+            # The list is read again each time, because a file may change it.
+            done.append(waiting[0])
             self._read_local(main.parent / waiting[0], "LOCAL_CONFIG_FILE")
         again = self._listed("LOCAL_CONFIG_DIR")
         if again != directories:
@@ -497,7 +567,9 @@ class Language:
         self._follows = False
 
     def _listed(self, name: str) -> list[str]:
-        """The files or directories that are named there."""
+        """Return the files or directories that the variable `name` lists. If its value cannot be
+        used, add a warning and return an empty list.
+        """
         found = self.macros.find(name)
         try:
             text = self.macros.expand(found.text) if found else ""
@@ -529,7 +601,9 @@ class Language:
                     self._read_local(file, "LOCAL_CONFIG_DIR")
 
     def _read_local(self, path: Path, name: str) -> None:
-        """One of HTCondor's own files."""
+        """Read one of HTCondor's local configuration files. `name` is the variable that lists this
+        file.
+        """
         self.htcondors.add(str(path))
         try:
             self.read(path, 1)
@@ -537,8 +611,11 @@ class Language:
             self._not_read(path, name, error)
 
     def _not_read(self, path: Path, name: str, error: Exception) -> None:
-        """An error: the settings of HAD may be there. A warning if the file does not exist, or if
-        only root may read it: then an ordinary user asks for the status.
+        """Report that one of HTCondor's local configuration files cannot be read.
+
+        This is normally an error, because the file may contain settings of HAD. It is only a
+        warning if the file does not exist. It is also only a warning if an ordinary user may not
+        read the file, so that such a user can still ask for the status.
         """
         needed = self._value("REQUIRE_LOCAL_CONFIG_FILE").lower()[:1] not in {"f", "0"}
         if isinstance(error, FileNotFoundError) and not needed:
@@ -559,7 +636,7 @@ class Language:
         if finding not in self.warnings:
             self.warnings.append(finding)
 
-    # --- conditions -----------------------------------------------------------------------------
+    # --- Conditions ---
 
     def _conditional(self, stack: list[_If], word: str, rest: str, place: Place) -> None:
         rest = COMMENT.split(rest, maxsplit=1)[0].strip()
@@ -585,7 +662,7 @@ class Language:
         if block.branch is _Branch.TAKEN:
             block.branch = _Branch.OVER
         elif block.branch is _Branch.WAITING:
-            block.branch = _Branch.OVER  # In case the condition is refused.
+            block.branch = _Branch.OVER  # This value stays if the next line raises Refused.
             block.branch = _Branch.TAKEN if word == "else" else self._decide(rest)
 
     def _decide(self, condition: str) -> _Branch:
@@ -618,19 +695,24 @@ class Language:
 
 
 def _is_read(stack: list[_If]) -> bool:
-    """Whether the lines within these blocks are read."""
+    """Return whether lines inside these nested `if` blocks are read, which requires that every
+    block is in its chosen branch.
+    """
     return not stack or all(block.branch is _Branch.TAKEN for block in stack)
 
 
 def _constant(text: str) -> bool | None:
-    """None = neither a boolean nor a number."""
+    """Return the truth value of a boolean or a number, or None if the text is neither."""
     if _NUMBER.fullmatch(text):
         return float(text) != 0
     return text.lower() in TRUE if text.lower() in TRUE | FALSE else None
 
 
 def _is_version(condition: str) -> bool:
-    """Compare HTCondor's version, as far as the condition names its parts."""
+    """Evaluate a condition such as `version >= 23.10` against HTCONDOR_VERSION.
+
+    Only the parts of the version that the condition gives are compared.
+    """
     match = _VERSION.fullmatch(condition)
     if match is None:
         raise Refused("the version is not understood", "write if version >= 23.10.0")
@@ -642,7 +724,10 @@ def _is_version(condition: str) -> bool:
 
 
 def _logical_lines(text: str) -> Iterator[tuple[int, str]]:
-    """Yield lines with their numbers, without comments; continuations and blocks are joined."""
+    """Yield the number and the text of each line of a file, without comment lines.
+
+    A line with its continuations, or a block `NAME @=tag` … `@tag`, is yielded as one line.
+    """
     lines = _joined_lines(text.split("\n" if "\n" in text else "\r"))
     for number, line in lines:
         match = _BLOCK.fullmatch(line) if "@=" in line else None
@@ -672,11 +757,13 @@ def _joined_lines(lines: list[str]) -> Iterator[tuple[int, str]]:
 
 
 def _continued(line: str, lines: list[str], at: int) -> tuple[str, int]:
-    r"""The line with its continuations, and the index of the line after them.
+    """Join a line that ends with a backslash with its continuation lines. Return the joined line,
+    and the index of the next line.
 
-    A comment within them is skipped. If it does not end with \ itself, the value ends there as soon
-    as the next line is a definition or statement: the last item of a list may be commented out.
-    (HTCondor always ends the value there; its manual says that the value goes on.)
+    Comment lines between the parts are skipped. If such a comment has no backslash at its end, and
+    an empty line, a definition or a statement follows, the value ends at the comment. So the last
+    item of a list can be commented out. HTCondor always ends the value at such a comment, although
+    its manual says that the value goes on.
     """
     parts = [line]
     while parts[-1].endswith("\\"):
@@ -698,7 +785,11 @@ def _short(line: str) -> str:
 
 
 def _public(line: str) -> str:
-    """The part of a line that everybody may read: the rest may be a command with a password."""
+    """Return the beginning of an error message about this line, without anything that may be a
+    password.
+
+    Of an assignment, only the variable's name is shown.
+    """
     if _STATEMENT.match(line):
         return f"{_short(line)}: "
     match = _ASSIGNMENT.fullmatch(line)
@@ -710,14 +801,16 @@ def _reason(error: Exception) -> str:
 
 
 def _files_in(directory: Path) -> list[Path]:
-    """Its files, sorted by name. Empty if there is no such directory. Raises OSError."""
+    """Return the files in the directory, sorted by name. The result is empty if the directory does
+    not exist. Raises OSError.
+    """
     try:
         return sorted(file for file in directory.iterdir() if not file.is_dir())
     except (FileNotFoundError, NotADirectoryError):
         return []
 
 
-# --- The sources of configuration, in their order; the last value counts ---
+# --- The sources of configuration, in the order of reading. The last definition wins ---
 #
 # 1. `--config FILE`, otherwise $HADELECT_CONFIG, otherwise this pool's own file (places.py)
 # 2. `config.d/*.conf` beside that file, in the order of their names
@@ -731,7 +824,9 @@ _LINES = re.IGNORECASE | re.MULTILINE
 def read(
     path: Path | None, sets: Sequence[str], environ: Mapping[str, str], builtin: dict[str, str]
 ) -> Language:
-    """Read all sources, without checking values. Raises ConfigError if a file cannot be read."""
+    """Read the configuration files, the environment and the options --set, without checking the
+    values. Raises ConfigError if a file cannot be read.
+    """
     main, beside = _files(path, environ, nothing_else=not (sets or _has_prefix(environ)))
     language = _read_files(main, beside, environ, builtin)
     _environment(language, environ)
@@ -740,7 +835,11 @@ def read(
 
 
 def read_installed(path: Path, builtin: dict[str, str]) -> Language:
-    """Read only the files of a pool, which may have none. Raises ConfigError."""
+    """Read the configuration files of a pool on this machine, without the environment and without
+    --set.
+
+    The main file `path` need not exist. Raises ConfigError if a file cannot be read.
+    """
     return _read_files(path if os.path.lexists(path) else None, _config_d(path), {}, builtin)
 
 
@@ -763,7 +862,9 @@ def _read_files(
 
 
 def _sets_had_variables(file: Path) -> bool:
-    """Whether a file that HTCondor would read sets anything of HAD."""
+    """Return whether this file sets a variable HAD_* or REPLICATION_*. Backups and other files that
+    HTCondor would skip give False.
+    """
     if re.search(schema.EXCLUDED, file.name) or not file.is_file():
         return False
     try:
@@ -783,7 +884,11 @@ def _read(language: Language, file: Path) -> None:
 def _files(
     path: Path | None, environ: Mapping[str, str], *, nothing_else: bool
 ) -> tuple[Path | None, list[Path]]:
-    """The main file, and the files in config.d beside it."""
+    """Return the main configuration file, and the files in the directory config.d beside it.
+
+    The main file is None if the default file does not exist. `nothing_else` says that neither --set
+    nor the environment sets a variable. In that case, having no file at all raises ConfigError.
+    """
     named = path or (Path(environ["HADELECT_CONFIG"]) if environ.get("HADELECT_CONFIG") else None)
     main = named or places.conf_of(pool_name.chosen())
     beside = _config_d(main)

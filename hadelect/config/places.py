@@ -1,4 +1,6 @@
-"""Where each pool of a machine has its configuration, and which defaults its name changes."""
+"""Says where each pool on a machine has its configuration, and which defaults depend on the pool's
+name.
+"""
 
 import contextlib
 from pathlib import Path
@@ -7,17 +9,25 @@ from hadelect.core.texts import pool_name
 
 DEFAULT_PATH = Path("/etc/hadelect/hadelect.conf")
 POOLS = "pools"  # This directory lies beside DEFAULT_PATH, and has one directory for each name.
-STATE_DIRS = "/var/lib/hadelect-pools"  # The templates in deploy/systemd name it, too.
+STATE_DIRS = "/var/lib/hadelect-pools"  # The unit templates in deploy/systemd use this path, too.
 
 
 def conf_of(name: str, root: Path = Path("/")) -> Path:
-    """Return the main file of this pool. `root` is that of `hadelect init --root`."""
+    """Return the path of the main configuration file of the pool `name`. The name "" selects the
+    pool without a name.
+
+    `root` is the directory given with `hadelect init --root`.
+    """
     path = DEFAULT_PATH.parent / POOLS / name / DEFAULT_PATH.name if name else DEFAULT_PATH
     return root / path.relative_to("/")
 
 
 def name_in(conf: Path) -> str | None:
-    """Return the name of the pool whose main file has this path, or None for another place."""
+    """Return the name of the pool whose main configuration file is `conf`.
+
+    Return "" for the pool without a name, and None if `conf` is not at the standard path of any
+    pool.
+    """
     if conf.absolute() == DEFAULT_PATH:
         return ""
     name = conf.absolute().parent.name
@@ -26,7 +36,7 @@ def name_in(conf: Path) -> str | None:
 
 
 def pool_names(root: Path = Path("/")) -> list[str]:
-    """Return the names of the pools that have a directory on this machine."""
+    """Return the names of the pools that have a configuration directory on this machine."""
     with contextlib.suppress(OSError):
         found = sorted((conf_of("", root).parent / POOLS).iterdir())
         return [path.name for path in found if pool_name.is_valid(path.name) and path.is_dir()]
@@ -34,5 +44,9 @@ def pool_names(root: Path = Path("/")) -> list[str]:
 
 
 def defaults_of(name: str) -> dict[str, str]:
-    """A pool with a name never takes the directory or the port of the pool without one."""
+    """Return the defaults that are different for a pool with this name. The result is empty for the
+    pool without a name.
+
+    A named pool must not use the HAD_STATE_DIR or the HTTP port of the pool without a name.
+    """
     return {"HAD_STATE_DIR": f"{STATE_DIRS}/{name}", "HAD_HTTP_ADDRESS": "off"} if name else {}

@@ -1,7 +1,7 @@
-"""The configuration of replication, and its checks.
+"""Reads and checks the settings of replication.
 
-REPLICATION_LIST has the order of HAD_LIST: the n-th entry is the replication daemon of the
-n-th member. Members are named by their HAD_LIST entry, here too.
+REPLICATION_LIST has the order of HAD_LIST: its n-th entry is the replication daemon of the n-th
+head node. In replication, too, a head node's name is its entry in HAD_LIST.
 """
 
 import os
@@ -18,16 +18,22 @@ from hadelect.config.values import Settings
 from hadelect.core.texts.pool_name import HADELECT
 
 LIST, KEY = "REPLICATION_LIST", "REPLICATION_KEY_FILE"
-SHORTEST_KEY = 16  # Bytes.
+SHORTEST_KEY = 16  # The limit is in bytes.
 
 
 def daemons_of(settings: Settings) -> tuple[Address, ...]:
-    """Empty = nothing is replicated in this pool."""
+    """Return the entries of REPLICATION_LIST. The result is empty if HAD_USE_REPLICATION is
+    false.
+    """
     return settings.members(LIST) if settings.boolean("HAD_USE_REPLICATION") else ()
 
 
 def spec(settings: Settings, me: Address | None, log: LogSpec) -> ReplicationSpec | None:
-    """None = this member has no state to replicate. `log`: how HAD logs."""
+    """Return the settings of the replication daemon of the member `me`.
+
+    Return None on a witness, and in a pool without replication. `log` contains HAD's log settings,
+    some of which apply to this daemon, too.
+    """
     members = settings.members("HAD_LIST")
     daemons = settings.members(LIST)
     if not settings.boolean("HAD_USE_REPLICATION") or me not in members:
@@ -60,9 +66,11 @@ def spec(settings: Settings, me: Address | None, log: LogSpec) -> ReplicationSpe
 
 
 def member_of(settings: Settings, port: int | None, host: own_entry.Host) -> str | None:
-    """The HAD_LIST entry of the replication daemon with `port` (or the port in REPLICATION_ARGS).
+    """Return the HAD_LIST entry of the head node whose replication daemon listens on `port` on this
+    host.
 
-    None = nothing here shows which member it is, or there was an error, which is noted.
+    If `port` is None, the port in REPLICATION_ARGS is used. Return None if no port is given at all,
+    or if the entry cannot be found. The second case is reported as an error through `settings`.
     """
     daemons, members = settings.members(LIST), settings.members("HAD_LIST")
     try:
@@ -156,10 +164,12 @@ def _check_key(settings: Settings, path: Path | None) -> None:
         settings.error(KEY, "others than its owner may read it", f"chmod 600 {path}")
 
 
-# --- STATE_FILE: the paths must be exchangeable in one step, and apart from our own files ---
+# --- The checks of STATE_FILE ---
 #
-# What can never work is an error. What an administrator can still create in time (a missing
-# directory) is a warning, because it must not prevent the start of a leader.
+# It must be possible to exchange each path with another copy in one rename, and no path may overlap
+# with hadelect's own files. A setting that can never work is an error. A problem that an
+# administrator can still repair in time, such as a missing directory, is only a warning, because it
+# must not prevent the start of a leader.
 
 STATE = "STATE_FILE"
 MOST_ROOTS = 256
@@ -185,7 +195,11 @@ def check_files(settings: Settings, config: Config, roots: tuple[Path, ...]) -> 
 
 
 def never(root: Path) -> Iterator[tuple[str, str]]:
-    """Yield the reasons why this path cannot be exchanged in one step, and the remedies."""
+    """Yield each reason why this path can never be an entry of STATE_FILE, with its remedy.
+
+    The replication daemon must be able to exchange the path with another copy in one rename. That
+    is impossible for a mount point, for example.
+    """
     if ".." in root.parts:
         yield "must not contain ..", "write the path itself"
     if root.is_symlink():
@@ -198,8 +212,11 @@ def never(root: Path) -> Iterator[tuple[str, str]]:
 
 
 def _check_no_own_files(settings: Settings, config: Config, root: Path) -> None:
-    """Keep the state apart from this member's own files. Otherwise another member's records would
-    overwrite them, and the log would change the state for ever.
+    """Add an error if this entry of STATE_FILE overlaps with HAD_STATE_DIR, a log file or the
+    control socket.
+
+    Replication would overwrite these files with those of another head node, and a log would change
+    the state all the time.
     """
     if root.is_relative_to(config.state_dir) or config.state_dir.is_relative_to(root):
         settings.error(
@@ -217,7 +234,10 @@ def _check_no_own_files(settings: Settings, config: Config, root: Path) -> None:
 
 
 def _check_parent_directory(settings: Settings, root: Path) -> None:
-    """Check the directory of `root`: it gets a second copy, on the same file system."""
+    """Warn if the parent directory of this entry of STATE_FILE is missing or not writable.
+
+    The replication daemon stores a hidden second copy of the entry in that directory.
+    """
     parent = root.parent
     if not parent.is_dir():
         settings.warn(

@@ -1,9 +1,9 @@
-"""Every configuration variable, one row each; then the names that HTCondor predefines.
+"""The table of all configuration variables, followed by the names that HTCondor predefines.
 
-Parsing, checks, reload, digest and the manual use these rows.
+The parsing, the checks, the reload, the digest and the manual all use this table.
 
 `<X>` in a name stands for the name of the scheduler (HAD_CONTROLLEE). A default may refer to other
-names; "" means none. Units: seconds, bytes.
+variables. The default "" means that there is none. Times are in seconds, and sizes are in bytes.
 """
 
 import contextlib
@@ -34,14 +34,17 @@ class Kind(Enum):
     HTTP = "address"
 
 
-PRIVATE = frozenset({Kind.ARGUMENTS, Kind.ENVIRONMENT})  # People write passwords into these.
+# Values of these kinds may contain passwords.
+PRIVATE = frozenset({Kind.ARGUMENTS, Kind.ENVIRONMENT})
 
 
 class Change(Enum):
-    """The effect of a reload on a new value."""
+    """A Change says what is needed before a new value of a variable takes effect, for example a
+    reload or a restart.
+    """
 
     LIVE = "reload"
-    NEXT_START = "next start of <X>"  # `hadelect restart` is one.
+    NEXT_START = "next start of <X>"  # `hadelect restart` causes such a start.
     RESTART = "restart"
     MEMBERSHIP = "`hadelect member`"
     NEVER = "all stopped"  # Members with different values refuse each other.
@@ -55,20 +58,23 @@ class Variable:
     help: str
     low: float | None = None
     high: float | None = None
-    words: tuple[str, ...] = ()  # Allowed words, for Kind.WORD.
+    words: tuple[str, ...] = ()  # These are the allowed values of a Kind.WORD.
     change: Change = Change.RESTART
-    equal: bool = False  # Should be equal on all members, and is part of the digest.
+    # If `equal` is True, the value should be the same on all members, and is part of the digest.
+    equal: bool = False
 
     @property
     def private(self) -> bool:
-        """Whether only those who may read the file may see the value. Hadelect never writes it to a
-        log, a history, a status or an error.
+        """Return whether the value may contain a password.
+
+        hadelect never writes such a value to a log, the history, the status or an error that others
+        can read.
         """
         return self.kind in PRIVATE
 
     @property
     def allowed(self) -> str:
-        """For the manual."""
+        """Return a description of the allowed values, for the manual."""
         if self.kind is Kind.WORD:
             return ", ".join(f"`{word}`" for word in self.words)
         if self.low is not None and self.high is not None:
@@ -190,7 +196,7 @@ PRESETS: dict[str, dict[str, str]] = {
     "fastest": {"HAD_HEARTBEAT_INTERVAL": "0.05", "HAD_LEASE_DURATION": "0.28"},
 }
 
-# HTCondor's names that have no effect here and do no harm.
+# These variables of HTCondor have no effect in hadelect, and are not reported as unknown.
 WITHOUT_EFFECT = frozenset({
     "HAD_FIPS_MODE", "HAD_STAND_ALONE_DEBUG", "HAD_SOCKET_NAME", "HAD_ENVIRONMENT", "HAD_LOCK",
     "HAD_USE_SHARED_PORT", "REPLICATION_SOCKET_NAME", "REPLICATION_USE_SHARED_PORT",
@@ -201,9 +207,10 @@ WITHOUT_EFFECT = frozenset({
 def builtins(
     host_name: str, addresses: Iterable[str] = (), pool: str | None = None
 ) -> dict[str, str]:
-    """The values of $(NAME) that nobody has defined. Keys are in lower case.
+    """Return the default value of every variable and predefined name, with the names in lower case.
 
-    `pool` is the name of another pool of this machine, if the values are for that one.
+    Some defaults depend on the pool's name. Pass `pool` to get the defaults for another pool of
+    this machine than the one that this process has chosen.
     """
     defaults = {row.name: row.default for row in VARIABLES if "<X>" not in row.name}
     defaults |= places.defaults_of(pool_name.chosen() if pool is None else pool)
@@ -214,19 +221,17 @@ def builtins(
 
 # --- What HTCondor defines by itself: its version, names, values and templates ---
 #
-# Source: param_info.in and condor_config.cpp of HTCondor 25.14. A test compares this with HTCondor's
-# own parser (tests/config/test_htcondor.py).
+# The sources are param_info.in and condor_config.cpp of HTCondor 25.14.
+# tests/config/test_htcondor.py compares these values with HTCondor's own parser.
 
-HTCONDOR_VERSION = (
-    25,
-    14,
-    1,
-)  # `if version` compares with it: nobody has to ask the installed HTCondor.
+# `if version` compares with this version, so hadelect need not ask the installed HTCondor.
+HTCONDOR_VERSION = (25, 14, 1)
 
-# Debian's package has the first, the RPM package the second.
+# Debian's package of HTCondor uses the first directory, and the RPM package uses the second.
 SPOOLS = ("/var/spool/condor", "/var/lib/condor/spool")
 
-# Without a main file of HTCondor: the paths of its packages, so that an HA section works alone.
+# These defaults apply if HTCondor's main file is not included. They are the paths of HTCondor's
+# packages, so that the high-availability lines of an HTCondor configuration work on their own.
 PREDEFINED: dict[str, str] = {
     "RELEASE_DIR": "/usr",
     "BIN": "$(RELEASE_DIR)/bin",
@@ -255,7 +260,8 @@ PREDEFINED: dict[str, str] = {
     "UNAME_OPSYS": "Linux",
 }
 
-# A file that defines one of these moves all that lies below it, as HTCondor's own defaults do.
+# If a file defines LOCAL_DIR or RELEASE_DIR, the defaults of the directories below it change, too,
+# as they do in HTCondor.
 MOVED_BY: dict[str, dict[str, str]] = {
     "local_dir": {
         "etc": "$(LOCAL_DIR)",
@@ -268,7 +274,8 @@ MOVED_BY: dict[str, dict[str, str]] = {
     "release_dir": {"lib": "$(RELEASE_DIR)/lib", "libexec": "$(RELEASE_DIR)/libexec"},
 }
 
-# `use CATEGORY : TEMPLATE`. All other templates of these categories set nothing that HAD reads.
+# These are the categories and templates of `use CATEGORY : TEMPLATE`. All other templates of these
+# categories set nothing that HAD reads.
 CATEGORIES = frozenset({"role", "security", "feature", "policy"})
 _CENTRAL_MANAGER = {"DAEMON_LIST": "$(DAEMON_LIST) COLLECTOR NEGOTIATOR"}
 TEMPLATES: dict[tuple[str, str], dict[str, str]] = {
@@ -288,7 +295,8 @@ TEMPLATES: dict[tuple[str, str], dict[str, str]] = {
     },
 }
 
-# Files of LOCAL_CONFIG_DIR that are not read: LOCAL_CONFIG_DIR_EXCLUDE_REGEXP.
+# This is the default of LOCAL_CONFIG_DIR_EXCLUDE_REGEXP. Files in LOCAL_CONFIG_DIR that match it
+# are not read.
 EXCLUDED = (
     r"^((\..*)|(.*\.pl)|(.*\.py)|(.*\.sh)|(.*~)|(#.*)|(.*\.rpmsave)|(.*\.rpmnew)"
     r"|(.*\.dpkg-old)|(.*\.dpkg-dist)|(.*\.cfsaved))$"
@@ -296,7 +304,9 @@ EXCLUDED = (
 
 
 def of_this_host(name: str, addresses: Iterable[str]) -> dict[str, str]:
-    """The predefined names whose value depends on the machine."""
+    """Return HTCondor's predefined variables that depend on the machine, such as HOSTNAME and
+    IP_ADDRESS.
+    """
     parsed = [ipaddress.ip_address(address) for address in addresses]
     v4 = _most_public([address for address in parsed if address.version == 4])
     v6 = _most_public([address for address in parsed if address.version == 6])
@@ -314,7 +324,12 @@ def of_this_host(name: str, addresses: Iterable[str]) -> dict[str, str]:
 
 
 def _most_public(addresses: list[ipaddress.IPv4Address | ipaddress.IPv6Address]) -> str:
-    """HTCondor's choice. "" = there is none, or several that are as good: that would be a guess."""
+    """Return the address that HTCondor would choose for this host: a public one before a private,
+    link-local or loopback one.
+
+    Return "" if there is no address, or if several are equally good, because hadelect does not
+    guess.
+    """
 
     def rank(address: ipaddress.IPv4Address | ipaddress.IPv6Address) -> int:
         if address.is_loopback:
@@ -327,7 +342,9 @@ def _most_public(addresses: list[ipaddress.IPv4Address | ipaddress.IPv6Address])
 
 
 def home_of_condor() -> str:
-    """$(TILDE): the home directory of the user condor; "" = there is no such user."""
+    """Return the home directory of the user condor, which is the value of $(TILDE). Return "" if
+    there is no such user.
+    """
     with contextlib.suppress(KeyError):
         return pwd.getpwnam("condor").pw_dir
     return ""

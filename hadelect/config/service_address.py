@@ -1,4 +1,4 @@
-"""HAD_SERVICE_ADDRESS: its text, and its checks."""
+"""Parses and checks HAD_SERVICE_ADDRESS, the extra IP address that only the leader has."""
 
 import ipaddress
 import re
@@ -9,13 +9,16 @@ from hadelect.config.model import Config, ServiceAddress
 from hadelect.config.values import Settings, is_literal, usual_remedy
 
 NAME = "HAD_SERVICE_ADDRESS"
-SHORTEST_LEASE = 2.0  # Seconds. With a shorter one the kernel may remove the address too late.
+# With a lease of fewer seconds than this, the kernel may remove an old leader's address too late.
+SHORTEST_LEASE = 2.0
 
 Ip = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
 def parse(text: str) -> ServiceAddress:
-    """As keepalived and `ip` write it. Raises Refused."""
+    """Parse a service address in the form that keepalived and `ip` use, such as `10.0.0.100/24 dev
+    eth0`. Raises Refused if the text is invalid.
+    """
     found = re.fullmatch(r"([0-9a-f:.]+/[0-9]+)(?:\s+dev\s+([\w.-]{1,15}))?", text, re.IGNORECASE)
     try:
         interface = ipaddress.ip_interface(found[1] if found else "")
@@ -39,17 +42,23 @@ def service_address_of(settings: Settings) -> ServiceAddress | None:
 
 
 def ips_of(texts: Iterable[str]) -> frozenset[Ip]:
-    """Parse addresses as the resolver gives them. The zone of an IPv6 address is dropped."""
+    """Parse IP addresses in the form that the resolver returns. The zone of an IPv6 address, such
+    as %eth0, is dropped.
+    """
     return frozenset(ipaddress.ip_address(text.partition("%")[0]) for text in texts)
 
 
 def owned_by(address: ServiceAddress, machines: Mapping[str, frozenset[Ip]]) -> str:
-    """Return the first of these machines whose own address it is; "" = there is none."""
+    """Return the name of the first of these machines that has the service address as one of its own
+    addresses, or "" if there is none.
+    """
     return next((name for name, ips in machines.items() if address.interface.ip in ips), "")
 
 
 def replication_hosts(config: Config) -> dict[str, str]:
-    """Return each member's host in REPLICATION_LIST, which may be in another network."""
+    """Return a map from the name of each head node to its host in REPLICATION_LIST. That host may
+    be in another network than the one in HAD_LIST.
+    """
     daemons = config.replication.daemons if config.replication else ()
     return {member.name: one.host for member, one in zip(config.members, daemons, strict=False)}
 

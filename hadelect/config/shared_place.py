@@ -1,4 +1,6 @@
-"""Where the lock and a shared state are, and what holds on those file systems."""
+"""Finds out on which file systems the lock and a shared state lie, and warns about file systems
+that are unsuitable or not mounted.
+"""
 
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
@@ -11,7 +13,7 @@ from hadelect.config.own_entry import is_loopback
 FSTAB = Path("/etc/fstab")
 ROOT = Path("/")
 MOUNTPOINT = "/usr/bin/mountpoint"
-# File systems that no other machine sees, unless this one exports them.
+# No other machine sees these file systems, unless this machine exports them.
 LOCAL_FILE_SYSTEMS = (
     "bcachefs",
     "btrfs",
@@ -29,18 +31,25 @@ NO_ATOMIC_RENAME = ("fuse.gcsfuse", "fuse.glusterfs", "fuse.rclone", "fuse.s3fs"
 
 
 def are_all_here(members: Iterable[Address]) -> bool:
+    """Return whether all these members are listed with a loopback address, and so run on this
+    machine.
+    """
     return all(is_loopback(entry.host) for entry in members)
 
 
 def is_private(lock_file: Path, members: Iterable[Address]) -> str:
-    """The type of its file system, if other members probably do not see it; else ""."""
+    """Return the type of the lock's file system if it is a local one, which the other members
+    probably cannot see. Otherwise return "".
+    """
     kind = file_system_of(lock_file.parent)
     return kind if kind in LOCAL_FILE_SYSTEMS and not are_all_here(members) else ""
 
 
 def place_warnings(config: Config) -> Iterator[str]:
-    """What `check config` finds where the lock should be. A member does not look there when it
-    starts: the file server may hang.
+    """Yield the warnings of `check config` about the directory and the file system of
+    HAD_LOCK_FILE.
+
+    A member does not run these checks when it starts, because the file server may hang.
     """
     path = config.lock_file
     if config.arbitration != "lock" or path is None:
@@ -68,7 +77,9 @@ def place_warnings(config: Config) -> Iterator[str]:
 
 
 def place_advice(config: Config) -> Iterator[str]:
-    """What holds on a file system that is no reason for a warning."""
+    """Yield advice about the file system of HAD_LOCK_FILE, for limits that do not justify a
+    warning.
+    """
     if config.arbitration != "lock" or config.lock_file is None:
         return
     kind = file_system_of(config.lock_file.parent)
@@ -85,7 +96,9 @@ def place_advice(config: Config) -> Iterator[str]:
 
 
 def unmounted(path: Path) -> str:
-    """The place in /etc/fstab where `path` belongs, if nothing is mounted there; else ""."""
+    """Return the mount point in /etc/fstab to which `path` belongs, if nothing is mounted there.
+    Otherwise return "".
+    """
     nearest = _nearest(path, _places_in_fstab())
     return str(nearest) if nearest != ROOT and not nearest.is_mount() else ""
 
@@ -96,17 +109,20 @@ def mount_point_of(path: Path) -> Path:
 
 
 def mounts_to_guard(state: Iterable[Path], lock_file: Path | None) -> list[Path]:
-    """Return the mount points of a shared state that must be checked before each start.
+    """Return the mount points of a shared state that must be checked before each start of the
+    scheduler.
 
-    A share that is not mounted looks like an empty state. The share of the lock needs no check,
-    because a member cannot get the lock without it.
+    A file system that is not mounted looks like an empty state. The file system of the lock needs
+    no check, because a head node cannot get the lock without it.
     """
     certain = {ROOT, mount_point_of(lock_file)} if lock_file else {ROOT}
     return [point for point in dict.fromkeys(map(mount_point_of, state)) if point not in certain]
 
 
 def guard_command(points: Sequence[Path]) -> str:
-    """Return a command for HAD_PRE_START that fails unless all these places are mounted."""
+    """Return a command for HAD_PRE_START that fails unless a file system is mounted at each of
+    these points.
+    """
     if len(points) < 2:
         return f"{MOUNTPOINT} -q {shlex.quote(str(points[0]))}" if points else ""
     each = f'for point; do {MOUNTPOINT} -q "$point" || exit; done'

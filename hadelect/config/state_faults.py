@@ -1,7 +1,8 @@
-"""Set-ups of STATE_FILE that cannot work, as far as one machine can tell.
+"""Finds values of STATE_FILE that cannot work, as far as one machine can tell.
 
-`check config` fails for them. The daemons still start, because earlier releases ran with them: the
-replication daemon warns, and refuses only the work that would do harm. Each text has its remedy.
+`check config` fails for these faults. The daemons still start, because earlier releases ran with
+such values. The replication daemon warns, and refuses only the work that would do harm. Each
+message includes its remedy.
 """
 
 import os
@@ -15,14 +16,20 @@ WILDCARDS = frozenset("*?[")
 
 
 def path_faults(roots: Sequence[Path]) -> Iterator[str]:
-    """Yield the faults of the paths themselves. They are cheap to find."""
+    """Yield a message for each wildcard and each harmful mount point in these entries of
+    STATE_FILE. These checks are cheap.
+    """
     yield from wildcards(roots)
     yield from mounts_in_state(roots)
     yield from mounts_in_shadows(roots)
 
 
 def wildcards(roots: Sequence[Path]) -> Iterator[str]:
-    """A file that really has such a character in its name is fine."""
+    """Yield a message for each entry of STATE_FILE that contains a wildcard, because hadelect does
+    not expand wildcards.
+
+    An existing file that really has such a character in its name is accepted.
+    """
     for root in roots:
         patterns = (path for path in (root, *root.parents) if WILDCARDS & set(path.name))
         if not all(map(os.path.lexists, patterns)):
@@ -33,7 +40,10 @@ def wildcards(roots: Sequence[Path]) -> Iterator[str]:
 
 
 def mounts_in_state(roots: Sequence[Path]) -> Iterator[str]:
-    """An installation would carry such a mount away, and delete the files in it."""
+    """Yield a message for each mount point at or below an entry of STATE_FILE.
+
+    An update of the copy would move such a mount away, and delete the files in it.
+    """
     for root in roots:
         for point in mounts_within(root):
             remedy = "mount it outside STATE_FILE, and put a symbolic link in its place"
@@ -43,7 +53,10 @@ def mounts_in_state(roots: Sequence[Path]) -> Iterator[str]:
 
 
 def mounts_in_shadows(roots: Sequence[Path]) -> Iterator[str]:
-    """Every version writes to the second copy, on the leader too."""
+    """Yield a message for each mount point in the hidden second copy of an entry of STATE_FILE.
+
+    The replication daemon writes to the second copy for every version, even on the leader.
+    """
     for root in roots:
         for point in mounts_within(second_copy_of(root)):
             yield (
@@ -53,7 +66,9 @@ def mounts_in_shadows(roots: Sequence[Path]) -> Iterator[str]:
 
 
 def is_same(one: Path, other: Path) -> bool:
-    """Whether both name one entry, also through links and bind mounts. It need not exist yet."""
+    """Return whether both paths lead to the same directory entry, perhaps through symbolic links or
+    bind mounts. The entry need not exist yet.
+    """
     try:
         return one.name == other.name and one.parent.samefile(other.parent)
     except OSError:

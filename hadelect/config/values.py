@@ -1,8 +1,11 @@
-"""From text to typed values: a parser for each kind, and Settings, which applies them by the
-schema. An invalid text raises Refused, which says what is allowed.
+"""Turns the text of configuration variables into typed values.
 
-Numbers and booleans may be expressions of constants (`10 * 60`, `(True)`), sizes may have a unit,
-lists are separated by commas or blanks. Nothing here depends on the machine.
+There is one parser for each kind of value. The class Settings applies these parsers as the schema
+says. A parser raises Refused for an invalid text, and the error says what is allowed.
+
+Numbers and booleans may be expressions of constants, such as `10 * 60` or `(True)`. Sizes may have
+a unit. The entries of a list are separated by commas or spaces. The parsers do not depend on the
+machine.
 """
 
 import ast
@@ -47,7 +50,7 @@ _OPERATORS: dict[type, Callable[[float, float], float]] = {
 }
 _AS_PYTHON = (("&&", " and "), ("||", " or "), ("!=", "<>"), ("!", " not "), ("<>", "!="))
 _SIZE = re.compile(r"([0-9.]+)\s*([kmgt]?)(?:i?b)?", re.IGNORECASE)
-_UNITS = {"": 1, "k": 2**10, "m": 2**20, "g": 2**30, "t": 2**40}  # As HTCondor's.
+_UNITS = {"": 1, "k": 2**10, "m": 2**20, "g": 2**30, "t": 2**40}  # HTCondor uses the same factors.
 _V6 = re.compile(r"\[([0-9A-Fa-f:.]+(?:%[\w.-]+)?)\]:([0-9]+)")
 _HOST = re.compile(r"([A-Za-z0-9_](?:[A-Za-z0-9_.-]*[A-Za-z0-9_])?\.?):([0-9]+)")
 _QUOTES = "\"'\u201c\u201d\u201e\u2018\u2019\u201a"  # Word processors write the last six.
@@ -66,7 +69,9 @@ def boolean(text: str) -> bool:
 
 
 def number(text: str) -> float:
-    """A number, or an expression of numbers as HTCondor allows it. Raises Refused."""
+    """Parse a number, or an arithmetic expression such as `10 * 60`. Raises Refused if the text is
+    neither.
+    """
     value = _evaluated(text)
     if value is None or isinstance(value, bool):
         raise Refused("must be a number", usual_remedy(text))
@@ -76,7 +81,9 @@ def number(text: str) -> float:
 
 
 def _evaluated(text: str) -> float | bool | None:
-    """The value of an expression of constants; None = it is none."""
+    """Return the value of an expression of constants in HTCondor's syntax, or None if the text is
+    not such an expression.
+    """
     if len(text) > 200 or "#" in text:
         return None
     for theirs, ours in _AS_PYTHON:
@@ -111,7 +118,9 @@ def _value(node: ast.expr) -> float | bool:
 
 
 def size(text: str) -> int:
-    """Bytes: `640000`, `10 MB`, `64k`. 0 means no limit. Raises Refused."""
+    """Parse a size such as `640000`, `10 MB` or `64k`, and return the number of bytes. Raises
+    Refused if the text is invalid.
+    """
     match = _SIZE.fullmatch(text.strip())
     try:
         found = number(text) if match is None else float(match[1]) * _UNITS[match[2].lower()]
@@ -131,12 +140,14 @@ def path(text: str) -> Path:
 
 
 def paths(text: str) -> tuple[Path, ...]:
-    """A list of absolute paths. Raises Refused."""
+    """Parse a list of absolute paths. Raises Refused if an entry is not an absolute path."""
     return tuple(path(entry) for entry in entries(text))
 
 
 def signal_number(text: str) -> int:
-    """TERM, SIGTERM or 15. Raises Refused."""
+    """Return the number of a signal that is written as TERM, SIGTERM or 15. Raises Refused for an
+    unknown signal.
+    """
     word = text.upper().removeprefix("SIG")
     numbers = {item.name.removeprefix("SIG"): int(item) for item in signal.Signals}
     if word.isascii() and word.isdigit() and int(word) in numbers.values():
@@ -148,12 +159,14 @@ def signal_number(text: str) -> int:
 
 
 def entries(text: str) -> tuple[str, ...]:
-    """Split a list at commas and blanks, as HTCondor does."""
+    """Split a list at commas and white space, as HTCondor does."""
     return tuple(item for item in re.split(r"[\s,]+", text) if item)
 
 
 def address(entry: str) -> Address:
-    """One entry of HAD_LIST, without `<>` around it. Raises Refused."""
+    """Parse one entry of a list such as HAD_LIST. The entry is HOST:PORT, and may be enclosed in
+    `<>`. Raises Refused if it is invalid.
+    """
     bare = entry.removeprefix("<").removesuffix(">")
     if "?" in bare:
         raise Refused(
@@ -175,7 +188,11 @@ def address(entry: str) -> Address:
 
 
 def shared_port(name: str, listed: Iterable[str]) -> Refused:
-    """HTCondor's HAD may listen behind condor_shared_port. The remedy is the line to write."""
+    """Return the error for a list `name` that uses HTCondor's shared port.
+
+    HTCondor's own HAD can listen behind condor_shared_port, but hadelect cannot. The remedy in the
+    error is the corrected line.
+    """
     port, argument = (41450, "REPLICATION") if name == "REPLICATION_LIST" else (51450, "HAD")
     hosts = [entry.strip("<>").partition("?")[0].rpartition(":")[0] for entry in listed]
     line = ", ".join(f"{host}:{port}" for host in hosts)
@@ -186,7 +203,7 @@ def shared_port(name: str, listed: Iterable[str]) -> Refused:
 
 
 def is_literal(host: str) -> bool:
-    """Whether `host` is an IP address and not a name."""
+    """Return whether `host` is an IP address, as opposed to a host name."""
     try:
         ipaddress.ip_address(host)
     except ValueError:
@@ -195,9 +212,10 @@ def is_literal(host: str) -> bool:
 
 
 def http_address(text: str) -> tuple[str, int] | None:
-    """`:9460` (or `*:9460`), `HOST:PORT`, `[V6]:PORT`; port 0 = any free port; `off` = None.
+    """Parse `:PORT`, `*:PORT`, `HOST:PORT` or `[V6]:PORT` into a host and a port. Return None for
+    `off`.
 
-    Raises Refused.
+    Port 0 means any free port. Raises Refused if the text is invalid.
     """
     if text.lower() in {"off", "none", "false"}:
         return None
@@ -209,7 +227,9 @@ def http_address(text: str) -> tuple[str, int] | None:
 
 
 def usual_remedy(text: str) -> str:
-    """A remedy for habits from other configuration languages; "" = none was found."""
+    """Return advice if an invalid value shows a habit from other configuration languages, such as
+    quotes, a unit or a trailing comment. Otherwise return "".
+    """
     if "#" in text:
         return COMMENT_REMEDY
     if re.fullmatch(r"\d+,\d+", text):
@@ -220,22 +240,28 @@ def usual_remedy(text: str) -> str:
 
 
 def has_comment(text: str) -> bool:
-    """Whether the text seems to end with a comment. In this language that is part of the value."""
+    """Return whether the text seems to end with a `# comment`. In this language, such a comment is
+    part of the value.
+    """
     return COMMENT.search(text) is not None
 
 
 # --- Arguments and environments, in condor_master's syntax ---
 #
-# Old syntax: arguments are separated by blanks, `\"` is a double quote; an environment is
-# `A=1;B=2`. In this syntax condor_master refuses quotes or passes them on; here they group words as
-# in a shell: `-c 'exit 1'`.
-# New syntax: the whole value is in double quotes, 'single quotes' keep blanks, a doubled quote
-# stands for one quote.
-# Source: HTCondor manual, condor_submit, "arguments" and "environment".
+# In the old syntax, arguments are separated by spaces, `\"` is a double quote, and an environment
+# is written `A=1;B=2`. condor_master refuses other quotes in this syntax, or passes them on. In
+# hadelect they group words as in a shell, for example in `-c 'exit 1'`.
+#
+# In the new syntax, the whole value is in double quotes. Single quotes group words, and a doubled
+# quote stands for one quote.
+#
+# The source is the HTCondor manual, condor_submit, "arguments" and "environment".
 
 
 def arguments(text: str) -> tuple[str, ...]:
-    """Split a value into arguments. Raises Refused."""
+    """Split the value of a variable into the arguments of a command. Raises Refused if a quote is
+    not closed.
+    """
     if len(text) > 1 and text[0] == text[-1] == '"' and '"' not in text[1:-1].replace('""', ""):
         return _new_syntax(text)
     words = shlex.shlex(text.replace('\\"', "\0").replace("\\'", "\1"), posix=True)
@@ -247,7 +273,9 @@ def arguments(text: str) -> tuple[str, ...]:
 
 
 def environment(text: str) -> tuple[tuple[str, str], ...]:
-    """Names and values in the order in which they are written. Raises Refused."""
+    """Parse environment variables such as `A=1;B=2` into pairs of name and value, in their written
+    order. Raises Refused if the text is invalid.
+    """
     if text.startswith('"'):
         items = _new_syntax(text)
     else:
@@ -255,7 +283,8 @@ def environment(text: str) -> tuple[tuple[str, str], ...]:
     pairs = []
     for number, item in enumerate(items, start=1):
         name, equals, value = item.partition("=")
-        if not equals or not name:  # The error does not quote it: it may be part of a password.
+        # The error does not quote the entry, because it may be part of a password.
+        if not equals or not name:
             remedy = "write A=1;B=2, or \"A=1 B='two words'\""
             raise Refused(f"entry {number} is not NAME=value", remedy)
         pairs.append((name, value))
@@ -296,13 +325,17 @@ def _new_syntax(text: str) -> tuple[str, ...]:
 
 
 def port_of(text: str) -> int | None:
-    """The PORT of `-p PORT` in HAD_ARGS; None if there is none. Raises Refused."""
+    """Return the PORT of `-p PORT` in the value of HAD_ARGS or REPLICATION_ARGS, or None if the
+    value has no -p.
+
+    Raises Refused for an invalid port or an unknown option.
+    """
     words = arguments(" ".join(text.split()))
     port: int | None = None
     expected = iter(words)
     for word in expected:
         if word in {"-f", "-t"}:
-            continue  # Foreground, and log to the terminal: hadelect does so anyway.
+            continue  # These mean foreground and logging to the terminal, and are ignored.
         if word == "-sock":
             raise Refused(
                 "a shared port is not understood",
@@ -317,35 +350,47 @@ def port_of(text: str) -> int | None:
     return port
 
 
-# --- The variables, read by the schema ---
+# --- The variables, read as the schema says ---
 #
-# If a value was refused, its default is returned, so that one mistake does not hide another.
+# If a value is invalid, its default is returned, so that one mistake does not hide another.
 
 T = TypeVar("T")
 DEFAULT = Place("default")
 PRESET = Place("HAD_PRESET")
-MOST_VOTERS = 64  # The core's TERM_STRIDE; with more voters terms would not be unique.
-MOST_UNKNOWN = 50  # Names that are looked up: to find a similar one takes a millisecond.
-LEAST_SIMILARITY = 0.7  # From 0 to 1: below it two names have little in common.
+MOST_VOTERS = 64  # This equals the core's TERM_STRIDE. With more voters, terms would not be unique.
+# At most this many unknown names are examined, because finding a similar name takes a millisecond
+# each time.
+MOST_UNKNOWN = 50
+# Similarity ranges from 0 to 1. Below this value, two names have little in common.
+LEAST_SIMILARITY = 0.7
 HTCONDOR_DAEMONS = {"NEGOTIATOR", "COLLECTOR", "SCHEDD", "STARTD", "MASTER", "DEFRAG", "CREDD"}
 INSTEAD = {"HAD_PORT": "HAD_ARGS = -p PORT"}
 
 
 class Settings:
-    """Typed values by name. Errors and warnings are kept in the order of their discovery."""
+    """A Settings object returns the typed value of each configuration variable, and collects errors
+    and warnings in the order in which they are found.
+
+    Reading an invalid value adds an error and returns the variable's default.
+    """
 
     def __init__(self, language: Language) -> None:
         self.macros: Macros = language.macros
         self.language = language
         self.errors: list[str] = [finding.line for finding in language.errors]
-        self.unresolved = False  # Names cannot be resolved, and one may be this member's.
-        self.whose = False  # Nothing shows which entry is this member's.
-        self.absent: set[str] = set()  # The errors of `absence_error`.
-        self.is_client = False  # They are read only to ask the members.
-        self.refused: set[str] = set()  # Names whose written value was replaced by the default.
+        # `unresolved` is True if this member's entry cannot be found now, but may be found later,
+        # for example when a name resolves.
+        self.unresolved = False
+        self.whose = False  # `whose` is True if we cannot tell which entry is this member's.
+        self.absent: set[str] = set()  # These errors were added with `absence_error`.
+        # `is_client` is True if the settings are read by a client, which only contacts the members.
+        self.is_client = False
+        # `refused` contains the variables whose value was invalid, and was replaced by the default.
+        self.refused: set[str] = set()
         self.warnings: list[str] = [finding.line for finding in language.warnings]
         self._preset: dict[str, str] = {}
-        self._htcondors: dict[str, tuple[str, Place]] = {}  # Defaults from HTCondor's variables.
+        # `_htcondors` contains the defaults that come from HTCondor's variables.
+        self._htcondors: dict[str, tuple[str, Place]] = {}
         self._rows = {row.name: row for row in VARIABLES if "<X>" not in row.name}
         self.controllee = self._parsed("HAD_CONTROLLEE", _controllee_name)
         self._rows = {row.name.replace("<X>", self.controllee): row for row in VARIABLES}
@@ -353,17 +398,23 @@ class Settings:
 
     @property
     def variables(self) -> tuple[tuple[str, Variable], ...]:
-        """Every variable with its name in force (<X> is replaced), in the order of the schema."""
+        """Return the name and the schema row of every variable. In the names, <X> is replaced by
+        the scheduler's name.
+        """
         return tuple(self._rows.items())
 
     def set_htcondor_defaults(self, defaults: dict[str, tuple[str, Place]]) -> None:
-        """Use these values, where nobody has set one."""
+        """Use these values, which come from HTCondor's variables, for the variables that nobody has
+        set.
+        """
         self._htcondors = defaults
 
-    # --- reading values -------------------------------------------------------------------------
+    # --- Reading values ---
 
     def text(self, name: str) -> str:
-        """The expanded value in force; "" = none."""
+        """Return the variable's value or default as text, with all references expanded. Return ""
+        if it has neither.
+        """
         return self._parsed(name, str)
 
     def boolean(self, name: str) -> bool:
@@ -407,7 +458,7 @@ class Settings:
         return self._parsed(name, http_address)
 
     def members(self, name: str) -> tuple[Address, ...]:
-        """The valid entries. Each invalid one becomes an error."""
+        """Return the valid entries of a list such as HAD_LIST. Each invalid entry adds an error."""
         found = []
         listed, comment, _ = self.text(name).partition("#")
         if comment:
@@ -418,7 +469,8 @@ class Settings:
             self._refuse(name, Refused(allowed, "list fewer"))
             return ()
         is_shared = self._names_shared_port(texts)
-        may_share = is_shared and (self.is_client or self.has_run())  # As in release 0.1.0.
+        # Release 0.1.0 accepted this port, so an existing pool may go on using it.
+        may_share = is_shared and (self.is_client or self.has_run())
         if any("?" in entry for entry in texts) or (is_shared and not may_share):
             self._refuse(name, shared_port(name, texts))
             return ()
@@ -433,12 +485,16 @@ class Settings:
         return tuple(found)
 
     def has_run(self) -> bool:
-        """Whether a member has ever started with this HAD_STATE_DIR."""
+        """Return whether HAD has ever been started with this HAD_STATE_DIR."""
         state_dir = self.path("HAD_STATE_DIR") or Path("/")
         return os.path.exists(state_dir / RECORD_FILE)  # noqa: PTH110 - it never raises
 
     def _names_shared_port(self, texts: Iterable[str]) -> bool:
-        """Whether a list names HTCondor's shared port, through which HTCondor's HAD may listen."""
+        """Return whether one of these list entries uses the port of HTCondor's condor_shared_port.
+
+        This is checked only if the scheduler is one of HTCondor's daemons, or if
+        HAD_USE_SHARED_PORT is set.
+        """
         is_htcondor = self.controllee.upper() in HTCONDOR_DAEMONS
         if not is_htcondor and not self.is_set("HAD_USE_SHARED_PORT"):
             return False
@@ -449,27 +505,35 @@ class Settings:
         return any(entry.strip("<>").endswith(f":{port}") for entry in texts)
 
     def is_set(self, name: str) -> bool:
-        """Whether somebody has written a value, even if it equals the default."""
+        """Return whether the administrator has given this variable a value, even one that equals
+        the default.
+        """
         return self.macros.find(name) is not None
 
     def is_default(self, name: str) -> bool:
-        """Whether the value is hadelect's own choice, by default or by a preset."""
+        """Return whether the variable's value comes from hadelect's default or from HAD_PRESET."""
         return self._raw(name)[1] in (DEFAULT, PRESET)
 
     def undefined(self, name: str) -> tuple[str, ...]:
-        """The names that a value refers to and nobody has defined."""
+        """Return the names that this variable's value uses as $(NAME), but that nobody has
+        defined.
+        """
         try:
             return self.macros.undefined_in(self._raw(name)[0])
         except Refused:
             return ()
 
-    # --- reporting ------------------------------------------------------------------------------
+    # --- Reporting ---
 
     def error(self, name: str, allowed: str, remedy: str = "") -> None:
         self._note(self.errors, name, allowed, remedy)
 
     def absence_error(self, name: str, allowed: str, remedy: str) -> None:
-        """An error about a file or a user that a mount or a directory service may still bring."""
+        """Add an error about a missing file or user, and mark the error as possibly temporary.
+
+        The file may appear with a later mount, and the user may appear when a directory service
+        answers.
+        """
         before = len(self.errors)
         self.error(name, allowed, remedy)
         self.absent.update(self.errors[before:])
@@ -502,7 +566,12 @@ class Settings:
             notes.append(finding)
 
     def _public(self, name: str, setting: str) -> str:
-        """The public part of `NAME = value`: people write arguments behind a program."""
+        """Return the part of the text `NAME = value` that may be shown to everybody.
+
+        Commands and environments may contain passwords, so only their name is shown. Of the
+        scheduler's path, only the first word is shown, because people write arguments after it by
+        mistake.
+        """
         row = self._rows[name]
         if row.private:
             return name
@@ -510,7 +579,11 @@ class Settings:
         return " ".join(setting.split()[:3]) if is_program else setting
 
     def _refuse(self, name: str, refused: Refused) -> None:
-        """Report a refused value, and name an undefined $(NAME) in it: the usual cause."""
+        """Add an error for the invalid value of this variable.
+
+        If the value uses an undefined $(NAME), the error mentions it, because that is the usual
+        cause.
+        """
         raw, place = self._raw(name)
         if place is DEFAULT and any(f"$({other})" in raw for other in self.refused):
             return  # The other variable has been reported.
@@ -521,16 +594,20 @@ class Settings:
         remedy = refused.remedy or f"correct it, or remove it for the default ({default or 'none'})"
         self.error(name, refused.allowed + hint, remedy)
 
-    # --- everything at once -----------------------------------------------------------------------
+    # --- All variables at once ---
 
     def in_force(self) -> tuple[tuple[str, str], ...]:
-        """Every variable with its text. Each value that cannot be parsed becomes a finding."""
+        """Return the name and the expanded text of every variable. Each value that cannot be parsed
+        adds an error.
+        """
         for name, row in self._rows.items():
             self.value(name, row)
         return tuple((name, self.text(name)) for name in self._rows)
 
     def value(self, name: str, row: Variable) -> object:
-        """The parsed value of any variable; None = it has none."""
+        """Return the value of a variable, parsed as its schema row says. Return None if the
+        variable is empty.
+        """
         if not self.text(name):
             return None
         ask: dict[Kind, Callable[[str], object]] = {
@@ -551,7 +628,11 @@ class Settings:
         return ask[row.kind](name)
 
     def warn_unknown(self) -> None:
-        """Warn about unknown names that look like ours, unless the file uses them as $(NAME)."""
+        """Warn about each defined name that looks like one of hadelect's variables but is unknown,
+        because it is probably misspelt.
+
+        A name that the configuration uses as $(NAME) is not reported.
+        """
         known = {*(name.upper() for name in self._rows), *WITHOUT_EFFECT, "HAD", "REPLICATION"}
         referenced = self.macros.referenced()
         unknown = 0
@@ -565,18 +646,23 @@ class Settings:
                 return
             near = INSTEAD.get(name) or _nearest(name, self._rows)
             if not near and not name.startswith(("HAD_", "REPLICATION_")):
-                continue  # It belongs to the scheduler or the administrator.
+                continue  # This variable belongs to the scheduler or to the administrator.
             remedy = f"did you mean {near}?" if near else "remove it"
-            public = (
-                f"{definition.name}: no such variable"  # It may be a misspelt private variable.
+            public = (  # The value is left out, because this may be a misspelt private variable.
+                f"{definition.name}: no such variable"
             )
             text = f"{definition.name} = {definition.text}: no such variable"
             self.warnings.append(Finding(definition.place, text, remedy, public).line)
 
-    # --- internal ---------------------------------------------------------------------------------
+    # --- Internal ---
 
     def _scheduler_prefix(self) -> str:
-        """The prefix that only hadelect reads: HTCondor has its own NEGOTIATOR_* variables."""
+        """Return the prefix of the scheduler's variables in which an unknown name is probably a
+        mistake, such as SLURMCTLD_.
+
+        For HTCondor's daemons the prefix is only <X>_CHECK, because HTCondor has many NEGOTIATOR_*
+        variables of its own.
+        """
         name = self.controllee.upper()
         return f"{name}_CHECK" if name in HTCONDOR_DAEMONS else f"{name}_"
 
@@ -627,7 +713,11 @@ class Settings:
 
 
 def _nearest(name: str, known: Iterable[str]) -> str:
-    """The most similar known name, which may continue where `name` ends; "" = none."""
+    """Return the known variable that is most similar to the unknown `name`, or "" if none is
+    similar enough.
+
+    A known variable also matches if `name` is similar only to its beginning.
+    """
     prefix, _, word = name[:80].partition("_")
     rows = [row for row in known if row.upper().startswith(f"{prefix}_")]
 
@@ -643,7 +733,9 @@ def _nearest(name: str, known: Iterable[str]) -> str:
 
 
 def margin(settings: Settings) -> float:
-    """HAD_LEASE_MARGIN in force."""
+    """Return HAD_LEASE_MARGIN in seconds. If it is not set, return the default that follows from
+    the lease.
+    """
     lease = settings.seconds("HAD_LEASE_DURATION")
     return settings.seconds("HAD_LEASE_MARGIN") or max(lease / 6, 0.25 if lease > 0.5 else 0)
 
@@ -659,20 +751,24 @@ def _controllee_name(text: str) -> str:
     )
 
 
-# --- Heartbeat, lease and margin in force: the written values, made safe ---
+# --- The effective heartbeat, lease and margin: the configured values, made safe ---
 #
-# Mode majority depends on two limits, mode lock on the second one. No lease is longer than
-# LONGEST_LEASE_MS, because a voter that lost its disk votes for nobody for that long. The margin
-# before authority ends is at least a sixth of the lease, because chrony lets a clock run up to
-# 8.3 % fast or slow while correcting it, and this can happen on every host.
+# 1. In mode majority, no lease is longer than LONGEST_LEASE_MS. A member that has lost its disk may
+#    have forgotten a promise, so it votes for nobody for that long. A longer lease could outlast
+#    this wait.
+# 2. In the modes majority and lock, the margin is at least a sixth of the lease. While chrony
+#    corrects a clock, it lets the clock run up to 8.3 % fast or slow, and this can happen on every
+#    host.
 
 LONGEST_LEASE = LONGEST_LEASE_MS / 1000
-LEAST_MARGIN = 1 / 6  # Of the lease.
+LEAST_MARGIN = 1 / 6  # This is a fraction of the lease.
 
 
 @frozen_struct
 class Timing:
-    """All in seconds."""
+    """A Timing contains the heartbeat interval, the length of the lease, and the margin, all in
+    seconds.
+    """
 
     heartbeat: float
     lease: float
@@ -680,7 +776,12 @@ class Timing:
 
 
 def timing_written(settings: Settings) -> Timing:
-    """A heartbeat that nobody has written is shortened if the lease cannot hold it."""
+    """Return the heartbeat interval, lease and margin as they are configured, even if they are
+    unsafe.
+
+    If the heartbeat interval is only a default and is too long for the lease, it is shortened to a
+    sixth of the lease.
+    """
     heartbeat = settings.seconds("HAD_HEARTBEAT_INTERVAL")
     lease, its_margin = settings.seconds("HAD_LEASE_DURATION"), margin(settings)
     fits = 4 * heartbeat <= lease and its_margin + 2 * heartbeat <= lease
@@ -690,8 +791,9 @@ def timing_written(settings: Settings) -> Timing:
 
 
 def timing_in_force(settings: Settings) -> Timing:
-    """The timing to use. In modes majority and lock each unsafe value is replaced by the nearest
-    safe one.
+    """Return the heartbeat interval, lease and margin that this member really uses.
+
+    In the modes majority and lock, each unsafe value is replaced by a safe one.
     """
     asked, mode = timing_written(settings), settings.word("HAD_ARBITRATION")
     if mode == "none":
@@ -701,7 +803,8 @@ def timing_in_force(settings: Settings) -> Timing:
     shortened = lease < asked.lease and not settings.is_set("HAD_LEASE_MARGIN")
     safe_margin = least if shortened else max(asked.margin, least)
     if lease < asked.lease:
-        # <X>_KILL needs time between the deadline and the end of authority.
+        # <X>_KILL must fit into the margin, between the scheduler's deadline and the end of the
+        # lease.
         kill = settings.seconds(f"{settings.controllee}_KILL_TIMEOUT")
         if not kill < safe_margin < most:
             safe_margin = (min(max(kill, least), most) + most) / 2

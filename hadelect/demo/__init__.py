@@ -1,1 +1,3 @@
-"""`hadelect demo`: a pool on this machine whose leader is hit again and again."""
+"""`hadelect demo` starts a pool on this machine, makes its leader fail again and again, and
+measures the failovers.
+"""

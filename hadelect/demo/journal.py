@@ -1,7 +1,8 @@
-"""Judges the schedulers' journal: who ran when, did two run at once, how long did none run.
+"""Analyses the journal that the demo's toy schedulers write, and summarises the result of the demo.
 
-A journal is text, a verdict is a value. All times are nanoseconds of CLOCK_MONOTONIC as the
-schedulers wrote them (one machine, one clock).
+The journal shows which scheduler ran when, whether two ran at once, and for how long none ran. All
+times are nanoseconds of CLOCK_MONOTONIC. They can be compared, because all schedulers run on one
+machine.
 """
 
 import os
@@ -17,17 +18,22 @@ from typing import Any, NamedTuple
 from hadelect.cli.output import counted
 
 Nanos = int
-QUIET = 50_000_000  # Five lines missing.
-RECENT_BYTES = 16_384  # Four seconds of one toy scheduler.
+QUIET = 50_000_000  # A silence longer than this, in which five lines are missing, is a gap.
+RECENT_BYTES = 16_384  # One toy scheduler writes this much in about four seconds.
 
 
 class JournalError(ValueError):
-    """A line that no toy scheduler wrote."""
+    """A JournalError says that a line of the journal does not have the form that a toy scheduler
+    writes.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """One scheduler: from its first line to its last. `pid` may be one of its own namespace."""
+    """A Run is the life of one scheduler process, from its first line in the journal to its last.
+
+    `pid` may be a pid in the scheduler's own PID namespace.
+    """
 
     member: str
     term: int
@@ -42,7 +48,7 @@ class Run:
 
 @dataclass(frozen=True, slots=True)
 class Overlap:
-    """Two schedulers at once."""
+    """An Overlap is a time in which two schedulers ran at once."""
 
     one: Run
     other: Run
@@ -62,9 +68,10 @@ class Overlap:
 
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """Time without a scheduler: from the last line of `before` to the first of `after`.
+    """A Gap is a time in which no scheduler wrote to the journal.
 
-    Both may be the same run.
+    `before` wrote the last line before the gap, and `after` wrote the first line after it. Both are
+    the same Run if one scheduler was only delayed.
     """
 
     before: Run
@@ -78,24 +85,30 @@ class Gap:
 
     @property
     def moved(self) -> bool:
-        """A failover, not a restart on the same member or a scheduler that was delayed."""
+        """Return whether the scheduler runs on another member after the gap than before it."""
         return self.before.member != self.after.member
 
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    runs: tuple[Run, ...]  # By first line.
-    overlaps: tuple[Overlap, ...]  # By start.
-    gaps: tuple[Gap, ...]  # By start.
+    """A Verdict is the analysis of a journal: all runs of schedulers, their overlaps, and the gaps
+    between them.
+    """
+
+    runs: tuple[Run, ...]  # The runs are sorted by their first line.
+    overlaps: tuple[Overlap, ...]  # The overlaps are sorted by their start.
+    gaps: tuple[Gap, ...]  # The gaps are sorted by their start.
 
     @property
     def overlap_ns(self) -> Nanos:
-        """How long at least two ran."""
+        """Return the total time in which two or more schedulers ran at once."""
         return covered((overlap.start, overlap.end) for overlap in self.overlaps)
 
 
 def covered(spans: Iterable[tuple[Nanos, Nanos]]) -> Nanos:
-    """The length of all these spans (start, end) together, each instant counted once."""
+    """Return the total time that these (start, end) spans cover. Time in which spans overlap is
+    counted once.
+    """
     total, reached = 0, 0
     for start, end in sorted(spans):
         total += max(0, end - max(start, reached))
@@ -111,9 +124,10 @@ class JournalLine(NamedTuple):
 
 
 def lines_of(text: str) -> list[JournalLine]:
-    """The journal's lines; a last line without its newline is still being written and left out.
+    """Parse the lines of a journal. A last line without a newline is left out, because it is still
+    being written.
 
-    Raises JournalError with the line's number.
+    Raises JournalError with the number of an invalid line.
     """
     complete = text[: text.rfind("\n") + 1]
     return [_line(number, line) for number, line in enumerate(complete.splitlines(), start=1)]
@@ -128,9 +142,10 @@ def _line(number: int, line: str) -> JournalLine:
 
 
 def judge(text: str) -> Verdict:
-    """Judge a journal. A change of scheduler is always listed as a gap, however short.
+    """Find the runs of schedulers, their overlaps and the gaps in the text of a journal.
 
-    Raises JournalError.
+    A change from one scheduler to the next is always listed as a gap, however short it is. Raises
+    JournalError for an invalid line.
     """
     lines = sorted(lines_of(text), key=lambda line: line.at)
     times: dict[tuple[str, int, int], list[Nanos]] = {}
@@ -143,7 +158,9 @@ def judge(text: str) -> Verdict:
 
 
 def recent(path: Path) -> Verdict:
-    """Judge the end of a journal: cheap enough to be asked in a loop."""
+    """Analyse only the last few seconds of the journal file. This is cheap enough to be called in a
+    loop.
+    """
     with path.open("rb") as journal:
         size = journal.seek(0, os.SEEK_END)
         journal.seek(max(0, size - RECENT_BYTES))
@@ -154,21 +171,24 @@ def recent(path: Path) -> Verdict:
 def _gaps(lines: list[JournalLine], runs: Mapping[tuple[str, int, int], Run]) -> Iterator[Gap]:
     for line, then in pairwise(lines):
         before, after = runs[line[1:]], runs[then[1:]]
-        # If two overlap, their lines alternate: that is no gap.
+        # If two schedulers overlap, their lines alternate. Such a change of the writer is not a
+        # gap.
         follows = before != after and before.last < after.first
         if follows or then.at - line.at > QUIET:
             yield Gap(before, after, line.at, then.at)
 
 
-# --- The result of `hadelect demo`: the blows, the failover after each, the summary ---
+# --- The result of `hadelect demo`: the faults, the failover after each, and the summary ---
 #
-# Only what the schedulers wrote in their journal is counted.
+# All times come from the journal that the schedulers have written.
 
 MS = 1_000_000
 
 
 class Blow(Enum):
-    """What happens to the leader, by turns: a signal to one of its processes."""
+    """A Blow is a fault that the demo causes on the leader: a signal, and the process that gets the
+    signal.
+    """
 
     KILL_DAEMON = (signal.SIGKILL, "daemon")
     KILL_SUPERVISOR = (signal.SIGKILL, "supervisor")
@@ -180,7 +200,8 @@ class Blow(Enum):
         return f"{number.name} to the {process}"
 
 
-# Causes in the history, in words. All but "silence" prove that the old scheduler has ended.
+# These phrases describe the causes in the history. Every cause except "silence" proves that the old
+# scheduler has ended.
 _CAUSES = {
     "notice": "by proof (death notice)",
     "resign": "by proof (it resigned)",
@@ -193,10 +214,13 @@ _CAUSES = {
 
 @dataclass(frozen=True, slots=True)
 class Failover:
-    """One blow and its result. `gap` is None if no member took over in time."""
+    """A Failover is one fault that the demo has caused, together with its result.
+
+    `gap` is the time without a scheduler. It is None if no scheduler started in time.
+    """
 
     blow: Blow
-    struck: str  # The member that was hit.
+    struck: str  # This is the member that got the signal.
     gap: Gap | None
     released: str = ""
 
@@ -223,12 +247,18 @@ class Failover:
 
 
 def describe_cause(cause: str) -> str:
+    """Return a phrase that says how the new leader knew that the old scheduler was dead. `cause` is
+    the cause in the leader's history.
+    """
     return _CAUSES.get(cause, f"cause: {cause}" if cause else "its history does not say how")
 
 
 def gap_after(verdict: Verdict, old: Run) -> Gap | None:
-    """The change from `old` to the next scheduler, if there is one yet."""
-    who = (old.member, old.term, old.pid)  # Its last line is a later one now.
+    """Return the gap between the scheduler `old` and the next scheduler, or None if no other
+    scheduler has started yet.
+    """
+    # The Runs are not compared as a whole, because `old` has written more lines since it was read.
+    who = (old.member, old.term, old.pid)
     changes = (gap for gap in verdict.gaps if gap.after != gap.before)
     ended = (gap for gap in changes if (gap.before.member, gap.before.term, gap.before.pid) == who)
     return next(ended, None)
@@ -241,7 +271,9 @@ class Summary:
 
     @property
     def good(self) -> bool:
-        """No overlap, and a failover after every blow."""
+        """Return whether the demo has succeeded: every fault led to a failover, and two schedulers
+        never ran at once.
+        """
         happened = all(failover.happened for failover in self.failovers)
         return bool(self.failovers) and happened and not self.verdict.overlaps
 
@@ -265,7 +297,9 @@ class Summary:
         return [*lines, self._other_gaps()]
 
     def as_dict(self) -> dict[str, Any]:
-        """For programs; lengths in milliseconds, null if no member took over."""
+        """Return the summary as a JSON object. Durations are in milliseconds, and a gap is null if
+        no member took over.
+        """
         return {
             "failovers": [failover.as_dict() for failover in self.failovers],
             "overlaps": len(self.verdict.overlaps),
@@ -280,7 +314,10 @@ class Summary:
         return f"  {named:<30} median gap {milliseconds(round(median(gaps)))}"
 
     def _other_gaps(self) -> str:
-        """Gaps without a blow: a scheduler was restarted on the same member, or delayed."""
+        """Return a line about the gaps that no fault of the demo explains.
+
+        Such a gap means that a scheduler was delayed, or was restarted on the same member.
+        """
         explained = {(f.gap.start, f.gap.end) for f in self.failovers if f.gap is not None}
         others = [gap for gap in self.verdict.gaps if (gap.start, gap.end) not in explained]
         if not others:

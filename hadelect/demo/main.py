@@ -1,7 +1,8 @@
-"""`hadelect demo`: start a pool on loopback, hit each leader, measure every failover.
+"""`hadelect demo` starts a pool on the loopback interface, makes each leader fail, and measures
+every failover.
 
-The demo only starts members, hits them and reads. Members find their leader by themselves, and
-the result is counted from the journal that the schedulers write.
+The demo only starts members, sends them signals, and reads. The members elect their leader by
+themselves. The result is computed from the journal that the toy schedulers write.
 """
 
 import asyncio
@@ -38,12 +39,12 @@ from hadelect.demo.journal import (
 from hadelect.demo.pool import DemoPool
 from hadelect.runtime.admin.health import Verdict, judge_pool
 
-START_SECONDS = 20.0  # Until a member leads, on the slowest machine.
-TAKE_OVER_SECONDS = 10.0  # Ten leases: no member will take over later.
-RECOVERY_SECONDS = 20.0  # Until all members take part again.
+START_SECONDS = 20.0  # Even on the slowest machine, the first leader is elected within this time.
+TAKE_OVER_SECONDS = 10.0  # This is ten leases. If no member has taken over by then, none will.
+RECOVERY_SECONDS = 20.0  # The demo waits at most this long for all members to come back.
 POLL_SECONDS = 0.02
-REFRESH_SECONDS = 0.5  # Of the table on a terminal.
-ANSWER_SECONDS = 0.3  # A frozen member must not delay the rows of the others there.
+REFRESH_SECONDS = 0.5  # The table on a terminal is redrawn at this interval.
+ANSWER_SECONDS = 0.3  # This is short, so that a frozen member does not delay the table.
 
 
 @click.command()
@@ -101,7 +102,8 @@ def demo(  # noqa: PLR0913, PLR0917 - One parameter per option.
         raise click.UsageError(
             "a majority of 2 is 2, so nobody could take over; say --members 3 or --arbitration lock"
         )
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # Ends as Ctrl-C does.
+    # These signals end the demo in the same way as Ctrl-C.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     signal.signal(signal.SIGHUP, signal.default_int_handler)
     timing = loaded(load_timing, config) if config else ()
     with DemoPool(members, arbitration, timing + settings) as pool:
@@ -112,14 +114,17 @@ def demo(  # noqa: PLR0913, PLR0917 - One parameter per option.
         except KeyboardInterrupt:
             code = Exit.INTERRUPTED
         finally:
-            signal.signal(signal.SIGINT, signal.SIG_IGN)  # First end what was started.
+            # A second Ctrl-C must not interrupt the stop of the members.
+            signal.signal(signal.SIGINT, signal.SIG_IGN)
             pool.end()
         sys.exit(_print_summary(pool, demonstration, code))
 
 
 @dataclass
 class Demonstration:
-    """One run of the demo; each blow adds a failover to `done`."""
+    """A Demonstration is one run of `hadelect demo`. It makes the leader fail again and again, and
+    appends each result to `done`.
+    """
 
     pool: DemoPool
     kill_every: float
@@ -137,9 +142,10 @@ class Demonstration:
         self.console.print(Text(f"{seconds:6.2f} s  {text}", style=style))
 
     async def run(self) -> None:
-        """Until its time, counted from the first leader, is over; at least one blow.
+        """Start the pool, and cause faults until `length` seconds have passed since the first
+        leader was elected.
 
-        Raises Failure if members cannot start.
+        At least one fault is caused. Raises Failure if the members cannot start.
         """
         with Live(console=self.console, auto_refresh=False, transient=True) as table:
             drawing = asyncio.create_task(self._draw(table))
@@ -149,10 +155,12 @@ class Demonstration:
                 drawing.cancel()
 
     async def _draw(self, table: Live) -> None:
-        """On a terminal, a table of the pool stands below the events."""
+        """Redraw the table of the pool's members below the log lines, again and again. Do nothing
+        if the output is not a terminal.
+        """
         while self.console.is_terminal:
             view = merge_answers(await ask_all(self.config, ANSWER_SECONDS))
-            del view.warnings[:]  # The events name what the demo does to the members.
+            del view.warnings[:]  # The log lines already say what the demo does to the members.
             table.update(pool_table(view, judge_pool(view)), refresh=True)
             await asyncio.sleep(REFRESH_SECONDS)
 
@@ -182,7 +190,9 @@ class Demonstration:
             )
 
     def _newest(self) -> Run | None:
-        """The scheduler that wrote last."""
+        """Return the scheduler that has written the last line of the journal, or None if the
+        journal is empty.
+        """
         return max(recent(self.pool.journal).runs, key=lambda run: run.last, default=None)
 
     async def _first_leader(self) -> Run:
@@ -199,7 +209,11 @@ class Demonstration:
         return run
 
     async def _wait_for_all(self) -> None:
-        """Wait until all members are back: hits on a broken pool would show nothing."""
+        """Wait until the pool is healthy again, because a fault in a broken pool would show
+        nothing.
+
+        After RECOVERY_SECONDS, log a warning and return.
+        """
         deadline = time.monotonic() + RECOVERY_SECONDS
         while (health := judge_pool(merge_answers(await ask_all(self.config)))).code != Verdict.OK:
             if time.monotonic() > deadline:
@@ -209,7 +223,7 @@ class Demonstration:
             await asyncio.sleep(5 * POLL_SECONDS)
 
     async def _hit(self, blow: Blow) -> None:
-        """Deal one blow, measure the failover, repair the member."""
+        """Cause one fault on the leader, measure the failover, and bring the old leader back."""
         old = self._newest()
         assert old is not None
         member = self.pool.member(old.member)
@@ -231,7 +245,11 @@ class Demonstration:
         return None
 
     async def _cause(self, run: Run) -> str:
-        """From the new leader's history, which is written a moment after it has begun to lead."""
+        """Return why the member of `run` became the leader, as its history says. Return "" if the
+        history has no such entry.
+
+        This waits for about a second, because the entry is written a moment after the election.
+        """
         for _ in range(50):
             if cause := self.pool.member(run.member).cause(run.term):
                 return cause
@@ -240,7 +258,11 @@ class Demonstration:
 
 
 def _print_summary(pool: DemoPool, shown: Demonstration, code: Exit) -> Exit:
-    """Judge the whole journal, after the last scheduler has ended; the exit code."""
+    """Print the result of the demo, and return its exit code. Call this after the last scheduler
+    has ended.
+
+    If the demo has failed, its logs and its journal are not deleted.
+    """
     summary = Summary(tuple(shown.done), judge(pool.journal.read_text()))
     if shown.as_json:
         click.echo(json.dumps(summary.as_dict(), indent=2))

@@ -1,8 +1,9 @@
-"""The pool of `hadelect demo`: members as a user would start them, and what is done to them.
+"""The pool of `hadelect demo`: starts members as a user would, sends them signals, and stops them.
 
-1. Everything started here is ended here, whatever happens: members by their own pids, their
-   leftovers by the name of the journal that only our schedulers write to.
-2. A pid is signalled only if its process has just been identified.
+1. Every process that is started here is also stopped here, whatever happens. Members are found by
+   their pids. Processes that they leave behind are found by the demo's own files in their command
+   lines.
+2. A signal is sent to a pid only if its process has just been identified.
 """
 
 import asyncio
@@ -27,14 +28,18 @@ from hadelect.demo import toy_scheduler
 from hadelect.demo.journal import Blow
 from hadelect.runtime.telemetry.history import FILE, excerpt
 
-EXIT_SECONDS = 10.0  # Within which a member that was hit has ended.
-END_SECONDS = 8.0  # A stop by SIGTERM takes milliseconds; after this comes SIGKILL.
-LONGEST_HOME = 50  # A Unix socket's path has 107 bytes at most.
+EXIT_SECONDS = 10.0  # A member whose supervisor got a signal exits within this time.
+END_SECONDS = 8.0  # A stop by SIGTERM takes milliseconds. After this time, SIGKILL follows.
+# The temporary directory needs a short path, because the path of a Unix socket has at most 107
+# bytes.
+LONGEST_HOME = 50
 
 
 @dataclass
 class Member:
-    """One member: its configuration, and the process of its `hadelect had`, once started."""
+    """A Member is one member of the demo's pool: its configuration file, its directory, and its
+    `hadelect had` process once that is started.
+    """
 
     name: str
     config: Path
@@ -42,7 +47,7 @@ class Member:
     process: subprocess.Popen[bytes] | None = field(default=None, repr=False)
 
     def start(self) -> None:
-        """As a user would: `hadelect had --config FILE` (the file names the member)."""
+        """Start this member as a user would, with `hadelect had --config FILE`."""
         with (self.directory / "stderr").open("ab") as stderr:
             self.process = subprocess.Popen(
                 [sys.executable, "-P", "-m", "hadelect.cli.main", "had", "--config", self.config],
@@ -61,17 +66,21 @@ class Member:
         return self.process.pid
 
     def daemon(self) -> int | None:
-        """The pid of its daemon; None while it has none."""
+        """Return the pid of this member's daemon process, or None while no daemon runs."""
         return next(iter(processes_with("hadelect.daemon", self.config)), None)
 
     def hit(self, blow: Blow) -> None:
         number, process = blow.value
         pid = self.daemon() if process == "daemon" else self.supervisor
-        if pid is not None:  # It may have just ended by itself.
+        if pid is not None:  # The daemon may have just exited by itself.
             _signal(pid, number)
 
     async def recover(self, blow: Blow) -> None:
-        """Continue a frozen daemon, and start the member again if that is systemd's work."""
+        """Bring the member back after the fault `blow`.
+
+        A frozen daemon is continued. If the fault has ended the supervisor, the member is started
+        again, as systemd or an administrator would do.
+        """
         if pid := self.daemon():
             _signal(pid, signal.SIGCONT)
         if blow in {Blow.KILL_SUPERVISOR, Blow.TERMINATE}:
@@ -80,7 +89,9 @@ class Member:
             self.start()
 
     def cause(self, term: int) -> str:
-        """What its history gives as the cause of its leadership of `term`; "" if nothing yet."""
+        """Return why this member became the leader in `term`, as its history says. Return "" if the
+        history has no such entry yet.
+        """
         for entry in map(json.loads, excerpt(self.directory / FILE).lines):
             if (entry["term"], entry["role"]) == (term, "LEADER"):
                 return str(entry.get("cause") or "")
@@ -88,7 +99,10 @@ class Member:
 
 
 class DemoPool:
-    """Members on loopback, each with a state directory of its own, and one journal for all."""
+    """A DemoPool is a pool whose members all run on this machine's loopback address.
+
+    Each member has its own HAD_STATE_DIR. The toy schedulers of all members write to one journal.
+    """
 
     def __init__(self, count: int, arbitration: str, settings: tuple[str, ...]) -> None:
         self.fenced = _namespaces_allowed()
@@ -103,7 +117,8 @@ class DemoPool:
             "".join(f"{line}\n" for line in self._pool(names, arbitration, settings))
         )
         self.members = tuple(self._member(name, n) for n, name in enumerate(names, start=1))
-        self.keep = False  # Keep the directory, to find out why something failed.
+        # If `keep` is True, the directory is not deleted, so that a failure can be examined.
+        self.keep = False
 
     def __enter__(self) -> Self:
         return self
@@ -121,7 +136,9 @@ class DemoPool:
             member.start()
 
     def require_all_up(self) -> None:
-        """Raises Failure with the last line that a member wrote before it ended."""
+        """Raise Failure if a member has exited. The error quotes the last line of that member's
+        output.
+        """
         for member in self.members:
             if not member.is_up():
                 assert member.process is not None
@@ -135,7 +152,7 @@ class DemoPool:
                 )
 
     def end(self) -> None:
-        """End all processes, by SIGTERM first."""
+        """Stop all processes of the demo with SIGTERM, and kill those that remain."""
         up = [member for member in self.members if member.is_up()]
         daemons = [pid for member in up if (pid := member.daemon()) is not None]
         for pid in daemons + [member.supervisor for member in up]:
@@ -186,14 +203,15 @@ class DemoPool:
 
 
 def _quoted(word: str | Path) -> str:
-    """One argument in HTCondor's new syntax."""
+    """Quote one argument for a value such as NEGOTIATOR_ARGS, in HTCondor's new syntax."""
     return "'" + str(word).replace("'", "''").replace('"', '""') + "'"
 
 
 def free_ports(count: int) -> list[int]:
-    """Ports of 127.0.0.1 that are free for TCP and UDP both, all different.
+    """Return `count` different ports of 127.0.0.1 that are free for both TCP and UDP.
 
-    None is from the kernel's range for outgoing connections: one of these could take it.
+    The ports are normally below the kernel's range for outgoing connections, because such a
+    connection could otherwise take one of them.
     """
     given = int(Path("/proc/sys/net/ipv4/ip_local_port_range").read_text().split()[0])
     ports: list[int] = []
@@ -208,7 +226,9 @@ def free_ports(count: int) -> list[int]:
 
 
 def _namespaces_allowed() -> bool:
-    """Whether this user may make PID namespaces, which are the best fence."""
+    """Return whether this user may create PID namespaces, which are the safest way to kill all
+    processes of a scheduler.
+    """
     try:
         done = subprocess.run(
             ["unshare", "--pid", "--mount", "--fork", "true"], capture_output=True, check=False
@@ -224,10 +244,12 @@ def _signal(pid: int, number: signal.Signals) -> None:
 
 
 def processes_with(*words: str | Path) -> list[int]:
-    """The pids of all processes whose command line has all these words."""
+    """Return the pids of all processes whose command line contains each of these words as an
+    argument.
+    """
     wanted, found = set(map(os.fsencode, words)), []
     for process in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError):  # It may end while we look.
+        with suppress(OSError):  # The process may exit while we read its command line.
             if wanted <= set((process / "cmdline").read_bytes().split(b"\0")):
                 found.append(int(process.name))
     return found

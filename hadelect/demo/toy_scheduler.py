@@ -1,13 +1,15 @@
-"""A toy scheduler: writes time, term, pid and member to a shared journal 100 times a second.
-
-Standard library only, and little of it: it starts in milliseconds, so that the journal shows
-the length of the failover and not of Python's imports. Each line is one O_APPEND write, so that two
-schedulers, should there ever be two, cannot mix their lines.
+"""A toy scheduler, which appends a line to a shared journal 100 times a second:
 
     CLOCK_MONOTONIC_ns term pid member
 
-Run it as a scheduler: NEGOTIATOR = /usr/bin/python3,
-NEGOTIATOR_ARGS = -I -S toy_scheduler.py JOURNAL.
+It imports only a few modules of the standard library, and so starts in milliseconds. The journal
+then shows the length of a failover, and not that of Python's imports. Each line is one write with
+O_APPEND, so two schedulers could not mix their lines.
+
+These settings run it as the scheduler:
+
+    NEGOTIATOR = /usr/bin/python3
+    NEGOTIATOR_ARGS = -I -S toy_scheduler.py JOURNAL
 """
 
 import os
@@ -19,7 +21,9 @@ PERIOD_NS = 10_000_000  # 100 Hz.
 
 
 def run(journal: str) -> None:
-    """Write until killed. After a delay, missed lines are not written later."""
+    """Append a line to the journal every 10 ms, until this process is killed. Lines that are missed
+    during a delay are not written later.
+    """
     out = os.open(journal, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o666)
     term = os.environ.get("HADELECT_TERM", "0")
     member = os.environ.get("HADELECT_MEMBER", "-")
@@ -35,7 +39,7 @@ def run(journal: str) -> None:
 def main() -> None:
     if len(sys.argv) != 2:
         sys.exit("usage: toy_scheduler.py JOURNAL")
-    # Not SIG_DFL: the first process of a PID namespace would survive it.
+    # A handler is needed, because PID 1 of a PID namespace would ignore SIGTERM without one.
     signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
     run(sys.argv[1])
 

@@ -1,4 +1,6 @@
-"""`hadelect had ARGS` execs `python -m hadelect.supervisor -- ARGS` (see supervisor.py)."""
+"""The entry point of the supervisor. `hadelect had ARGS` execs `python -m hadelect.supervisor --
+ARGS`.
+"""
 
 import gc
 import sys
@@ -8,5 +10,7 @@ from hadelect.supervisor.supervisor import main
 
 if __name__ == "__main__":
     name_process("hadelect-superv")
-    gc.freeze()  # The init is a fork: memory that the collector never touches stays shared.
+    # The init process is a fork of this one. Memory that the garbage collector never touches stays
+    # shared between the two.
+    gc.freeze()
     sys.exit(main(sys.argv[2:] if sys.argv[1:2] == ["--"] else sys.argv[1:]))

@@ -1,4 +1,6 @@
-"""Starts the programs that an administrator named, ends them in time, collects their status."""
+"""Starts the programs that an administrator has configured, kills them at their time limit, and
+collects their exit statuses.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +31,7 @@ if TYPE_CHECKING:
     Starter = Callable[[list[str], Environment, int], int]
 
     class Reaper(Protocol):
-        """Collects the wait statuses of this process's children."""
+        """A Reaper collects the wait statuses of this process's children."""
 
         def expect(self, pid: int) -> None: ...
         def status(self, pid: int) -> int | None: ...
@@ -39,11 +41,11 @@ if TYPE_CHECKING:
 # --- Between fork and exec ---
 #
 # The program gets a session of its own, /dev/null as stdin, its outputs and its user. No signal is
-# blocked or ignored, and no other descriptor of ours is open. Errors are raised as OSError.
+# blocked or ignored, and it inherits no other descriptor. Errors are raised as OSError.
 
-NOT_RUN = 127  # The exit code that a shell gives when a program is missing or cannot be run.
+NOT_RUN = 127  # A shell gives this exit code when a program is missing or cannot be run.
 MAX_FD = 1 << 20
-# A process that watches over a program ignores what a terminal or a user may send.
+# A process that watches over a program ignores the signals that a terminal or a user may send.
 SIGNALS_TO_IGNORE = (
     *(signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT),
     *(signal.SIGUSR1, signal.SIGUSR2, signal.SIGALRM, signal.SIGPIPE),
@@ -51,11 +53,16 @@ SIGNALS_TO_IGNORE = (
 
 
 def detach(out: int, err: int, *kept: int) -> None:
-    """Begin a session, unblock all signals, set up descriptors 0 to 2, and close all but `kept`."""
+    """Prepare a forked child for its exec.
+
+    The child gets a new session, no blocked signals, /dev/null as stdin, `out` as stdout and `err`
+    as stderr. All other descriptors are closed, except those in `kept`.
+    """
     os.setsid()
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
     null = os.open(os.devnull, os.O_RDONLY)
-    # First copy them to numbers above 2: the outputs may be among the numbers to be replaced.
+    # Copy the three descriptors to numbers above 2 first, because `out` or `err` may itself have
+    # one of the numbers 0 to 2.
     high = [os.dup(fd) for fd in (null, out, err)]
     for number, fd in enumerate(high):
         os.dup2(fd, number)
@@ -63,7 +70,7 @@ def detach(out: int, err: int, *kept: int) -> None:
 
 
 def close_other_fds(*fds: int) -> None:
-    """Close all descriptors above 2 but these."""
+    """Close all file descriptors above 2, except those in `fds`."""
     low = 3
     for fd in sorted(fds):
         os.closerange(low, fd)
@@ -72,7 +79,11 @@ def close_other_fds(*fds: int) -> None:
 
 
 def ignored_signals() -> list[int]:
-    """Exec keeps ignored signals ignored, so they must be reset; it resets handlers by itself."""
+    """Return the signals that this process ignores.
+
+    A child must reset these before its exec, because exec resets only the signals that have a
+    handler.
+    """
     everything = signal.valid_signals()
     return [number for number in everything if signal.getsignal(number) is signal.SIG_IGN]
 
@@ -83,6 +94,7 @@ def reset_signals(numbers: Iterable[int]) -> None:
 
 
 def change_user(user: User) -> None:
+    """Switch this process to the uid, gid and groups of `user`. Raises OSError."""
     if (user.uid, user.gid) == (os.getuid(), os.getgid()) and os.getuid() != 0:
         return
     os.setgroups(user.groups)
@@ -91,26 +103,34 @@ def change_user(user: User) -> None:
 
 
 def report_exec_error(pipe: int, error: OSError) -> None:
-    """Write the errno to `pipe`. The pipe closes without a byte when the exec succeeds."""
+    """Tell the parent that the exec has failed, by writing the errno to `pipe`.
+
+    After a successful exec, the pipe closes without any data.
+    """
     os.write(pipe, str(error.errno or 0).encode())
 
 
 # --- One command with a time limit ---
 #
-# 1. Nothing here blocks. The command runs in a session of its own. At the time limit its process
-#    group gets SIGKILL, and the command counts as ended, even if it is stuck in the kernel.
-# 2. Its output goes to a small memory file that cannot grow. What the command leaves in the
-#    background may keep the file open: it neither fills a pipe nor loses its reader.
-# 3. A process that has loaded gRPC must not fork: it uses `start_by_spawn`. A process that must
+# 1. Nothing here blocks. The command runs in a session of its own. At the time limit, its process
+#    group gets SIGKILL. The command is then treated as ended, even if it is stuck in the kernel.
+# 2. The command's output goes to a small memory file that cannot grow. A process that the command
+#    leaves in the background may go on writing to that file. With a pipe, such a process would
+#    block or lose its reader.
+# 3. A process that has loaded gRPC must not fork, so it uses `start_by_spawn`. A process that must
 #    never wait for a slow exec uses `start_by_fork`.
 
 _OUTPUT_BYTES = 64 * 1024
-_MAX_LINE = 200  # Characters of the last line of output that are reported.
+_MAX_LINE = 200  # At most this many characters of the last line are reported.
 _PYTHON_IGNORES = (signal.SIGPIPE, signal.SIGXFSZ)
 
 
 class Command:
-    """Starts at once. Ask `has_ended` regularly, then `close` it."""
+    """A Command is one child process with a time limit.
+
+    The constructor starts the process. The owner must call `has_ended` regularly, and `close` at
+    the end.
+    """
 
     __slots__ = ("_code", "_due", "_limit_ms", "_output", "_reaper", "is_late", "pid", "pidfd")
 
@@ -122,7 +142,10 @@ class Command:
         reaper: Reaper,
         start: Starter | None = None,
     ) -> None:
-        """`start`: `start_by_fork` by default."""
+        """Start the program `argv` with the function `start`, which is `start_by_fork` by default.
+
+        If the start fails, no error is raised: the command ends at once with exit code 127.
+        """
         self._limit_ms = limit_ms
         self._due = boottime_ms() + limit_ms
         self._reaper = reaper
@@ -141,11 +164,16 @@ class Command:
 
     @property
     def code(self) -> int | None:
-        """The exit code, 128 + n for signal n. None while it runs, and if it exceeded its limit."""
+        """Return the command's exit code, or 128 + n if signal n has killed the command.
+
+        Return None while the command runs, and also if it has exceeded its time limit.
+        """
         return self._code
 
     def has_ended(self) -> bool:
-        """Whether it has ended. Kills it when its time limit has passed."""
+        """Return whether the command has ended. If its time limit has passed, kill the command and
+        return True.
+        """
         if self.is_late or self._code is not None:
             return True
         if has_ended(self.pidfd):
@@ -158,23 +186,26 @@ class Command:
         return self.is_late or self._code is not None
 
     def kill(self) -> None:
-        """Send SIGKILL to its process group. A process that has daemonised is not in the group."""
+        """Send SIGKILL to the command's process group.
+
+        A process that has daemonised has left that group, and is not killed.
+        """
         if self.pid and self._code is None:
             kill_each((-self.pid,))
-            if not has_ended(self.pidfd):  # It had not begun its own session yet.
+            if not has_ended(self.pidfd):  # The child may not have called setsid yet.
                 kill_each((self.pid,))
 
     def close(self) -> None:
-        """Close its descriptors. Processes that still run are not touched."""
+        """Close the descriptors that belong to this command. This does not kill any process."""
         if self.pid and self._code is None:
-            self._reaper.forget(self.pid)  # It was sent SIGKILL: it must not stay as a zombie.
+            self._reaper.forget(self.pid)  # The killed child must not remain as a zombie.
         for fd in (self.pidfd, self._output):
             if fd >= 0:
                 os.close(fd)
         self.pidfd = self._output = -1
 
     def describe_end(self) -> str:
-        """How it ended, and the last line of its output."""
+        """Return a text that says how the command has ended, with the last line of its output."""
         if self.is_late:
             how = f"did not end within {self._limit_ms / 1000:g} s"
         elif self._code is not None and self._code > 128:
@@ -187,19 +218,26 @@ class Command:
     def _last_line(self) -> str:
         if self._output < 0:
             return "it had no descriptor"
-        end = os.lseek(self._output, 0, os.SEEK_CUR)  # We share its file offset.
+        end = os.lseek(self._output, 0, os.SEEK_CUR)  # We share the file offset with the child.
         read = os.pread(self._output, 4 * _MAX_LINE, max(0, end - 4 * _MAX_LINE))
         lines = read[:end].decode("utf-8", "replace").strip("\0 \r\n\t").splitlines()
         return "".join(c for c in lines[-1] if c.isprintable())[-_MAX_LINE:] if lines else ""
 
 
 class SimpleReaper:
-    """The Reaper of a process that has no ChildReaper."""
+    """A SimpleReaper waits only for the pids that it is asked about.
 
-    _left: ClassVar[set[int]] = set()  # Killed, but not dead yet when their status was asked for.
+    The daemon uses it, because a ChildReaper would also reap the daemon's other children.
+    """
+
+    # `_left` contains the children that were killed, but were not dead yet when we tried to reap
+    # them.
+    _left: ClassVar[set[int]] = set()
 
     def expect(self, pid: int) -> None:
-        """Collect earlier children that were not dead when they were asked for."""
+        """Reap the earlier children that were still dying at the last attempt. The new `pid` needs
+        no registration.
+        """
         for left in tuple(self._left):
             self.status(left)
 
@@ -221,7 +259,10 @@ class SimpleReaper:
 
 
 def start_by_spawn(argv: list[str], environment: Environment, output: int) -> int:
-    """Start it without a fork of this process. Waits for the exec. Raises OSError."""
+    """Start a program with posix_spawn, so without a fork of this process, and return its pid.
+
+    This waits for the exec. Raises OSError.
+    """
     null = (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)
     outs = [(os.POSIX_SPAWN_DUP2, output, number) for number in (1, 2)]
     with original_fd_limit():
@@ -237,7 +278,10 @@ def start_by_spawn(argv: list[str], environment: Environment, output: int) -> in
 
 
 def start_by_fork(argv: list[str], environment: Environment, output: int) -> int:
-    """Start it without waiting for the exec, which may hang on a file server."""
+    """Start a program with fork and exec, and return its pid.
+
+    This does not wait for the exec, because an exec may hang on a file server.
+    """
     pid = os.fork()
     if pid == 0:
         _exec(argv, environment, output)
@@ -245,7 +289,10 @@ def start_by_fork(argv: list[str], environment: Environment, output: int) -> int
 
 
 def start_tied(argv: list[str], environment: Environment, output: int) -> int:
-    """As `start_by_fork`; the kernel kills it when this process ends."""
+    """Start a program that the kernel kills when this process ends, and return its pid.
+
+    This does not wait for the exec.
+    """
     pid = os.fork()
     if pid == 0:
         die_with_parent()
@@ -268,27 +315,39 @@ def _exec(argv: list[str], environment: Environment, output: int) -> NoReturn:
 
 
 class ChildReaper:
-    """Reaps every child, adopted orphans too. Keeps the wait status of expected ones."""
+    """A ChildReaper reaps every child of this process, including adopted orphans.
+
+    It stores a wait status only for the children that were registered with `expect`.
+    """
 
     def __init__(self) -> None:
-        self.expected: set[int] = set()  # Living children that are not part of a tree.
+        # `expected` contains the living children that are not processes of the scheduler. The
+        # subreaper fence spares them.
+        self.expected: set[int] = set()
         self._statuses: dict[int, int] = {}
 
     def exclude_existing(self) -> None:
-        """Children that we had before we started any are not part of a tree. There are some if a
-        container's start script became this process.
+        """Mark the present children of this process as not being part of the scheduler's process
+        tree.
+
+        Such children exist if a container's start script has started them and then execs hadelect.
         """
         self.expected.update(children_of(os.getpid())[os.getpid()])
 
     def exclude_foreign_orphans(self, init: int) -> None:
-        """While a subreaper lives, it adopts the orphans below it. An orphan that came to us in
-        that time is not part of its tree: if we are PID 1, `docker exec` may have left it behind.
+        """Mark the present children of this process as not being part of the scheduler's process
+        tree, provided that the process with the pidfd `init` is still alive.
+
+        That process is a subreaper, so it adopts all orphans of the scheduler while it lives. An
+        orphan that came to us in that time has another origin. For example, `docker exec` may have
+        left it behind if we are PID 1.
         """
         try:
             here = children_of(os.getpid())[os.getpid()]
-        except OSError:  # No descriptor is left for /proc: we cannot tell them apart.
+        except OSError:  # Without a free descriptor, we cannot read /proc.
             return
-        if not has_ended(init):  # Checked last: the init still lived when we listed the children.
+        # This check comes last, so it proves that the init was alive when we listed the children.
+        if not has_ended(init):
             self.expected.update(here)
 
     def expect(self, pid: int) -> None:
@@ -307,12 +366,16 @@ class ChildReaper:
                 self._statuses[pid] = status
 
     def status(self, pid: int) -> int | None:
-        """The wait status of an expected child, once. None if it runs or is not known."""
+        """Return the wait status of a child that was registered with `expect`, and forget that
+        status.
+
+        Return None if the child still runs or is unknown.
+        """
         self.reap()
         return self._statuses.pop(pid, None)
 
     def forget(self, pid: int) -> None:
-        """Its status will not be asked for."""
+        """Stop tracking the child `pid`, because nobody will ask for its wait status."""
         self.reap()
         self.expected.discard(pid)
         self._statuses.pop(pid, None)
@@ -320,17 +383,20 @@ class ChildReaper:
 
 # --- The daemon's limit of open files ---
 #
-# systemd's soft limit of 1024 is for programs that use select(). A thousand status watchers need
-# more. Programs that the daemon starts get the original limit. The scheduler is not among them:
-# the supervisor starts it.
+# systemd sets a soft limit of 1024 to protect programs that use select(). The daemon needs more
+# descriptors to serve a thousand clients that watch its status. Programs that the daemon starts get
+# the original limit. The scheduler is not affected, because the supervisor starts it.
 
-MAX_OPEN_FILES = 65_536  # Some hard limits are a billion; closing so many one by one takes minutes.
+# Some hard limits are a billion. Closing so many descriptors one by one would take minutes.
+MAX_OPEN_FILES = 65_536
 
-_given: list[int] = []  # The soft limit before it was raised.
+_given: list[int] = []  # This is the soft limit from before it was raised.
 
 
 def raise_fd_limit() -> None:
-    """Raise the soft limit to the hard limit, at most to MAX_OPEN_FILES. Never lower it."""
+    """Raise this process's soft limit of open files to the hard limit, but at most to
+    MAX_OPEN_FILES. The limit is never lowered.
+    """
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = MAX_OPEN_FILES if hard == resource.RLIM_INFINITY else min(hard, MAX_OPEN_FILES)
     if soft != resource.RLIM_INFINITY and soft < wanted:
@@ -340,7 +406,9 @@ def raise_fd_limit() -> None:
 
 @contextmanager
 def original_fd_limit() -> Iterator[None]:
-    """Programs started in this context get the soft limit that we were started with."""
+    """Restore the original soft limit of open files for the length of a `with` block, so that
+    programs started in the block inherit the original limit.
+    """
     if not _given:
         yield
         return

@@ -1,9 +1,11 @@
 """Runs the hooks, probes and fence commands that the daemon asks for.
 
-1. The supervisor forks and never waits. Each command has a monitor process that holds its time
-   limit. If the monitor does not, we kill it from here, with everything below it.
-2. When the daemon is gone its commands are killed. Until none is left no death notice is sent, and
-   no command is run for the next daemon: commands of two daemons must not work at once.
+1. The supervisor forks and never waits. Each command has a monitor process, which enforces the
+   command's time limit. If the monitor fails to do so, the supervisor kills the monitor and all its
+   descendants.
+2. When the daemon is gone, its commands are killed. Until all of them are dead, the supervisor
+   sends no death notice and runs no command for the next daemon. The commands of two daemons must
+   never run at the same time.
 """
 
 from __future__ import annotations
@@ -39,34 +41,44 @@ if TYPE_CHECKING:
     SendToDaemon = Callable[[Body, tuple[int, ...]], None]
 
 MAX_RUNNING = 8
-MAX_STUCK = 4  # Commands of one name that cannot be killed. They do not count as running.
+# If MAX_STUCK commands of one name cannot be killed, no further command of that name is started.
+# Such commands are not included in MAX_RUNNING.
+MAX_STUCK = 4
 REMEDY = "repair what they wait for, most often a file server"
-_SLACK_MS = 1000  # If the monitor has not killed its command by then, we kill both.
+# If a monitor has not killed its command this long after it should have, the supervisor kills both.
+_SLACK_MS = 1000
 
 
 class _RunningCommand:
-    """The supervisor's view of one command and its monitor."""
+    """A _RunningCommand is the supervisor's record of one running hook, probe or fence command, and
+    of the monitor process above that command.
+    """
 
     __slots__ = ("channel", "id", "is_orphan", "is_reported", "kill_loop", "name", "pid", "pidfd")
 
     def __init__(self, number: int, name: str, pid: int, channel: socket.socket) -> None:
         self.id = number
         self.name = name
-        self.pid = pid  # The monitor's.
+        self.pid = pid  # This is the pid of the monitor process.
         self.pidfd = pidfd_open(pid)
         self.channel = channel
-        self.is_reported = False  # The daemon was told how it ended.
-        self.is_orphan = False  # Its daemon is gone.
+        self.is_reported = False  # True once the command's result has been reported.
+        self.is_orphan = False  # True once the daemon that asked for the command is gone.
         self.kill_loop: KillLoop | None = None
 
     @property
     def is_stuck(self) -> bool:
-        """Stuck in the kernel, for example because a file server does not answer."""
+        """Return whether the command has survived SIGKILL for a second or more.
+
+        Such a command is stuck in the kernel, for example because a file server does not answer.
+        """
         return self.kill_loop is not None and self.kill_loop.is_stuck
 
 
 class CommandRunner:
-    """The supervisor's side: all commands that run now."""
+    """A CommandRunner starts hooks, probes and fence commands for the daemon, and tells the daemon
+    how each one has ended. It lives in the supervisor.
+    """
 
     def __init__(self, loop: EventLoop, notices: NoticeSender, children: ChildReaper) -> None:
         self._loop = loop
@@ -77,14 +89,19 @@ class CommandRunner:
 
     @property
     def is_idle(self) -> bool:
-        """No command of an earlier daemon runs."""
+        """Return whether all commands of earlier daemons have ended. Commands of the present daemon
+        may still run.
+        """
         return not any(running.is_orphan for running in self._running)
 
     def on_daemon_started(self, send: SendToDaemon) -> None:
         self._send = send
 
     def handle(self, packet: Packet) -> bool:
-        """Returns False if the packet is not for us. Raises JunkError."""
+        """Carry out a `run` or `cancel` packet from the daemon. Return False for any other packet.
+
+        Raises JunkError if the packet is invalid.
+        """
         match packet.do:
             case "run":
                 self._run(packets.number(packet.body, "id"), CommandSpec(packet.body))
@@ -95,7 +112,11 @@ class CommandRunner:
         return True
 
     def on_daemon_gone(self) -> None:
-        """Kill all commands. Hold back the death notice until nothing of them is left."""
+        """Kill all commands of the dead daemon.
+
+        The death notice, which lets another head node take over, is delayed until they are all
+        dead.
+        """
         self._send = None
         for running in self._running:
             running.is_orphan = True
@@ -107,7 +128,7 @@ class CommandRunner:
         stuck = [running.name for running in self._running if running.is_stuck]
         if not self.is_idle:
             because = "a command of an earlier daemon cannot be killed"
-        elif stuck.count(command.name) >= MAX_STUCK:  # Another one would hang like them.
+        elif stuck.count(command.name) >= MAX_STUCK:  # Another one would hang, too.
             end, because = "limit", f"{MAX_STUCK} before it hang and cannot be killed: {REMEDY}"
         elif len(self._running) - len(stuck) >= MAX_RUNNING:
             because = f"{MAX_RUNNING} commands run already"
@@ -158,7 +179,10 @@ class CommandRunner:
             self._loop.unwatch(running.channel.fileno())
 
     def _on_ended(self, running: _RunningCommand) -> None:
-        """The monitor has ended, so nothing of its command is left."""
+        """Clean up after the monitor process of a command has exited.
+
+        If the monitor has sent no result, tell the daemon that the monitor was killed.
+        """
         if running not in self._running or not has_ended(running.pidfd):
             return
         self._on_packet(running, 0)
@@ -167,7 +191,7 @@ class CommandRunner:
             self._loop.unwatch(fd)
         running.channel.close()
         if running.kill_loop:
-            running.kill_loop.cancel()  # Its descriptor is closed next.
+            running.kill_loop.cancel()  # The loop uses the pidfd that is closed next.
         os.close(running.pidfd)
         self._children.status(running.pid)
         if not running.is_reported and not running.is_orphan:
@@ -188,7 +212,7 @@ class CommandRunner:
         running.kill_loop.check()
 
     def _on_stuck(self, running: _RunningCommand) -> None:
-        """It is stuck in the kernel: tell the daemon that waits for it."""
+        """Tell the waiting daemon that this command is still not dead one second after SIGKILL."""
         if not running.is_reported and not running.is_orphan:
             running.is_reported = True
             because = "not dead 1 s after SIGKILL"
@@ -201,36 +225,41 @@ class CommandRunner:
 
 # --- The process that watches over one command ---
 #
-# 1. Each command has a monitor process of its own. All that the command forks or daemonises stays
-#    below the monitor, so that nothing is left after the time limit. The supervisor never waits.
-# 2. A command is over when its first process has ended. What it left in the background is left
-#    alone.
-# 3. When the supervisor is gone, or on its command, the monitor sends SIGKILL to all below it. It
-#    ends when nothing is left.
+# 1. Each command has a monitor process of its own. The monitor is a subreaper, so every process
+#    that the command forks or daemonises remains a descendant of the monitor. The monitor can
+#    therefore kill all of them at the time limit, and the supervisor never has to wait.
+# 2. A command is over when its first process has exited. Processes that it has left in the
+#    background are not killed then.
+# 3. When the supervisor is gone or orders a kill, the monitor sends SIGKILL to all its descendants.
+#    The monitor exits when all of them are dead.
 #
-# It reports once: {"do":"ran","end":E,"number":N,"because":TEXT,"output":TEXT} with E of
+# The monitor sends one report: {"do":"ran","end":E,"number":N,"because":TEXT,"output":TEXT}.
 #
-# | end | number | means |
+# | end | number | what has happened to the command |
 # |---|---|---|
-# | exit | exit code | it ended by itself |
-# | signal | signal | somebody else killed it |
-# | limit | 0 | we killed it at its time limit |
-# | asleep | 0 | the same, but this machine did not run us when the time was up: it proves nothing |
-# | cancelled | 0 | we killed it because its result is not needed any more |
-# | unable | errno | it could not be run |
+# | exit | exit code | It has exited by itself. |
+# | signal | signal | A signal that the monitor did not send has killed it. |
+# | limit | 0 | The monitor has killed it at its time limit. |
+# | asleep | 0 | As `limit`, but the monitor woke up late, so the command may be healthy. |
+# | cancelled | 0 | The monitor has killed it, because nobody needs its result any more. |
+# | unable | errno | It could not be run. |
 
-OUTPUT_BYTES = 2048  # The end of its output is reported; the rest is read and dropped.
-_ASLEEP_MS = 500  # If we wake up so late at the limit, the machine or this process was asleep.
+OUTPUT_BYTES = 2048  # Only this many bytes at the end of a command's output are reported.
+# If the monitor wakes up this long after the time limit, the machine or the monitor was not
+# running.
+_ASLEEP_MS = 500
 
 
 class CommandSpec:
-    """One command that the administrator configured."""
+    """A CommandSpec describes how to run one hook, probe or fence command: its arguments,
+    environment, user and time limit.
+    """
 
     __slots__ = ("_environment", "argv", "limit_ms", "name", "user")
 
     def __init__(self, body: packets.Body) -> None:
-        """Raises JunkError."""
-        self.name = packets.text(body, "name")  # The configuration variable.
+        """Read the fields of the daemon's `run` packet. Raises JunkError if a field is invalid."""
+        self.name = packets.text(body, "name")  # This is the name of the configuration variable.
         self.argv = packets.texts(body, "argv")
         self.limit_ms = packets.number(body, "limit_ms")
         self.user = optional_user(body)
@@ -247,22 +276,30 @@ class CommandSpec:
 
 
 class CommandMonitor:
-    """Runs one command in a process of its own."""
+    """A CommandMonitor is a forked process that runs one hook, probe or fence command.
+
+    It enforces the command's time limit, and reports the result to the supervisor.
+    """
 
     def __init__(self, command: CommandSpec, channel: socket.socket) -> None:
         self._command = command
-        self._channel = channel  # To the supervisor.
+        self._channel = channel  # This socket leads to the supervisor.
         self._main = 0
         self._status: int | None = None
         self._output = -1
         self._tail = b""
         self._exec_pipe = -1
-        self._killed_as = ""  # The `end` to report once nothing is left; "" = not killed.
+        # `_killed_as` is empty until the monitor kills the command. It is then the `end` that the
+        # monitor reports when all processes are dead.
+        self._killed_as = ""
         self._killed_at = 0
         self._loop: EventLoop
 
     def run(self) -> NoReturn:
-        """Runs in the new process. Any error here ends it."""
+        """Start the command, watch it until it ends, and exit.
+
+        This must be called in the forked monitor process. Any exception makes that process exit.
+        """
         try:
             name_process("hadelect-errand")
             os.setsid()
@@ -306,7 +343,7 @@ class CommandMonitor:
         self._read()
 
     def _read(self) -> bool:
-        """Read one chunk. Returns whether there may be more."""
+        """Read one chunk of the command's output. Return whether more output may be waiting."""
         try:
             chunk = os.read(self._output, 65536)
         except BlockingIOError:
@@ -317,7 +354,7 @@ class CommandMonitor:
         self._tail = (self._tail + chunk)[-OUTPUT_BYTES:]
         return True
 
-    # --- Its end ---
+    # --- The end of the command ---
 
     def _on_child(self) -> None:
         while True:
@@ -333,7 +370,9 @@ class CommandMonitor:
             self._report_end(self._status)
 
     def _report_end(self, status: int) -> None:
-        """It ended by itself."""
+        """Tell the supervisor the exit code or signal of a command that we have not killed, and
+        exit.
+        """
         self._on_exec()
         code = os.waitstatus_to_exitcode(status)
         if code >= 0:
@@ -364,7 +403,8 @@ class CommandMonitor:
         return f"not ended after {seconds:g} s: killed"
 
     def _report(self, end: str, number: int, because: str) -> NoReturn:
-        for _ in range(64):  # At most what a pipe holds: background processes may go on writing.
+        # The number of reads is limited, because background processes may go on writing.
+        for _ in range(64):
             if not self._read():
                 break
         output = self._tail.decode("utf-8", "replace").strip()
@@ -374,16 +414,22 @@ class CommandMonitor:
 
 
 def _run_child(command: CommandSpec, out: int, error_pipe: int) -> NoReturn:
-    """Exec the command, with its output to us."""
+    """Exec the command in the forked child, with stdout and stderr going to `out`.
+
+    If that fails, write the errno to `error_pipe` and exit.
+    """
     try:
-        # SIGPIPE stays ignored, as with systemd: background processes may write after our end.
+        # SIGPIPE stays ignored, as under systemd, because background processes may still write to
+        # the pipe after the monitor has exited.
         child_process.reset_signals(
             {*child_process.SIGNALS_TO_IGNORE, signal.SIGXFSZ} - {signal.SIGPIPE}
         )
         child_process.detach(out, out, error_pipe)
         if command.user:
             child_process.change_user(command.user)
-        die_with_parent()  # In case the monitor is killed. After change_user, which resets it.
+        # The command must die if the monitor is killed. This call comes after change_user, because
+        # a change of the user clears the setting.
+        die_with_parent()
         os.execvpe(command.argv[0], command.argv, command.environment())  # noqa: S606
     except OSError as error:
         child_process.report_exec_error(error_pipe, error)

@@ -1,12 +1,17 @@
-"""Decides what may run on this host, for which term and until when: here "never two" is kept.
+"""Decides whether the scheduler may run on this host, in which term, and until when.
 
-1. There is at most one tree. It starts only when the daemon says so, for a term that was not
-   released, and before its deadline. A command for another term is refused with the reason.
-2. The secret of a leadership leaves this process only after its tree is verified gone. From then on
-   that term never starts here again.
-3. When the daemon is gone the tree is killed and verified gone. Only then is the death notice sent.
-4. A tree that cannot be killed is reported (`stop_failed`, `leftover`), never as dead. SIGKILL is
-   repeated until it is gone.
+This module does this host's part of the promise that two schedulers never run at once.
+
+1. There is at most one process tree of the scheduler. The scheduler starts only when the daemon
+   asks for it, only before its deadline, and only in a term that has not been released. A command
+   for another term is refused with the reason.
+2. Each leadership has a secret, which proves to the other members that its scheduler is dead. The
+   secret leaves this process only after the process tree is verified to be dead. The term is then
+   released: it never starts here again.
+3. When the daemon is gone, the process tree is killed and verified to be dead. Only then is the
+   death notice sent, which contains the secret.
+4. A process tree that cannot be killed is reported with `stop_failed` or `leftover`, and never as
+   dead. SIGKILL is repeated until the process tree is dead.
 """
 
 from __future__ import annotations
@@ -44,14 +49,20 @@ if TYPE_CHECKING:
 
     SendToDaemon = Callable[[Body, tuple[int, ...]], None]
 
-_GUARD_MS = 20  # The init kills at the deadline; if it has not, we kill so much later.
-_STOP_SLACK_MS = 500  # The same after the stop timeout.
-_PAUSE_MS = 100  # Before the next warm init: a successor on this machine starts first.
-_RETRY_MS = 1000  # Until a `leftover` is reported again, and a fork is tried again.
+# The init kills the process tree at the deadline. If it has not, the supervisor does so this much
+# later.
+_GUARD_MS = 20
+_STOP_SLACK_MS = 500  # The supervisor kills the process tree this long after the stop timeout.
+# After a leadership has ended, the next init is forked only after this pause. A successor on the
+# same machine then gets the CPU first.
+_PAUSE_MS = 100
+_RETRY_MS = 1000  # After this time, `leftover` is reported again and a fork is tried again.
 
 
 class ControlleeManager:
-    """Obeys the daemon's commands about the scheduler, and reports what becomes of it."""
+    """A ControlleeManager starts and stops the scheduler when the daemon asks for it, and reports
+    to the daemon what happens to the scheduler.
+    """
 
     def __init__(
         self,
@@ -60,25 +71,36 @@ class ControlleeManager:
         children: ChildReaper,
         fence_factory: FenceFactory | None = None,
     ) -> None:
-        """`fence_factory` makes the fence of a new tree; by default see fence.py."""
+        """Create a manager that runs nothing until the daemon sends `configure`.
+
+        With `fence_factory`, a test can replace the object that kills the scheduler's processes. By
+        default, the classes of fence.py are used.
+        """
         self._loop = loop
         self._notices = notices
         self._children = children
         self._fence_factory = fence_factory
         self._terms = Terms()
-        self.spec: Spec | None = None  # None until the first `configure`.
+        self.spec: Spec | None = None  # `spec` is None until the first `configure`.
         self._lock = -1
-        self._leftover: KillLoop | None = None  # Kills what an earlier run left behind.
+        # `_leftover` kills the processes that an earlier supervisor has left behind.
+        self._leftover: KillLoop | None = None
         self._tree: Tree | None = None
-        self._send: SendToDaemon | None = None  # None: there is no daemon.
-        self._announced_init = -1  # Its pid, as the daemon knows it; -1 = no `ready` was sent yet.
+        self._send: SendToDaemon | None = None  # `_send` is None while there is no daemon.
+        # `_announced_init` is the pid of the init that the daemon was last told about, or 0 on a
+        # witness. It is -1 while the daemon still needs a `ready`.
+        self._announced_init = -1
         self._retry_is_due = False
-        self._leftover_is_known = False  # Whether an earlier run's record was read.
-        self.was_ready = False  # At least once: the configuration has worked.
+        self._leftover_is_known = False  # True once the record of the previous run was read.
+        # `was_ready` is True once any daemon was sent `ready`. This shows that the configuration
+        # can work.
+        self.was_ready = False
 
     @property
     def is_idle(self) -> bool:
-        """Nothing runs, and nothing is being killed."""
+        """Return whether no scheduler and no init process is left, including those of an earlier
+        supervisor.
+        """
         return self._tree is None and self._leftover is None
 
     # --- The daemon ---
@@ -88,7 +110,10 @@ class ControlleeManager:
         self._announced_init = -1
 
     def on_daemon_gone(self) -> None:
-        """Kill the tree, verify that it is gone, then send the death notice."""
+        """Begin to kill the scheduler's process tree, because the daemon has died.
+
+        The other members get the death notice as soon as the process tree is verified to be dead.
+        """
         self._send = None
         if self._tree is None:
             self._send_death_notice()
@@ -97,7 +122,11 @@ class ControlleeManager:
         self._kill(self._tree)
 
     def handle(self, packet: Packet) -> None:
-        """Raises JunkError for an invalid command, ConfigurationError if the operator must act."""
+        """Carry out one command from the daemon, such as `start` or `stop`.
+
+        Raises JunkError if the command is invalid, and ConfigurationError if the administrator must
+        repair something.
+        """
         body = packet.body
         match packet.do:
             case "configure":
@@ -129,7 +158,7 @@ class ControlleeManager:
     def _refuse(self, what: str, term: int, because: str) -> None:
         self.report("refused", what=what, term=term, because=because)
 
-    # --- Configuration, and the warm init ---
+    # --- Configuration, and the init that waits for the next start ---
 
     def _configure(self, spec: Spec) -> None:
         spec.check_user()
@@ -140,17 +169,20 @@ class ControlleeManager:
         if not self._leftover_is_known:
             if fence := find_leftover(spec, self._children):
                 self._leftover = KillLoop(self._loop, fence, self._on_leftover_gone, lambda: None)
-            self._leftover_is_known = True  # Only now: find_leftover() may fail, to be repeated.
+            # This is set last, because find_leftover() may raise and must then be called again.
+            self._leftover_is_known = True
         self.spec = spec
         self._announced_init = -1
         if self._leftover:
             self._leftover.check()
         elif self._tree and not self._tree.term:
-            self._kill(self._tree)  # It was prepared for the configuration before.
+            self._kill(self._tree)  # This waiting init was prepared for the old configuration.
         self._get_ready()
 
     def _adjust(self, body: Body) -> None:
-        """A reload: for us, and for the init if there is one. Raises JunkError."""
+        """Apply reloaded settings in the supervisor, and pass them on to the init process if there
+        is one. Raises JunkError if they are invalid.
+        """
         if self.spec is None:
             raise JunkError("adjust comes after configure")
         self.spec.adjust(body)
@@ -167,7 +199,12 @@ class ControlleeManager:
         self._get_ready()
 
     def _get_ready(self) -> None:
-        """Spawn a warm init and tell the daemon. Retry later if a tree is still being killed."""
+        """Start an init process that waits for the next start of the scheduler, and announce it to
+        the daemon.
+
+        Try again later if an earlier process tree is still being killed, or if the init cannot be
+        started.
+        """
         spec = self.spec
         if spec is None or self._send is None:
             return
@@ -194,7 +231,7 @@ class ControlleeManager:
         except NoFenceError as error:
             passes = self.was_ready or isinstance(error, ShortageError)
             self.report("leftover" if passes else "error", because=str(error))
-            self._announced_init = -1  # The daemon hears `ready` when it is possible again.
+            self._announced_init = -1  # The daemon gets `ready` when a start is possible again.
             return False
         tree.add_external_fence(spec, self._children)
         self._tree = tree
@@ -209,7 +246,11 @@ class ControlleeManager:
             self._loop.after(_RETRY_MS, self._on_retry)
 
     def _on_retry(self) -> None:
-        """Tell the daemon every second why it is not ready, and try again."""
+        """Try again to prepare for a start of the scheduler.
+
+        If old processes that cannot be killed still prevent this, tell the daemon. This repeats
+        every second.
+        """
         self._retry_is_due = False
         if self._announced_init < 0 and (obstacle := self._pending_kill()):
             because = f"what runs here already cannot be killed{why_not_gone(obstacle.fence)}"
@@ -232,7 +273,7 @@ class ControlleeManager:
         self._watch_deadline(tree)
 
     def _start_refusal(self, term: int, deadline: int) -> str:
-        """Why `term` cannot start now; "" if it can."""
+        """Return why the scheduler cannot start in `term` now, or "" if it can."""
         tree = self._tree
         if tree and tree.kill_loop:
             return "the scheduler before it is not gone yet"
@@ -245,7 +286,11 @@ class ControlleeManager:
         return "its deadline has passed" if deadline <= boottime_ms() else ""
 
     def _watch_deadline(self, tree: Tree) -> None:
-        """Kill the tree after its deadline if the init has not: the init may be frozen."""
+        """Set a timer that kills the scheduler's process tree shortly after its deadline.
+
+        Normally the init process kills the process tree at the deadline, but the init may be
+        frozen.
+        """
 
         def check() -> None:
             if tree.kill_loop:
@@ -259,21 +304,32 @@ class ControlleeManager:
         self._loop.at(tree.deadline + _GUARD_MS, check)
 
     def _extend(self, term: int, deadline: int) -> None:
-        """The init acknowledges it. While nothing runs we do."""
+        """Move the deadline at which the scheduler of `term` is killed.
+
+        The init process acknowledges the new deadline. If no scheduler runs, the supervisor
+        acknowledges it instead.
+        """
         tree = self._tree
         if term != self._terms.term:
             self._refuse("extend", term, f"the term in force here is {self._terms.term or 'none'}")
         elif tree is None or not tree.term:
             self.report("extended", term=term, deadline=deadline)
-        elif tree.kill_loop or tree.end_reason:  # Killed by us, or by the init.
+        # The supervisor or the init is killing the process tree.
+        elif tree.kill_loop or tree.end_reason:
             self._refuse("extend", term, "it is being killed")
         else:
             is_sooner, tree.deadline = deadline < tree.deadline, deadline
-            if is_sooner:  # After a reload: our timer is set to the later one.
+            if is_sooner:  # A reload has shortened the lease, so our timer would fire too late.
                 self._watch_deadline(tree)
             tree.send(do="extend", term=term, deadline=deadline)
 
     def _end_leadership(self, term: int, because: str, *, kill: bool) -> None:
+        """Stop or kill the scheduler of `term`, and make sure that this term never starts here
+        again.
+
+        When the scheduler is dead, the daemon gets the secret that proves this to the other
+        members.
+        """
         tree = self._tree
         running = tree.term if tree else 0
         if term == self._terms.released and self._terms.revealed:
@@ -281,10 +337,11 @@ class ControlleeManager:
         elif term < self._terms.term or term <= self._terms.released or running not in (0, term):
             in_force = running or self._terms.term or "none"
             self._refuse("stop", term, f"the term in force here is {in_force}")
-        elif tree and tree.kill_loop and not running:  # A unit that somebody else started.
+        # The processes that are being killed belong to a unit that somebody else has started.
+        elif tree and tree.kill_loop and not running:
             tree.term, tree.stop_reason = term, because or "stopped by command"
             if tree.kill_loop.is_stuck:
-                self._on_stuck()  # Report it again: now the tree has a term.
+                self._on_stuck()  # Report the problem again, this time with the term.
         elif tree is None or not running:
             self._terms.release(term)
             self._report_released(term, because)
@@ -293,7 +350,11 @@ class ControlleeManager:
             self._end_tree(tree, kill=kill)
 
     def _end_run(self, term: int) -> None:
-        """The leadership goes on: its secret is not revealed, and its term may start again."""
+        """Stop the scheduler gracefully, without ending the leadership.
+
+        The secret of the leadership is not revealed, so the scheduler may start again in the same
+        term.
+        """
         if self._tree is None or self._tree.term != term:
             self._refuse("end", term, "it does not run here")
         else:
@@ -314,7 +375,7 @@ class ControlleeManager:
             self._tree.term = to
         self.report("retitled", term=term, to=to)
 
-    # --- Events of the tree ---
+    # --- Events of the process tree ---
 
     def _on_init_readable(self, tree: Tree, mask: int) -> None:
         if not self._receive(tree) or mask & GONE:
@@ -342,7 +403,8 @@ class ControlleeManager:
                 self.report("extended", term=body.get("term"), deadline=body.get("deadline"))
             case "ended":
                 tree.on_ended(body)
-                # The init of a subreaper waits for our SIGKILL; another one may fail to end.
+                # With the subreaper fence, the init waits for our SIGKILL. Any other init should
+                # exit by itself, but may fail to.
                 slack = 0 if tree.kind == "subreaper" else _STOP_SLACK_MS
                 self._loop.after(slack, lambda: self._kill(tree))
             case "warned":
@@ -354,7 +416,9 @@ class ControlleeManager:
         self._kill(tree)
 
     def _kill(self, tree: Tree) -> None:
-        """Begin to kill it, or check now whether it is gone."""
+        """Begin to kill this process tree. If that has begun already, check now whether the process
+        tree is dead.
+        """
         if tree is not self._tree:
             return
         if tree.kill_loop is None:
@@ -365,7 +429,8 @@ class ControlleeManager:
     def _on_stuck(self) -> None:
         tree = self._tree
         if tree and not tree.term:
-            # Somebody else started it: report `leftover` every second, `ready` when it is gone.
+            # Somebody else has started this scheduler. Report `leftover` every second, and `ready`
+            # when the scheduler is dead.
             self._announced_init = -1
             self._retry_later()
         elif tree and not tree.is_orphan:
@@ -374,7 +439,9 @@ class ControlleeManager:
             self.report("stop_failed", term=tree.term, because=because)
 
     def _on_gone(self) -> None:
-        """The fence has verified that nothing of the tree is left."""
+        """Report the end of the scheduler's process tree, which is verified to be dead, and prepare
+        for the next start.
+        """
         tree = self._tree
         assert tree is not None
         self._receive(tree)
@@ -395,7 +462,7 @@ class ControlleeManager:
         tree.close()
         if tree.stop_reason and not tree.is_orphan:
             self._loop.after(_PAUSE_MS, self._get_ready)
-        else:  # The scheduler may be restarted here, or the tree was only warm.
+        else:  # The scheduler may be restarted here, or this init had not started one.
             self._get_ready()
 
     def _report_released(self, term: int, because: str) -> None:
@@ -403,10 +470,16 @@ class ControlleeManager:
         self.report("stopped", (), term=term, because=because, asked=True, **hashes)
 
     def _send_death_notice(self) -> None:
-        """Tell every peer that the dead daemon's leadership is over, with its secret as proof."""
+        """Remove the service address, and tell all peers that the dead daemon's leadership is over.
+
+        The notice contains the secret of that leadership as proof. No notice is sent if the daemon
+        had not started a scheduler in its leadership.
+        """
         term, spec = self._terms.term, self.spec
         if spec and spec.address:
-            _remove_address(spec.address)  # First: the next leader takes it at once.
+            # The address is removed first, because the next leader takes it as soon as the notice
+            # arrives.
+            _remove_address(spec.address)
         if term and spec:
             secret = self._terms.release(term)
             self._notices.send(death_notice.released(spec.pool, spec.member, term, secret))
@@ -416,35 +489,50 @@ def _remove_address(ip: bytes) -> None:
     try:
         netlink.remove(ip)
     except OSError:
-        return  # Its lifetime ends it.
+        return  # The kernel removes the address when its lifetime ends.
 
 
 # --- Terms and secrets ---
 #
-# 1. Each leadership has one secret. Until the secret is revealed the scheduler may start again
-#    under its term (local restarts). After that, no term up to this one ever starts here.
-# 2. The secret belongs to a term from its first start on. A term never outlives the daemon that won
-#    it.
+# 1. Each leadership has one secret. Until the secret is revealed, the scheduler may be restarted
+#    here in the same term. After that, no term up to this one ever starts here.
+# 2. The secret belongs to a term from the first start of the scheduler in that term. A term never
+#    outlives the daemon that was elected in it.
 
 
 class Terms:
-    """Knows which terms may still start a scheduler here, and the secret that proves their end."""
+    """A Terms object records in which terms the scheduler may still start on this host.
+
+    It also stores the random secret that later proves to the other members that the scheduler of a
+    term is dead.
+    """
 
     __slots__ = ("released", "revealed", "secret", "term")
 
     def __init__(self) -> None:
-        self.term = 0  # The secret belongs to this term; 0 = none has started yet.
-        self.released = 0  # No term up to this one ever starts here again.
-        self.revealed = ""  # The secret of `released`.
+        # `term` is the term to which `secret` belongs. It is 0 while no scheduler has started with
+        # this secret.
+        self.term = 0
+        self.released = 0  # No term up to and including `released` ever starts here again.
+        # `revealed` is the secret of the term `released`. It is empty if no secret was revealed for
+        # that term.
+        self.revealed = ""
         self.secret = os.urandom(32).hex()
 
     @property
     def secret_hash(self) -> str:
-        """SHA-256 of the secret's hexadecimal text. Every Alive carries it."""
+        """Return the SHA-256 of the present secret's hexadecimal text.
+
+        The leader sends this hash in every heartbeat, so that the other members can recognise the
+        secret later.
+        """
         return hashlib.sha256(self.secret.encode()).hexdigest()
 
     def refusal(self, term: int) -> str:
-        """Why `term` may not start; "" if it may. The caller has checked that no tree runs."""
+        """Return why the scheduler may not start in `term`, or "" if it may.
+
+        The caller must have checked that no scheduler runs.
+        """
         if term <= self.released:
             return f"term {term} is over: term {self.released} was released here"
         if term < self.term:
@@ -452,14 +540,22 @@ class Terms:
         return ""
 
     def bind(self, term: int) -> None:
-        """`term` starts. An earlier term that was not released ends here: its secret is kept."""
+        """Record that the scheduler starts in `term`, so that the present secret belongs to this
+        term.
+
+        If an earlier term is still open, it can never start again. The secret is not revealed for
+        that earlier term.
+        """
         if self.term and term != self.term:
             self.released = self.term
             self.revealed = ""
         self.term = term
 
     def change_term(self, term: int, to: int) -> str:
-        """The leadership goes on under a higher term, with its secret. Returns "", or why not."""
+        """Let the present leadership continue in the higher term `to`, with the same secret.
+
+        Return "" on success, or else the reason for the refusal.
+        """
         if not self.term or term != self.term:
             return f"term {term} is not the one in force here ({self.term or 'none'})"
         if to <= term:
@@ -468,7 +564,10 @@ class Terms:
         return ""
 
     def release(self, term: int) -> str:
-        """The tree of `term` is gone for good: return its secret, and make the next one."""
+        """Close `term` for ever, return its secret, and make a new secret for the next leadership.
+
+        The caller must have verified that the scheduler's process tree is dead.
+        """
         secret = self.secret
         self.released = max(term, self.term, self.released)
         self.revealed = secret

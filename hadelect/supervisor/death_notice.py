@@ -1,8 +1,14 @@
-"""The datagrams between members: the death notice, the probe and its answer.
+"""The UDP datagrams between members: the death notice, the probe, and the reply to a probe.
+
+A death notice tells the other members that the leader's daemon has died and that its scheduler is
+dead, so they need not wait for the end of the lease. A probe asks a silent leader whether it is
+alive.
 
 1. A datagram is one JSON object of at most 1024 bytes. Anything else is refused with the reason.
-   The sender's address proves nothing: a death notice is proved by its secret.
-2. The supervisor sends death notices. The daemon receives them, and sends and answers probes.
+   The sender's address proves nothing. A death notice is proved by its secret, whose hash the
+   leader has sent in every heartbeat.
+2. The supervisor sends death notices. The daemon receives them. The daemon also sends and answers
+   probes.
 
     {"v":1,"kind":"released","pool":P,"from":M,"term":T,"leader":M,"secret":HEX}
     {"v":1,"kind":"probe","pool":P,"from":M,"term":T,"sent_at":MS}
@@ -20,9 +26,11 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from hadelect.supervisor.linux import EventLoop
 
-VERSION = 1  # Commit 438c4c2 drops other versions and unknown kinds, and ignores unknown keys.
+# Old peers (since commit 438c4c2) drop datagrams of another version or an unknown kind, and ignore
+# unknown keys.
+VERSION = 1
 MAX_BYTES = 1024
-MAX_TEXT = 255  # The longest name of a pool or a member.
+MAX_TEXT = 255  # A name of a pool or a member has at most this many characters.
 SECRET_DIGITS = 64
 MAX_NUMBER = 2**63 - 1
 
@@ -35,18 +43,24 @@ _NUMBERS = {
 
 
 class Datagram:
-    """A decoded datagram. Fields that its kind does not have are "" or 0."""
+    """A Datagram is a decoded death notice, probe, or reply to a probe.
+
+    The fields that its kind does not have are "" or 0.
+    """
 
     __slots__ = ("kind", "leader", "leads", "pool", "secret", "sender", "sent_at", "term")
 
     def __init__(self, kind: str, pool: str, sender: str) -> None:
-        self.kind = kind  # released, probe or probe_reply.
+        self.kind = kind  # The kind is "released", "probe" or "probe_reply".
         self.pool = pool
-        self.sender = sender  # The member's name as in HAD_LIST; "from" on the wire.
+        # `sender` is the member's entry in the lists. Its key on the wire is "from".
+        self.sender = sender
         self.term = 0
         self.leader = ""
-        self.secret = ""  # 64 hexadecimal digits.
-        self.sent_at = 0  # Milliseconds on the sender's clock. The answer returns it.
+        self.secret = ""  # The secret has 64 hexadecimal digits.
+        # `sent_at` is the time of a probe in milliseconds, on the clock of the member that asks.
+        # The reply repeats this value.
+        self.sent_at = 0
         self.leads = 0
 
     def __repr__(self) -> str:
@@ -54,22 +68,28 @@ class Datagram:
 
 
 def released(pool: str, sender: str, term: int, secret: str) -> bytes:
-    """The death notice: the tree of (term, sender) is verified dead."""
+    """Encode a death notice, which says that the scheduler that `sender` ran in `term` is verified
+    to be dead.
+    """
     return _encode("released", pool, sender, {"term": term, "leader": sender, "secret": secret})
 
 
 def probe(pool: str, sender: str, term: int, sent_at: int) -> bytes:
-    """Asks the silent leader of `term` whether it lives."""
+    """Encode a datagram that asks the silent leader of `term` whether it is still alive."""
     return _encode("probe", pool, sender, {"term": term, "sent_at": sent_at})
 
 
 def probe_reply(pool: str, sender: str, sent_at: int, leads: int) -> bytes:
-    """The answer of a living member. `leads`: the term that it leads; 0 = none."""
+    """Encode the datagram with which a member answers the question whether it is alive.
+
+    `leads` is the term in which this member is the leader, or 0 if it is not the leader. `sent_at`
+    is copied from the question.
+    """
     return _encode("probe_reply", pool, sender, {"sent_at": sent_at, "leads": leads})
 
 
 def decode(datagram: bytes) -> Datagram:
-    """Raises ValueError with the reason if it is not a valid datagram."""
+    """Parse a received datagram. Raises ValueError with the reason if the datagram is invalid."""
     if len(datagram) > MAX_BYTES:
         raise ValueError(f"{len(datagram)} bytes, at most {MAX_BYTES} are allowed")
     try:
@@ -119,25 +139,32 @@ def _check_secret(secret: str) -> None:
 
 # --- Sending the death notice ---
 #
-# Each notice is sent three times because datagrams get lost. A lost notice costs time, never
-# safety. Nothing here blocks, and errors are ignored.
+# Each notice is sent three times, because datagrams can get lost. A lost notice delays the
+# failover, but never makes it unsafe. Nothing here blocks, and errors are ignored.
 
 SEND_AFTER_MS = (0, 5, 20)
 
 
 class NoticeSender:
-    """Sends death notices to all peers."""
+    """A NoticeSender sends death notices to all other members by UDP.
+
+    A death notice says that this leader's daemon has died and that its scheduler is dead.
+    """
 
     def __init__(self, loop: EventLoop) -> None:
         self._loop = loop
         self._peers: list[tuple[socket.socket, tuple[str, int]]] = []
         self._sockets: dict[int, socket.socket] = {}
-        self._due = 0  # Datagrams still to be sent.
+        self._due = 0  # This many repetitions of notices are still to be sent.
         self._is_held = False
         self._held: list[bytes] = []
 
     def set_peers(self, peers: list[object]) -> int:
-        """`peers`: [[ip, port], …]. Returns how many we can send to. Raises JunkError."""
+        """Store the addresses to which death notices are sent, and return how many of them are
+        usable.
+
+        `peers` is a list of [ip, port] pairs. Raises JunkError if it has another form.
+        """
         found = []
         for peer in peers:
             if not isinstance(peer, list) or len(peer) != 2:
@@ -149,12 +176,16 @@ class NoticeSender:
             try:
                 found.append((self._socket(family), (ip, port)))
             except OSError:
-                continue  # Such as IPv6 on a host without it: this peer gets no notice.
+                continue  # For example, this host has no IPv6. That peer then gets no notice.
         self._peers = found
         return len(found)
 
     def hold(self, *, held: bool) -> None:
-        """Hold notices back while a command of the dead daemon is still being killed."""
+        """Queue death notices instead of sending them if `held` is true. Otherwise, send the queued
+        ones.
+
+        Notices must wait while a hook or probe of the dead daemon is still being killed.
+        """
         self._is_held = held
         if not held:
             waiting, self._held = self._held, []
@@ -171,7 +202,10 @@ class NoticeSender:
             self._loop.after(after, lambda: self._send(notice))
 
     def finish(self) -> None:
-        """Send all that is due, before this process ends. Takes up to 20 ms."""
+        """Wait until all repetitions of the death notices have been sent, which takes up to 20 ms.
+
+        The supervisor calls this before it exits.
+        """
         while self._due > 0:
             self._loop.run_once()
 
@@ -181,7 +215,8 @@ class NoticeSender:
             try:
                 sock.sendto(notice, address)
             except OSError:
-                continue  # No route, say. Then this peer waits until the lease has run out.
+                # For example, there is no route. That peer then waits for the end of the lease.
+                continue
 
     def _socket(self, family: int) -> socket.socket:
         if family not in self._sockets:

@@ -1,14 +1,18 @@
-"""Notices the death of the daemon some milliseconds before its socket closes.
+"""Notices the death of the daemon some milliseconds before the daemon's socket closes.
 
-The kernel releases the memory of a dying process before it closes its descriptors. For a process
-with gRPC this takes milliseconds. Before both it marks the robust mutexes that a dying thread
-holds, and wakes the threads that wait for them (get_robust_list(2)). So the daemon's main thread
-holds such a mutex as long as it lives.
+The kernel releases the memory of a dying process before it closes the descriptors. For a process
+with gRPC, this takes milliseconds. Even earlier, the kernel marks the robust mutexes that the dying
+thread has locked, and wakes the threads that wait for them (see get_robust_list(2)). So the
+daemon's main thread locks such a mutex for its whole life, in a page of memory that it shares with
+the supervisor.
 
-1. The mark means that the daemon will send nothing more. It proves nothing about its tree.
-2. If this does not work (another libc or machine), the closing socket tells us the same, later.
-3. The daemon owns the page. We read one word of it, and no content of it can harm us.
-4. The supervisor waits in a second thread, which a fork of the first one does not have.
+1. The mark means that the daemon will send nothing more. It proves nothing about the scheduler.
+2. The mechanism may not work with another libc or architecture. The supervisor then notices the
+   death a little later, when the socket closes.
+3. The daemon can write to the page. The supervisor reads only one word of it, and no value of that
+   word can harm the supervisor.
+4. The supervisor waits in a second thread. Processes that the main thread forks do not inherit that
+   thread.
 """
 
 from __future__ import annotations
@@ -31,24 +35,31 @@ if TYPE_CHECKING:
     from hadelect.supervisor.linux import EventLoop
     from hadelect.supervisor.packets import Packet
 
-MORTAL = "mortal"  # The command that brings the page.
+MORTAL = "mortal"  # The daemon sends the shared page in a packet with this command.
 _SIZE = mmap.PAGESIZE
 _FUTEX_WAIT, _FUTEX_WAKE = 0, 1
-_WAITERS, _OWNER_DIED, _OWNER = 1 << 31, 1 << 30, (1 << 30) - 1  # Bits of the word, see futex(2).
+# These are the bits of the futex word, see futex(2).
+_WAITERS, _OWNER_DIED, _OWNER = 1 << 31, 1 << 30, (1 << 30) - 1
 _SHARED = _ROBUST = 1
-_ATTRIBUTES = 64  # Room for a pthread_mutexattr_t.
+_ATTRIBUTES = 64  # This many bytes are enough for a pthread_mutexattr_t.
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def _futex_number() -> int:
-    """The number of the system call; 0 if we do not know it."""
+    """Return the number of the futex system call on this architecture, or 0 if we do not know
+    it.
+    """
     if ctypes.sizeof(ctypes.c_void_p) != 8:
         return 0  # A 32-bit process on a 64-bit kernel has other numbers.
     return {"x86_64": 202, "aarch64": 98}.get(os.uname().machine, 0)
 
 
 class LifeMutex:
-    """The daemon's main thread makes it and keeps it as long as it lives."""
+    """A LifeMutex is a robust mutex that stays locked for the daemon's whole life.
+
+    The daemon's main thread must create it. When the daemon dies, the kernel marks the mutex, and
+    the supervisor sees this mark at once.
+    """
 
     def __init__(self, supervisor_fd: int) -> None:
         fd = memory_file("hadelect-life", _SIZE)
@@ -61,7 +72,11 @@ class LifeMutex:
         os.close(fd)
 
     def _hold(self) -> bool:
-        """Lock it. Returns False if this libc's mutex does not begin with the futex word."""
+        """Initialise the mutex and lock it. Return whether the supervisor can watch it.
+
+        The supervisor can do so only if this libc stores the futex word at the beginning of a
+        mutex.
+        """
         attributes = ctypes.create_string_buffer(_ATTRIBUTES)
         mutex = ctypes.byref(self._word)
         _libc.pthread_mutexattr_init(attributes)
@@ -71,16 +86,21 @@ class LifeMutex:
         _libc.pthread_mutex_lock(mutex)
         if self._word.value & _OWNER != _thread.get_native_id():
             return False
-        self._word.value |= _WAITERS  # Else the kernel wakes no waiter.
+        self._word.value |= _WAITERS  # Without this bit, the kernel would wake no waiter.
         return True
 
 
 class DeathWatch:
-    """Calls `on_dying` once, from the loop, when the daemon that sent `packet` is dying."""
+    """A DeathWatch calls `on_dying` once, from the event loop, as soon as the daemon begins to die.
+
+    It watches a mutex that the daemon has locked in a page of shared memory.
+    """
 
     def __init__(self, loop: EventLoop, packet: Packet, on_dying: Callable[[], None]) -> None:
-        """Raises JunkError if the packet brings no page, if the page may shrink, or if no thread
-        can be started.
+        """Start a thread that watches the page of shared memory which came with `packet`.
+
+        Raises JunkError if the packet has no page, if the page could shrink, or if no thread can be
+        started.
         """
         self._number = _futex_number()
         self._page = _page(packet)
@@ -100,18 +120,27 @@ class DeathWatch:
         loop.watch(self._read_end, self._on_wait_ended)
 
     def end(self) -> None:
-        """Its process has ended. End our thread, too: there is no mark if the page was unmapped."""
+        """Wake the watching thread so that it exits. Call this after the daemon's process has
+        ended.
+
+        The thread might otherwise wait for ever, because the kernel does not mark a mutex that the
+        daemon has unmapped.
+        """
         self._word.value |= _OWNER_DIED
         _libc.syscall(self._number, ctypes.byref(self._word), _FUTEX_WAKE, 1)
 
     def _wait(self) -> None:
-        """Runs in a thread of its own: the event loop cannot wait for a futex."""
-        raise_priority()  # A thread does not inherit it.
+        """Block until the daemon's mutex is marked as having a dead owner, and then wake the event
+        loop.
+
+        This runs in a thread of its own, because the event loop cannot wait for a futex.
+        """
+        raise_priority()  # A new thread does not inherit the priority.
         while not (found := self._word.value) & _OWNER_DIED:
             word, expected = ctypes.byref(self._word), ctypes.c_uint32(found)
             slept = _libc.syscall(self._number, word, _FUTEX_WAIT, expected, None)
             if slept < 0 and ctypes.get_errno() not in (errno.EAGAIN, errno.EINTR):
-                break  # It does not work on this machine.
+                break  # Waiting for a futex does not work on this machine.
         else:
             os.write(self._write_end, b"x")
         os.close(self._write_end)

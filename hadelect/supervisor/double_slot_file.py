@@ -1,12 +1,12 @@
-"""A preallocated file with two slots: after any interruption one of them is valid.
+"""A preallocated file with two slots, of which at least one is valid after any interrupted write.
 
-1. A write goes to the slot that does not hold the newest valid content. It is durable once
-   fdatasync has succeeded. A failed write is repeated into the same slot.
-2. Sequence number and content of a slot have one checksum: a slot is valid as a whole, or not at
-   all.
-3. If no slot is valid, nothing is guessed.
-4. Writing works on a full disk: the file has its full size from the beginning and is overwritten in
-   place. On btrfs, too, which would otherwise copy it.
+1. A write goes to the slot that does not contain the newest valid content. The write is durable
+   once fdatasync has succeeded. A failed write is repeated into the same slot.
+2. One checksum covers the sequence number and the content of a slot. So a slot is either valid as a
+   whole, or invalid.
+3. If no slot is valid, the reader gets no content. It never gets a guess.
+4. Writing works on a full disk, because the file has its full size from the beginning and is
+   overwritten in place. On btrfs, copy-on-write is switched off for the file to achieve this.
 """
 
 from __future__ import annotations
@@ -24,10 +24,11 @@ SLOTS = 2
 _HEADER = struct.Struct(">8sQI32s")
 _MAGIC = b"HADELECT"
 ROOM = SLOT_BYTES - _HEADER.size
-# From <linux/fs.h>, for 64-bit x86, ARM and RISC-V. Elsewhere the kernel refuses them.
+# These ioctl numbers are from <linux/fs.h>, for 64-bit x86, ARM and RISC-V. On other architectures,
+# the kernel refuses them.
 _GET_FLAGS, _SET_FLAGS = 0x80086601, 0x40086602
 _NO_COPY = 0x800000  # FS_NOCOW_FL
-_COMPRESSED = 0x4 | 0x400  # FS_COMPR_FL, FS_NOCOMP_FL: they exclude it.
+_COMPRESSED = 0x4 | 0x400  # FS_COMPR_FL and FS_NOCOMP_FL cannot be combined with FS_NOCOW_FL.
 
 
 class Slot:
@@ -39,7 +40,11 @@ class Slot:
 
 
 class Read:
-    """The newest valid slot, and whether the other one was damaged."""
+    """A Read is the result of reading a file with two slots.
+
+    `newest` is the newest valid slot, or None if no slot is valid. `torn` says whether a slot is
+    damaged, for example by an interrupted write.
+    """
 
     __slots__ = ("newest", "torn")
 
@@ -49,14 +54,20 @@ class Read:
 
 
 class NewerError(Exception):
-    """A newer release wrote the content in a format that this one cannot read."""
+    """A NewerError says that a newer release wrote the file, in a format that this release cannot
+    read.
+    """
 
 
 def format_of(body: dict[str, object], known: int) -> int:
-    """The format in which to read a JSON content, at most `known`. A content without `format` has
-    the first one. `readable_by`: the oldest format whose releases can read it, if not its own.
+    """Return the number of the format in which to read the JSON object `body`.
 
-    Raises NewerError, ValueError.
+    `known` is the newest format that this release knows, and the result is never higher. An object
+    without the key `format` has format 1. The optional key `readable_by` names the oldest format
+    whose readers can still read the object.
+
+    Raises NewerError if this release cannot read the object, and ValueError if either key has an
+    invalid value.
     """
     found = body.get("format", 1)
     oldest = body.get("readable_by", found)
@@ -70,13 +81,17 @@ def format_of(body: dict[str, object], known: int) -> int:
 
 
 def pack(slot: Slot) -> bytes:
-    """One slot as bytes, padded. The content must fit into ROOM."""
+    """Encode a slot with its header and checksum, padded to SLOT_BYTES. The content must have at
+    most ROOM bytes.
+    """
     head = _HEADER.pack(_MAGIC, slot.sequence, len(slot.content), checksum(slot))
     return (head + slot.content).ljust(SLOT_BYTES, b"\0")
 
 
 def read(fd: int) -> Read:
-    """Raises OSError."""
+    """Read both slots of the open file, and return the newest valid one. The result also says
+    whether a slot is damaged. Raises OSError.
+    """
     raw = [os.pread(fd, SLOT_BYTES, index * SLOT_BYTES) for index in range(SLOTS)]
     whole = [slot for slot in map(_unpack, raw) if slot is not None]
     unused = sum(len(block) == SLOT_BYTES and not any(block) for block in raw)
@@ -85,17 +100,26 @@ def read(fd: int) -> Read:
 
 
 def create(path: str, content: bytes) -> None:
-    """Make the file, with room for both slots. It is durable before it gets its name."""
+    """Create the file at its full size, with `content` in the first slot.
+
+    The file is flushed to disk under a temporary name, and only then renamed to `path`.
+    """
     os.close(_make(path, pack(Slot(0, content))))
     _sync_directory(path)
 
 
 def in_place(path: str, fd: int) -> tuple[int, str]:
-    """Make sure that the file is overwritten in place. `fd` is the open file of this name.
+    """Make sure that writes to the file need no new disk space, even on btrfs.
 
-    Returns `fd`, or a new file that has replaced it, with the same content and owner, and locked
-    (flock) before it got the name. If there is no room for a new file, returns `fd` and the reason.
-    Raises OSError.
+    `fd` must be the open file at `path`. Return the descriptor to use from now on, and an error
+    text:
+    - If the file is overwritten in place already, return `fd` and "".
+    - If the file uses copy-on-write, replace it by a file that does not, and return the new
+      descriptor and "". The new file has the same content and owner, and is locked with flock
+      before it gets the name.
+    - If the new file cannot be made, for example on a full disk, return `fd` and the reason.
+
+    Raises OSError if the directory cannot be flushed.
     """
     if not _is_copy_on_write(fd):
         return fd, ""
@@ -108,7 +132,12 @@ def in_place(path: str, fd: int) -> tuple[int, str]:
 
 
 def _make(path: str, content: bytes, like: os.stat_result | None = None) -> int:
-    """`like`: the file to replace. If this fails, that file is unchanged."""
+    """Write `content` to a new file without copy-on-write, rename that file to `path`, and return
+    its descriptor.
+
+    `like` is the status of the file that is replaced. If it is given, the new file gets the same
+    owner and is locked. After an OSError, the file at `path` is unchanged.
+    """
     new = f"{path}.new"
     fd = os.open(new, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o640)
     try:
@@ -138,14 +167,19 @@ def _sync_directory(path: str) -> None:
 
 
 def _flags(fd: int) -> int:
-    """The flags of the inode. Raises OSError if the file system has none."""
+    """Return the inode flags of the open file, as lsattr shows them. Raises OSError if the file
+    system has no such flags.
+    """
     flags = array.array("i", [0, 0])
     fcntl.ioctl(fd, _GET_FLAGS, flags)
     return flags[0]
 
 
 def _disable_copy_on_write(fd: int) -> None:
-    """Only works on an empty file. Raises OSError if the file system never copies."""
+    """Switch off copy-on-write for the open file. This has an effect only while the file is empty.
+
+    Raises OSError if the file system does not support this setting.
+    """
     old = _flags(fd)
     new = old & ~_COMPRESSED
     if new != old:  # btrfs accepts only one change at a time.
@@ -154,11 +188,14 @@ def _disable_copy_on_write(fd: int) -> None:
 
 
 def _is_copy_on_write(fd: int) -> bool:
-    """Whether the file system copies what is overwritten in it, and could do without."""
+    """Return whether the open file uses copy-on-write, on a file system that could switch this off
+    for a new file.
+    """
     try:
         if _flags(fd) & _NO_COPY:
             return False
-        # btrfs accepts it without effect; a file system that never copies refuses it.
+        # On a file with content, btrfs accepts the flag without setting it. A file system without
+        # copy-on-write refuses the flag.
         _disable_copy_on_write(fd)
         return not _flags(fd) & _NO_COPY
     except OSError:
@@ -166,13 +203,15 @@ def _is_copy_on_write(fd: int) -> bool:
 
 
 def write(fd: int, slot: Slot) -> None:
-    """Durable when it returns. Raises OSError."""
+    """Write the slot, and return only when it is safely on disk. Raises OSError."""
     put(fd, slot)
     os.fdatasync(fd)
 
 
 def put(fd: int, slot: Slot) -> None:
-    """Write without fdatasync: readers in this boot see it. Raises OSError."""
+    """Write the slot without flushing it to disk. Readers see it at once, but a power cut may lose
+    it. Raises OSError.
+    """
     data = pack(slot)
     written = os.pwrite(fd, data, slot.sequence % SLOTS * SLOT_BYTES)
     if written != len(data):

@@ -1,24 +1,28 @@
-"""A scheduler that another manager (systemd, say) runs: its fence, and its init.
+"""Starts, watches and kills a scheduler that another manager, such as systemd, runs.
 
-The fence kills the scheduler's cgroup, or runs KILL and asks STATUS.
+START, STOP, KILL and STATUS are the administrator's commands <X>_START, <X>_STOP, <X>_KILL and
+<X>_STATUS. ExternalInit is the init process that runs these commands. ExternalFence kills the
+scheduler and verifies that it is dead, either through the cgroup of its unit, or with KILL and
+STATUS.
 
-1. It kills the unit *and* our init with its commands: a START that still runs must not start again
-   what has just been killed.
-2. An empty cgroup is proof only if this fence knows that the scheduler ran in it. Else the unit's
-   name may be wrong, or the manager may be about to start it (the processes seen there may have
-   been its ExecStartPre).
-3. An answer of STATUS is proof only if it was asked after the end of START and of KILL or STOP.
+1. The fence kills the unit, and also our init with its commands. Otherwise a START that still runs
+   could start the scheduler again.
+2. An empty cgroup is a proof only if the fence knows that the scheduler has run in that cgroup.
+   Otherwise the unit's name may be wrong, or the manager may be about to start the scheduler.
+   Processes that were seen in the cgroup may have been only the unit's ExecStartPre.
+3. An answer of STATUS is a proof only if STATUS began after START and KILL (or STOP) had ended.
 
-| what is known | it is gone when |
+| what is known | when the scheduler is verified to be dead |
 |---|---|
-| a cgroup in which it ran | it is empty |
-| a cgroup, else | it is empty, KILL or STOP has ended, and then STATUS is 3 (*) |
-| no cgroup | KILL or STOP has ended, and then STATUS is 3 |
+| a cgroup in which it has run | The cgroup is empty. |
+| another cgroup | The cgroup is empty, KILL or STOP has ended, and STATUS then exits with 3 (*). |
+| no cgroup | KILL or STOP has ended, and STATUS then exits with 3. |
 
-(*) Or unknown, if that KILL or STOP exited with 0.
+(*) If that KILL or STOP has exited with 0, any result of STATUS except 0 is enough.
 
-`asks_status_first`: the scheduler should be stopped already (hadelect has just started, or the
-scheduler has ended by itself). So STATUS is asked before KILL or STOP.
+There is one exception. If hadelect has just started, or the scheduler has exited by itself, the
+scheduler should be stopped already. STATUS then runs first, and its exit code 3 is enough without
+KILL or STOP (`asks_status_first`).
 """
 
 from __future__ import annotations
@@ -50,41 +54,59 @@ if TYPE_CHECKING:
     from hadelect.supervisor.linux import Timer
     from hadelect.supervisor.spec import External, Spec
 
-_STOP_LIMIT_MS = 10_000  # For a STOP where no KILL is configured, and for a repeated KILL.
+# This time limit applies to STOP if no KILL is configured, and to a KILL that is repeated.
+_STOP_LIMIT_MS = 10_000
 _RETRY_MS = 500
 _MIN_STATUS_MS = 100  # STATUS gets at least this time, however long KILL took.
 
 
 class ExternalFence:
-    """See the rules above. `kill` and `is_gone` never block."""
+    """An ExternalFence kills a scheduler that another manager, such as systemd, runs, and verifies
+    that the scheduler is dead.
+
+    The module's docstring says what is accepted as proof. `kill` and `is_gone` never block.
+    """
 
     def __init__(
         self, external: External, inner: Fence | None, reaper: Reaper, start: Starter | None = None
     ) -> None:
-        """`inner`: the fence around our init and its commands; None if this process is the init.
-        `start`: how this process starts a command (see Command).
+        """Create a fence, which does nothing until `kill` or `is_gone` is called.
+
+        `inner` kills hadelect's init process and the commands below it. It is None if the caller is
+        that init. `start` is the function with which this process starts a command, such as
+        `start_by_spawn`.
         """
         self._external = external
         self._inner = inner
         self._reaper = reaper
         self._start = start
         self._cgroup_fence = CgroupFence(external.cgroup) if external.cgroup else None
-        self._kill_command: Command | None = None  # KILL or STOP, while it runs.
-        self._kill_is_final = False  # When it began, nothing of ours could start the scheduler.
-        self._kill_code: int | None = None  # The exit code of the last one that counts.
-        self._was_killed = False  # One that counts has ended.
+        self._kill_command: Command | None = None  # This is KILL or STOP while it runs.
+        # `_kill_is_final` is True if no START of ours could still start the scheduler when the last
+        # KILL or STOP began.
+        self._kill_is_final = False
+        self._kill_code: int | None = None  # This is the exit code of the last KILL or STOP.
+        # `_was_killed` is True when a KILL or STOP has ended that no START of ours can undo. The
+        # next answer of STATUS is then a proof.
+        self._was_killed = False
         self._status_command: Command | None = None
-        self._status_due = 0  # When the time limit of KILL ends.
+        self._status_due = 0  # The time limit of KILL ends at this instant.
         self._kill_failed = False
         self._retry_at = 0  # KILL or STOP is not repeated before this instant.
         self.term = 0
         self.was_running = False  # The scheduler is known to have run in the cgroup.
-        self.was_found = False  # Something ran in the cgroup, or STATUS said so.
+        # `was_found` is True if a process was seen in the cgroup, or if STATUS has said that the
+        # scheduler runs.
+        self.was_found = False
         self.asks_status_first = False
-        self.because = ""  # Why it is not gone, by the last check.
+        self.because = ""  # This says why the last check could not confirm the scheduler's death.
 
     def kill(self) -> None:
-        """Kill the cgroup first: a command may hang."""
+        """Kill the scheduler's cgroup, start <X>_KILL or <X>_STOP if that is needed, and kill our
+        own init process.
+
+        The cgroup comes first, because a command may hang.
+        """
         try:
             if self._cgroup_fence:
                 self._cgroup_fence.kill()
@@ -98,7 +120,8 @@ class ExternalFence:
 
     def is_gone(self) -> bool:
         if self._cgroup_has_processes():
-            self.was_found = True  # But not was_running: it may be the unit's ExecStartPre.
+            # `was_running` is not set, because the process may be only the unit's ExecStartPre.
+            self.was_found = True
             self.because = f"{self._external.cgroup} holds a process"
         self._check_kill_command()
         if not self._is_init_gone():
@@ -112,7 +135,7 @@ class ExternalFence:
         return self._awaits_status and self._is_stopped_by_status()
 
     def close(self) -> None:
-        """End a STATUS that still runs."""
+        """Kill the <X>_STATUS command if it is still running."""
         if self._status_command:
             self._status_command.kill()
             self._status_command.close()
@@ -162,7 +185,8 @@ class ExternalFence:
             return True
         self.because = f"STATUS {words}"
         self.was_found = self.was_found or code == RUNS
-        # KILL or STOP did not help. The deadline has passed anyway: use the longer limit.
+        # KILL or STOP did not help. The deadline has passed anyway, so the next attempt gets the
+        # longer time limit.
         if self._was_killed:
             self._kill_failed = True
             self._retry_at = boottime_ms() + _RETRY_MS
@@ -181,12 +205,18 @@ class ExternalFence:
 
 
 def was_found(fence: Fence) -> bool:
-    """Whether another manager's scheduler was seen to run behind this fence."""
+    """Return whether this fence has found a running scheduler that belongs to another manager, such
+    as systemd.
+    """
     return isinstance(fence, ExternalFence) and fence.was_found
 
 
 def why_not_gone(fence: Fence) -> str:
-    """Why it is not gone yet, as the end of a sentence; "" if that is not known."""
+    """Return why this fence cannot confirm that the scheduler is dead, as a text to append to a
+    message.
+
+    The text begins with ": ". It is empty if the reason is unknown.
+    """
     known = isinstance(fence, ExternalFence) and fence.because
     return f": {known}" if known else ""
 
@@ -195,37 +225,53 @@ def why_not_gone(fence: Fence) -> str:
 
 
 def add_external_fence(external: External | None, fence: Fence) -> Fence:
-    """The daemon must not fork, and it collects the children of this fence itself."""
+    """Return a fence with which the daemon can also kill a scheduler that another manager runs.
+    Return `fence` itself if `external` is None.
+
+    The new fence starts its commands with posix_spawn, because the daemon must not fork.
+    """
     if external is None:
         return fence
     return ExternalFence(external, fence, SimpleReaper(), start_by_spawn)
 
 
 def note_running(fence: Fence | None, term: int) -> None:
-    """Tell the fence that the scheduler of `term` runs."""
+    """Tell an ExternalFence that the scheduler has been started in `term`. Other fences are not
+    changed.
+
+    From then on, the fence accepts an empty cgroup as proof that the scheduler is dead.
+    """
     if isinstance(fence, ExternalFence):
         fence.was_running, fence.term = True, term
 
 
 # --- The init ---
 #
-# 1. It lives in the host's PID namespace, so that START, STOP, KILL and STATUS work as in an
-#    administrator's shell. What they start stays below it (or in its cgroup) and dies with it.
-# 2. At the deadline, without a supervisor, or on failure it uses the fence above until the end is
-#    verified, then ends. Until then it obeys no command.
-# 3. While it is warm the scheduler must not run. If somebody else starts it this init ends, and
-#    the supervisor kills the scheduler before it starts another init.
-# 4. If STATUS contradicts the cgroup, this is reported once for every change, and the cgroup
-#    counts.
+# 1. This init lives in the host's PID namespace, so that START, STOP, KILL and STATUS work as in an
+#    administrator's shell. Processes that these commands start remain descendants of the init, or
+#    remain in its cgroup. They are killed when the init ends.
+# 2. At the deadline, after a failure, or when the supervisor is gone, the init kills the scheduler
+#    with an ExternalFence. It exits when the scheduler is verified to be dead, and obeys no command
+#    until then.
+# 3. In the phase WARM, the init waits for a start, and the scheduler must not run. If somebody else
+#    starts the scheduler, this init exits. The supervisor then kills the scheduler before it starts
+#    another init.
+# 4. If STATUS contradicts the cgroup, the init trusts the cgroup. It warns once for each change.
 
 WARM, STARTING, RUNNING, STOPPING, ENDING = "warm", "starting", "running", "stopping", "ending"
-_CGROUP_GAP_MS = 250  # Between checks of the cgroup. The kernel tells us of changes, too.
-_SHORT_GAP_MS = 20  # The same while START or STOP runs.
-_CONFIRM_GAP_MS = 100  # After a first "stopped", until STATUS is asked again.
+# This is the time between two checks of the cgroup. The kernel reports changes, too.
+_CGROUP_GAP_MS = 250
+_SHORT_GAP_MS = 20  # While the scheduler starts or stops, the checks have this shorter interval.
+_CONFIRM_GAP_MS = 100  # After a first answer "stopped", STATUS runs again after this time.
 
 
 class ExternalInit(Init):
-    """Runs START, STOP, KILL and STATUS in the place of a program."""
+    """An ExternalInit is the init process for a scheduler that another manager, such as systemd,
+    runs.
+
+    It does not exec the scheduler. It runs the commands <X>_START, <X>_STOP, <X>_KILL and
+    <X>_STATUS instead.
+    """
 
     def __init__(
         self, spec: Spec, channel: socket.socket, pipes: tuple[int, int], lock: int
@@ -235,10 +281,12 @@ class ExternalInit(Init):
         self._external = spec.external
         self._children = ChildReaper()
         self._phase = WARM
-        self._action: Command | None = None  # START or STOP, while it runs.
+        self._action: Command | None = None  # This is START or STOP while it runs.
         self._status_command: Command | None = None
-        self._last_status: int | None = RUNS  # The exit code of STATUS; None = no answer in time.
-        self._stopped_answers = 0  # How often in a row STATUS has said "stopped".
+        # `_last_status` is the exit code of the last STATUS, or None if that STATUS has exceeded
+        # its time limit.
+        self._last_status: int | None = RUNS
+        self._stopped_answers = 0  # STATUS has said "stopped" this many times in a row.
         self._last_warning = ""
         self._next_check: Timer | None = None
         self._next_status: Timer | None = None
@@ -253,7 +301,7 @@ class ExternalInit(Init):
 
     def _start(self, body: packets.Body) -> None:
         if self._term:
-            return  # One run only.
+            return  # An init starts the scheduler only once.
         self._term = packets.number(body, "term")
         self._started_at = boottime_ms()
         if packets.number(body, "deadline") <= self._started_at:
@@ -271,7 +319,9 @@ class ExternalInit(Init):
         )
 
     def _stop(self) -> None:
-        """Run STOP now, and KILL after the stop timeout."""
+        """Run <X>_STOP now, and kill the scheduler if it has not stopped within the stop
+        timeout.
+        """
         if self._phase == WARM:
             self._end("stopped before it was started")
         if self._phase == STOPPING:
@@ -295,8 +345,9 @@ class ExternalInit(Init):
         self._wait_for(self._action, on_end)
 
     def _wait_for(self, command: Command, on_end: Callable[[Command], None]) -> None:
-        """Call `on_end` when the command has ended or was killed at its limit, unless we have given
-        it up.
+        """Poll the command, and call `on_end` when it has exited or was killed at its time limit.
+
+        `on_end` is not called if this init has abandoned the command in the meantime.
         """
         if command not in (self._action, self._status_command):
             return
@@ -335,16 +386,18 @@ class ExternalInit(Init):
             self._warn(f"STOP {stop.describe_end()}")
         self._check_now()
 
-    # --- Whether it runs ---
+    # --- Checking whether the scheduler runs ---
 
     def _check_now(self) -> None:
-        """Check at once, because something has changed."""
+        """Check whether the scheduler runs, without waiting for the next periodic check."""
         if self._external.cgroup:
             self._check_cgroup()
         self._ask_status()
 
     def _check_cgroup(self) -> None:
-        """Check the cgroup now. Repeats itself."""
+        """Check whether the scheduler's cgroup contains a process, and schedule the next such
+        check.
+        """
         if self._next_check:
             self._next_check.cancel()
         self._on_seen(runs=self._external.has_processes())
@@ -352,7 +405,11 @@ class ExternalInit(Init):
         self._next_check = self._loop.after(gap, self._check_cgroup)
 
     def _ask_status(self) -> None:
-        """Run STATUS now. Repeats itself. Not on a standby that can check a cgroup."""
+        """Run <X>_STATUS, unless it is running already. Its result schedules the next run.
+
+        Before the scheduler is started here, STATUS is not run if the cgroup can be checked
+        instead.
+        """
         if self._next_status:
             self._next_status.cancel()
         external = self._external
@@ -379,7 +436,10 @@ class ExternalInit(Init):
         self._next_status = self._loop.after(gap, self._ask_status)
 
     def _on_status_answer(self, *, runs: bool) -> None:
-        """A running scheduler counts as stopped only when STATUS has said so twice."""
+        """Handle a clear answer of <X>_STATUS.
+
+        A running scheduler is treated as stopped only after two answers "stopped" in a row.
+        """
         self._stopped_answers = 0 if runs else self._stopped_answers + 1
         if self._phase != RUNNING or runs or self._stopped_answers > 1:
             self._on_seen(runs=runs)
@@ -396,19 +456,20 @@ class ExternalInit(Init):
         elif self._phase == RUNNING and not runs:
             seconds = (boottime_ms() - self._started_at) / 1000
             because = f"it was stopped or ended after {seconds:.1f} s, not by us"
-            # Without a cgroup we cannot tell whether its manager is about to restart it.
+            # Without a cgroup, we cannot tell whether the manager is about to restart the
+            # scheduler.
             self._end_stopped(because, manager_knows=self._external.cgroup != "")
         elif self._phase == STOPPING and not runs and self._action is None:
             self._end_stopped("stopped by STOP", manager_knows=True)
 
     def _watch_events(self) -> None:
-        """Let the kernel tell us at once when the cgroup is empty."""
+        """Ask the kernel to wake us as soon as the scheduler's cgroup becomes empty."""
         if not self._external.cgroup:
             return
         try:
             fd = os.open(f"{self._external.cgroup}/cgroup.events", os.O_RDONLY | os.O_CLOEXEC)
         except OSError:
-            return  # It has just ended. The next check will notice.
+            return  # The cgroup has just been removed. The next check will notice this.
         poll = select.epoll()
         poll.register(fd, select.EPOLLPRI)
         self._loop.watch(poll.fileno(), lambda _: self._on_cgroup_event(fd, poll))
@@ -416,7 +477,7 @@ class ExternalInit(Init):
     def _on_cgroup_event(self, fd: int, poll: select.epoll) -> None:
         poll.poll(0)
         try:
-            os.pread(fd, 256, 0)  # Until we read it the event is repeated.
+            os.pread(fd, 256, 0)  # The kernel repeats the event until we read the file.
         except OSError:
             self._loop.unwatch(poll.fileno())  # The cgroup was removed.
         self._on_seen(runs=self._external.has_processes())
@@ -424,7 +485,9 @@ class ExternalInit(Init):
     # --- Warnings ---
 
     def _compare_status(self) -> None:
-        """Warn if STATUS contradicts the cgroup. The cgroup is right."""
+        """Warn if <X>_STATUS says "stopped" while the cgroup of the running scheduler contains a
+        process. In that case we trust the cgroup.
+        """
         if (
             self._phase == RUNNING
             and self._last_status == STOPPED
@@ -453,9 +516,11 @@ class ExternalInit(Init):
         self._children.reap()
 
     def _end_stopped(self, because: str, *, manager_knows: bool) -> NoReturn:
-        """It seems to be stopped already. The supervisor verifies it.
+        """Tell the supervisor that the scheduler seems to have stopped, and exit. The supervisor
+        then verifies this.
 
-        `manager_knows`: its manager knows that it is stopped. Else the supervisor runs KILL first.
+        `manager_knows` says that the other manager knows about the stop. If it is false, the
+        supervisor runs <X>_KILL first, so that the manager does not restart the scheduler.
         """
         body: packets.Body = {"do": "ended", "because": because, **packets.NO_FAULTS}
         packets.send(self._channel, {**body, "stopped": manager_knows})
@@ -473,7 +538,7 @@ class ExternalInit(Init):
         fence.term, fence.was_running = self._term, self._phase == RUNNING
         self._kill_action()
         if self._phase == STARTING:
-            kill_below()  # End START and what it has started before KILL runs.
+            kill_below()  # Kill START and its descendants before KILL runs.
         kill_loop = KillLoop(self._loop, fence, self._on_gone, lambda: None)
         kill_loop.kill()
         packets.send(self._channel, body)
@@ -491,7 +556,9 @@ class ExternalInit(Init):
         self._phase = ENDING
 
     def _on_gone(self) -> NoReturn:
-        """Kill also what START has left below us, then end."""
+        """Kill all processes that our own commands have left behind, and exit. This is called when
+        the scheduler is verified to be dead.
+        """
         if self._cgroup:
             CgroupFence(self._cgroup).kill()
         kill_below()

@@ -1,14 +1,20 @@
-"""Three ways to kill a whole process tree and to verify that nothing of it is left.
+"""Three ways to kill a whole process tree, and to verify that all its processes are dead.
 
-1. `kill` never blocks and may be repeated. `is_gone` is the only proof that the tree has ended.
-2. A tree includes its init. The supervisor, the daemon and a later run may each hold a fence of the
-   same tree and use it: killing twice is harmless.
+Each way is called a fence. The process tree consists of hadelect's init process and all processes
+below it.
 
-| fence | kills by | proof | escapes when |
-|---|---|---|---|
-| namespace | SIGKILL to the namespace's PID 1 | its pidfd ended: it ends last | never |
-| cgroup | `cgroup.kill` | `populated 0` in cgroup.events | root leaves it for another cgroup |
-| subreaper | SIGKILL to each descendant in /proc | none is left | supervisor and init die at once |
+1. `kill` never blocks, and may be repeated. Only `is_gone` proves that the process tree is dead.
+2. The supervisor, the daemon and a later supervisor may each use a fence of their own for the same
+   process tree. Killing twice does no harm.
+
+| fence | how it kills | proof of death |
+|---|---|---|
+| namespace | SIGKILL to PID 1 of the PID namespace | PID 1 has ended, which it always does last. |
+| cgroup | `cgroup.kill` | cgroup.events says `populated 0`. |
+| subreaper | SIGKILL to each descendant in /proc | No descendant is left. |
+
+No process can escape from a namespace. A root process can escape from a cgroup by moving to another
+one. Processes escape from a subreaper if the supervisor and the init die at the same time.
 """
 
 from __future__ import annotations
@@ -24,6 +30,8 @@ if TYPE_CHECKING:
     from typing import Protocol
 
     class Fence(Protocol):
+        """A Fence kills a process tree, and verifies that all its processes are dead."""
+
         def kill(self) -> None: ...
         def is_gone(self) -> bool: ...
 
@@ -35,19 +43,23 @@ if TYPE_CHECKING:
 
 
 HOOK_MARK = b"HADELECT_HOOK="
-KINDS = ("namespace", "cgroup", "subreaper")  # Best first: this is what `auto` tries.
+# `auto` tries these fences in this order, the best one first.
+KINDS = ("namespace", "cgroup", "subreaper")
 
 
 class NamespaceFence:
-    """The kernel kills the other processes only when PID 1 has released its own memory. So we also
-    kill `first`, the scheduler's first process: both then end at the same time.
+    """A NamespaceFence kills all processes of a PID namespace by killing its PID 1.
+
+    The kernel kills the other processes only after PID 1 has released its own memory. To save that
+    time, the fence also sends SIGKILL directly to the scheduler's first process.
     """
 
     __slots__ = ("_pidfd", "first")
 
     def __init__(self, pidfd: int) -> None:
         self._pidfd = pidfd
-        self.first = -1  # Its pidfd; -1 = not known.
+        # `first` is a pidfd of the scheduler's first process, or -1 if that process is unknown.
+        self.first = -1
 
     def kill(self) -> None:
         kill(self._pidfd)
@@ -59,6 +71,8 @@ class NamespaceFence:
 
 
 class CgroupFence:
+    """A CgroupFence kills all processes of a cgroup v2, and verifies that the cgroup is empty."""
+
     __slots__ = ("_path",)
 
     def __init__(self, path: str) -> None:
@@ -68,7 +82,7 @@ class CgroupFence:
         try:
             write(f"{self._path}/cgroup.kill", "1")
         except FileNotFoundError:
-            return  # The cgroup was removed: it was empty.
+            return  # The cgroup was removed, so it was empty.
 
     def is_gone(self) -> bool:
         try:
@@ -77,15 +91,20 @@ class CgroupFence:
         except FileNotFoundError:
             return True
         except OSError as error:
-            return error.errno == errno.ENODEV  # Removed while we read: it was empty.
+            # ENODEV means that the cgroup was removed while we read the file, so it was empty.
+            return error.errno == errno.ENODEV
 
 
 class SubreaperFence:
-    """The init is killed last: as long as it lives it adopts the orphans, so we can find them.
+    """A SubreaperFence kills the descendants of a subreaper process one by one, and then the
+    subreaper itself.
 
-    `reaper`: the pid of the supervisor, which adopts the orphans of a killed init. All its living
-    children then belong to the tree, except `spared` (children that it started, or had before) and
-    processes that a hook left in the background. 0 if this process is not the supervisor.
+    The subreaper (`pid`) is killed last. While it lives, it adopts all orphans, so we can find them
+    in /proc.
+
+    The supervisor passes its own pid as `reaper`, and other callers pass 0. The supervisor adopts
+    the orphans if the subreaper is killed too early. So the fence also kills the supervisor's
+    children, except those in `spared` and those that a hook has left in the background.
     """
 
     __slots__ = ("_pid", "_pidfd", "_reaper", "spared")
@@ -116,7 +135,10 @@ class SubreaperFence:
 
 
 def _comes_from_hook(pid: int) -> bool:
-    """Looks at the environment of its exec. A scheduler never has this variable."""
+    """Return whether this process was started with HADELECT_HOOK in its environment.
+
+    Hooks and their children have this variable. A scheduler never has it.
+    """
     try:
         with open(f"/proc/{pid}/environ", "rb") as file:
             return any(entry.startswith(HOOK_MARK) for entry in file.read().split(b"\0"))
@@ -125,42 +147,58 @@ def _comes_from_hook(pid: int) -> bool:
 
 
 def kill_each(pids: Iterable[int]) -> None:
-    """SIGKILL. A negative number is a process group."""
+    """Send SIGKILL to each of these pids. A negative number stands for a process group.
+
+    Processes that have ended, or that we may not kill, are skipped.
+    """
     for pid in pids:
         try:
             os.kill(pid, 9)
         except (ProcessLookupError, PermissionError):
-            # It ended, or it is sudo's and we are not root.
+            # The process has ended, or it runs under sudo and we are not root.
             continue
 
 
 def kill_below() -> bool:
-    """SIGKILL to all living descendants of this process. Returns whether there were any."""
+    """Send SIGKILL to all living descendants of this process. Return whether there were any."""
     try:
         below = descendants(os.getpid())
-    except OSError:  # No descriptor is left to read /proc: assume that there are some.
+    # We have no free descriptor to read /proc, so we must assume that there are descendants.
+    except OSError:
         return True
     kill_each(below)
     return bool(below)
 
 
 def make_fence(kind: str, pid: int, pidfd: int, cgroup: str) -> Fence:
-    """The fence for a process that is not the supervisor."""
+    """Return an object that can kill the process tree below the init process `pid`, and verify its
+    death.
+
+    This function is for callers that do not adopt the orphans of that process tree, such as the
+    daemon. If `cgroup` is given, the cgroup is used whatever `kind` says.
+    """
     if cgroup:
         return CgroupFence(cgroup)
     return SubreaperFence(pid, pidfd) if kind == "subreaper" else NamespaceFence(pidfd)
 
 
-# --- The cgroup of a tree ---
+# --- The cgroup of a process tree ---
 
 
 def cgroup_path(name: str) -> str:
-    """The path of a cgroup v2 below our own. OSError with the reason if there is no cgroup v2."""
+    """Return the path that a cgroup with this name has below this process's own cgroup.
+
+    Raises OSError with the reason if no cgroup v2 is mounted.
+    """
     return f"{_own_cgroup()}/{name}"
 
 
 def make_cgroup(path: str) -> None:
-    """OSError with the reason if it cannot be made, or if it has no cgroup.kill."""
+    """Create the cgroup at `path`.
+
+    Raises OSError with the reason if that fails, or if the kernel is too old to provide
+    cgroup.kill.
+    """
     os.mkdir(path)
     if not os.path.exists(f"{path}/cgroup.kill"):
         remove_cgroup(path)
@@ -168,7 +206,9 @@ def make_cgroup(path: str) -> None:
 
 
 def try_make_cgroup(name: str) -> str:
-    """The path of a new cgroup; "" if none can be made."""
+    """Create a cgroup below this process's own cgroup, and return its path. Return "" if that is
+    not possible.
+    """
     try:
         path = cgroup_path(name)
         make_cgroup(path)
@@ -185,7 +225,7 @@ def remove_cgroup(path: str) -> None:
     try:
         os.rmdir(path)
     except OSError:
-        return  # It was removed already, or it is not empty: then the tree is not gone either.
+        return  # The cgroup was removed already, or it still contains processes.
 
 
 def _own_cgroup() -> str:
@@ -202,21 +242,27 @@ def _own_cgroup() -> str:
 
 # --- Killing until nothing is left ---
 
-STUCK_MS = 1000  # A tree that is not gone so long after SIGKILL is reported: stop_failed.
+# A process tree that is still alive this long after SIGKILL is reported with `stop_failed`.
+STUCK_MS = 1000
 _MIN_GAP_MS, _MAX_GAP_MS = 2, 1000
 
 
 def retry_gap_ms(since: int) -> int:
-    """The wait until the next check of a tree that is being killed since `since`. It grows: a dead
-    disk may hold a process in the kernel for days, and each search of /proc costs milliseconds.
+    """Return how long to wait before the next check of processes that we have been killing since
+    the instant `since`.
+
+    The wait grows from 2 ms to 1 s. A dead disk may block a process in the kernel for days, and
+    each search of /proc costs milliseconds.
     """
     return min(max(_MIN_GAP_MS, (boottime_ms() - since) // 10), _MAX_GAP_MS)
 
 
 class KillLoop:
-    """Repeats SIGKILL until the fence says that nothing is left, then calls `on_gone`.
+    """A KillLoop repeats SIGKILL until a process tree is verified to be dead, and then calls
+    `on_gone`.
 
-    Calls `on_stuck` once if that takes longer than STUCK_MS. The first `check` starts it.
+    It calls `on_stuck` once if that takes longer than STUCK_MS. The first call of `check` starts
+    the loop.
     """
 
     def __init__(
@@ -236,11 +282,15 @@ class KillLoop:
         self.is_stuck = False
 
     def cancel(self) -> None:
-        """Stop killing and call nothing any more: the end was verified elsewhere."""
+        """Stop the loop without calling any callback. Use this when the death of the processes was
+        verified in another way.
+        """
         self._over = True
 
     def check(self) -> None:
-        """Check now. It repeats itself."""
+        """Call `on_gone` if all processes are dead. Otherwise, kill them again and schedule the
+        next check.
+        """
         if self._over:
             return
         if self._timer:
@@ -258,11 +308,11 @@ class KillLoop:
     def _is_gone(self) -> bool:
         try:
             return self.fence.is_gone()
-        except OSError:  # No descriptor is left to check with: it may live.
+        except OSError:  # We have no free descriptor for the check, so the processes may be alive.
             return False
 
     def kill(self) -> None:
-        """Kill once. check() does it, too."""
+        """Send one round of SIGKILL to the process tree, without checking the result."""
         try:
             self.fence.kill()
         except OSError:

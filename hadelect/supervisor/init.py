@@ -1,15 +1,20 @@
-"""The init: the first process of the tree. It kills the tree at its deadline.
+"""The init process, which is the parent of the scheduler and kills it when its deadline passes.
 
-1. One init serves one run of the scheduler. When the tree ends, for whatever reason, the init
-   ends, too. So the end of the init proves the end of the tree.
-2. It sends SIGKILL to everything when the deadline passes, when the supervisor is gone, or on
-   command. It keeps root's credentials, and it never waits for another process before it kills.
-3. The tree runs while it has a process. If its first process exits 0 within the start grace and
-   leaves others, it has become a daemon. Any other end of the first process ends the tree.
-4. A daemon may leave a successor and exit 0. If it crashes, its helpers end with it. Of several
-   daemons side by side none is the main one: the tree runs until the last has ended.
-5. A start may name a prelude: a command that runs in the tree before the scheduler, under the same
-   deadline. Whatever becomes of the prelude, the scheduler starts when the prelude is gone.
+1. One init serves one run of the scheduler. When the scheduler's process tree ends, for whatever
+   reason, the init exits, too. In a PID namespace, the end of the init proves that the whole
+   process tree is dead.
+2. The init sends SIGKILL to all processes below it when the deadline passes, when the supervisor is
+   gone, or when a graceful stop takes too long. It never gives up root's credentials, and it never
+   waits for another process before it kills.
+3. The scheduler is running while its process tree has a process. If its first process exits with 0
+   within <X>_START_GRACE and leaves other processes, the scheduler has daemonised. Any other exit
+   of the first process ends the whole process tree.
+4. A daemonised process may again leave a successor and exit with 0. If it crashes, its helper
+   processes are killed. If several daemonised processes run side by side, none of them is the main
+   one, and the scheduler is running until the last one has exited.
+5. A start may include a prelude. That is a command which runs below the init before the scheduler,
+   under the same deadline. The scheduler starts when the prelude has ended, whether the prelude has
+   succeeded or not.
 """
 
 from __future__ import annotations
@@ -43,44 +48,59 @@ if TYPE_CHECKING:
     from hadelect.supervisor.linux import Timer
     from hadelect.supervisor.spec import Spec
 
-_WAIT_FOR_KILL_S = 1.0  # The supervisor kills us much sooner.
+_WAIT_FOR_KILL_S = 1.0  # The supervisor normally kills the init much sooner than this.
 _PRELUDE_LIMIT_MS = 10_000
-_EXEC_LIMIT_MS = 10_000  # An exec that takes longer hangs, as on a dead file server.
+# An exec that takes longer than this is assumed to hang, for example on a dead file server.
+_EXEC_LIMIT_MS = 10_000
 
 
 class Init:
-    """Its constructor runs in the supervisor, `run` in the new process."""
+    """An Init is the process that starts the scheduler once, and kills all its processes when the
+    deadline passes.
+
+    The supervisor constructs the object and forks. The new process then calls `run`.
+    """
 
     def __init__(
         self, spec: Spec, kind: str, channel: socket.socket, pipes: tuple[int, int], lock: int
     ) -> None:
         self._spec = spec
-        self._kind = kind  # The kind of its fence.
-        self._channel = channel  # To the supervisor.
+        self._kind = kind  # This is the kind of the fence, such as "namespace".
+        self._channel = channel  # This socket leads to the supervisor.
         self._pipes = pipes
-        self._lock = lock  # See state_lock.py. We hold it until we end.
+        self._lock = lock  # The init has state.lock open until it exits (see state_lock.py).
         self._program = PreforkedProgram(spec, *pipes)
         self._cgroup = ""
         self._term = 0
-        self._main_pid = 0  # The first process, or the daemon that it left; 0 = none.
+        # `_main_pid` is the scheduler's first process, or the daemonised process that it has left.
+        # It is 0 before the start.
+        self._main_pid = 0
         self._prelude: list[str] = []
         self._prelude_pid = 0
         self._started_at = 0
         self._daemonised = False
-        self._main_is_root = True  # All other processes of the tree descend from the main one.
-        self._is_clean = False  # The main process has ended last, with exit code 0.
-        self._exec_pipe = -1  # Open until exec has succeeded or failed.
+        # `_main_is_root` is True while all other processes of the scheduler descend from the main
+        # one.
+        self._main_is_root = True
+        # `_is_clean` is True if the main process was the last one to exit, and its exit code was 0.
+        self._is_clean = False
+        self._exec_pipe = -1  # This pipe is open until the exec has succeeded or failed.
         self._stopping = False
         self._deadline: Timer | None = None
         self._loop: EventLoop
 
     def run(self) -> NoReturn:
-        """Runs in the new process. Any error here ends it, and with it the tree."""
+        """Run the init's event loop, which obeys the supervisor's commands until the init exits.
+
+        This must be called in the forked process. Any exception makes the init exit, which also
+        ends the scheduler.
+        """
         try:
             name_process("hadelect-init")
             raise_priority()
             os.setsid()  # A terminal's ^C and ^Z reach only the supervisor.
-            # Close the lock of HAD_STATE_DIR and the daemon's socket: we may outlive their owners.
+            # Close the inherited lock of HAD_STATE_DIR and the daemon's socket, because the init
+            # may outlive their owners.
             lock = () if self._lock == state_lock.NONE else (self._lock,)
             child_process.close_other_fds(self._channel.fileno(), *self._pipes, *lock)
             for number in child_process.SIGNALS_TO_IGNORE:
@@ -114,7 +134,12 @@ class Init:
                 self._adjust(packet.body)
 
     def _prepare(self, cgroup: str) -> None:
-        """Called once the supervisor is our parent and has put us into our cgroup."""
+        """Set up the init so that no process of the scheduler can escape it, and fork the process
+        that will become the scheduler.
+
+        The supervisor asks for this once it is the init's parent and has moved the init into
+        `cgroup`, if there is one. The init answers with `prepared` or `unable`.
+        """
         self._cgroup = cgroup
         try:
             if self._kind == "namespace":
@@ -130,20 +155,23 @@ class Init:
         packets.send(self._channel, {"do": "prepared"})
 
     def _adjust(self, body: packets.Body) -> None:
-        """After a reload. Once started, it runs the program of its start."""
+        """Apply reloaded settings. A new program or environment takes effect only if the scheduler
+        has not been started yet.
+        """
         self._spec.adjust(body)
         if "argv" in body and not self._term:
             self._program.renew()
 
     def _start(self, body: packets.Body) -> None:
         if self._term:
-            return  # One run only.
+            return  # An init starts the scheduler only once.
         self._term, deadline = packets.number(body, "term"), packets.number(body, "deadline")
         self._prelude = packets.texts(body, "prelude") if "prelude" in body else []
         self._started_at = boottime_ms()
         if deadline <= self._started_at:
             self._end("its deadline had passed before it was started")
-        self._set_deadline(deadline)  # First: from here on the tree will end in time.
+        # The deadline is set before anything starts, so that every process is killed in time.
+        self._set_deadline(deadline)
         packets.send(self._channel, {**body, "do": "extended"})
         self._wait_for_state()
 
@@ -169,7 +197,9 @@ class Init:
             _signal(self._prelude_pid, signal.SIGKILL)
 
     def _launch(self) -> None:
-        """Start the scheduler: no other version of its state is being installed."""
+        """Start the scheduler. The caller has made sure that the replication daemon is not
+        replacing the scheduler's files.
+        """
         assert self._deadline
         self._main_pid, self._exec_pipe = self._program.start(self._term, self._deadline.due)
         self._loop.watch(self._exec_pipe, self._on_exec)
@@ -188,7 +218,9 @@ class Init:
         self._end("its deadline passed: nobody extended it")
 
     def _stop(self) -> None:
-        """Send the stop signal now, and SIGKILL after the stop timeout."""
+        """Send the stop signal to the scheduler now, and SIGKILL if it still runs after the stop
+        timeout.
+        """
         if not self._main_pid:
             self._end("stopped before it was started")
         if self._stopping:
@@ -204,7 +236,7 @@ class Init:
             for pid in others:
                 _signal(pid, number)
 
-    # --- Events of the tree ---
+    # --- Events of the process tree ---
 
     def _on_exec(self, _: int) -> None:
         data = os.read(self._exec_pipe, 16)
@@ -213,7 +245,7 @@ class Init:
         self._exec_pipe = -1
         if data:
             self._end(explain_exec_error(self._spec, data), exec_failed=True)
-        if self._stopping:  # Before its exec, the process has ignored the signal.
+        if self._stopping:  # The process has ignored the stop signal before its exec.
             self._send_stop_signal()
         self._report_main("started")
 
@@ -230,7 +262,9 @@ class Init:
             packets.send(self._channel, body)
 
     def _on_child(self) -> None:
-        """Reap all children that ended. The tree may have ended with them."""
+        """Reap all children that have exited. If the scheduler has ended with them, the init exits,
+        too.
+        """
         while True:
             try:
                 pid, status = os.waitpid(-1, os.WNOHANG)
@@ -268,19 +302,23 @@ class Init:
         self._report_main("daemonised")
 
     def _tree_pids(self) -> list[int]:
-        """All living processes of the tree except us, our own children first."""
+        """Return the pids of all living processes below the init. The init's own children come
+        first.
+        """
         if self._kind != "namespace":
             return descendants(os.getpid())
         children = children_of(1)
         ours = sorted(children[1])
         return ours + sorted(pid for p, pids in children.items() if p > 1 for pid in pids)
 
-    # --- The end of the tree ---
+    # --- The end of the process tree ---
 
     def _end(
         self, because: str, *, exec_failed: bool = False, lacks_state: bool = False
     ) -> NoReturn:
-        """Send SIGKILL to everything first, then report why, then end."""
+        """Kill all processes below the init, send the reason `because` to the supervisor, and
+        exit.
+        """
         faults = {"exec_failed": exec_failed, "lacks_state": lacks_state}
         body: packets.Body = {
             "do": "ended",
@@ -289,16 +327,21 @@ class Init:
             **faults,
         }
         if self._kind == "namespace":
-            _signal(-1, signal.SIGKILL)  # All at once: no process can escape by a fork.
-            packets.send(self._channel, body)  # Now: while they die, we acknowledge no deadline.
+            # This hits all processes at once, so none can escape by a fork.
+            _signal(-1, signal.SIGKILL)
+            # Report before waiting, because the init acknowledges no deadline while the processes
+            # die.
+            packets.send(self._channel, body)
             _wait_for_all()
             os._exit(0)
         if self._kind == "cgroup":
-            packets.send(self._channel, body)  # The kill may end us, too.
+            # Report first, because the kill may hit the init, too.
+            packets.send(self._channel, body)
             _kill_cgroup(self._cgroup)
         _kill_descendants()
         if packets.send(self._channel, body) and self._kind == "subreaper":
-            # Let it kill us: an orphan that comes to it before our end counts as foreign.
+            # Wait for the supervisor's SIGKILL. While the init lives, the supervisor can tell that
+            # the orphans which it adopts do not belong to the scheduler.
             time.sleep(_WAIT_FOR_KILL_S)
         os._exit(0)
 
@@ -315,11 +358,15 @@ def _leave_cgroup(path: str) -> None:
     try:
         enter_cgroup(os.path.dirname(path), os.getpid())
     except OSError:
-        return  # Then the kill ends us, too.
+        return  # The init stays in the cgroup, and is killed with it.
 
 
 def _kill_cgroup(path: str) -> None:
-    """If we may leave the cgroup, we outlive it: then our end proves the end of the others."""
+    """Kill all processes in the cgroup, and wait until the cgroup is empty.
+
+    The init first tries to leave the cgroup. If that works, the init outlives the other processes,
+    so its exit proves that they are dead.
+    """
     fence, since = CgroupFence(path), boottime_ms()
     _leave_cgroup(path)
     try:
@@ -331,13 +378,16 @@ def _kill_cgroup(path: str) -> None:
 
 
 def _kill_descendants() -> None:
-    """Repeat SIGKILL until none is left: a process may fork meanwhile."""
+    """Kill and reap all descendants of this process.
+
+    SIGKILL is repeated until none is left, because a process may fork in the meantime.
+    """
     since = boottime_ms()
     while True:
         kill_below()
         try:
             while os.waitpid(-1, os.WNOHANG)[0]:
-                since = boottime_ms()  # Some have ended: check again soon.
+                since = boottime_ms()  # Some processes have ended, so check again soon.
         except ChildProcessError:
             return
         time.sleep(retry_gap_ms(since) / 1000)
@@ -352,13 +402,13 @@ def _signal(pid: int, number: int) -> None:
 
 # --- Fork and exec of the scheduler ---
 #
-# 1. The scheduler gets a session of its own, its user, /dev/null, two pipes and default signals,
-#    and none of our descriptors. A pipe that closes at exec tells the init whether the exec
-#    succeeded.
-# 2. Its process is forked ahead of need. A start is one message through a pipe, then the exec.
-#    Until then the process runs as root, ignores signals, and dies with the init. If it is killed
-#    all the same, the start forks another one.
-# 3. It does not exec if the deadline in the message has passed.
+# 1. The scheduler gets a session of its own, its user, /dev/null as stdin, two pipes for its
+#    output, and the default handling of signals. It gets none of our descriptors. A pipe that
+#    closes at the exec tells the init whether the exec has succeeded.
+# 2. The scheduler's process is forked in advance. A start then needs only one message through a
+#    pipe, and the exec. Until then, the process runs as root, ignores signals, and dies with the
+#    init. If somebody kills the waiting process, the start forks another one.
+# 3. The process does not exec if the deadline in the message has passed.
 
 REMEDIES = {
     errno.ENOENT: "set {name} to the full path of an existing program",
@@ -369,16 +419,21 @@ REMEDIES = {
 
 
 class PreforkedProgram:
-    """The scheduler's first process: `prepare` while the init is warm, then `start` once."""
+    """A PreforkedProgram is a process that is forked in advance, and later execs the scheduler.
+
+    This makes a failover faster. Call `prepare` to fork the process, and `start` once to let it
+    exec.
+    """
 
     __slots__ = ("_err", "_error_pipe", "_ignored_signals", "_out", "_pid", "_spec", "_start_pipe")
 
     def __init__(self, spec: Spec, out: int, err: int) -> None:
         self._spec = spec
-        self._out = out  # Write ends of the pipes. We close them.
+        # `out` and `err` are the write ends of the output pipes. `start` closes them.
+        self._out = out
         self._err = err
         self._ignored_signals: list[int] = []
-        self._pid = 0  # The process that waits for its start.
+        self._pid = 0  # This is the process that waits for the start.
         self._start_pipe = self._error_pipe = -1
 
     def prepare(self) -> None:
@@ -386,15 +441,21 @@ class PreforkedProgram:
         self._fork()
 
     def renew(self) -> None:
-        """Program, environment or user have changed: let another process wait for the start."""
+        """Replace the process that waits to exec the scheduler, because a reload has changed the
+        scheduler's program, environment or user.
+        """
         self._discard_process()
         if self._spec.user and os.geteuid() == 0:
-            for fd in (self._out, self._err):  # As in process_tree._fork.
+            for fd in (self._out, self._err):  # The user must own the pipes to open /dev/stdout.
                 os.fchown(fd, self._spec.user.uid, self._spec.user.gid)
         self._fork()
 
     def start(self, term: int, deadline: int) -> tuple[int, int]:
-        """Returns (pid, pipe). The pipe closes empty when the program runs, else holds an errno."""
+        """Tell the waiting process to exec the scheduler, and return its pid and a pipe.
+
+        If the exec succeeds, the pipe closes without data. If the exec fails, the pipe contains the
+        errno.
+        """
         message = f"{term} {deadline}".encode()
         try:
             os.write(self._start_pipe, message)
@@ -407,7 +468,9 @@ class PreforkedProgram:
         return self._pid, self._error_pipe
 
     def _discard_process(self) -> None:
-        """The waiting process ends when its pipe closes."""
+        """Close the pipes to the process that waits to exec the scheduler, which makes that process
+        exit.
+        """
         os.close(self._start_pipe)
         os.close(self._error_pipe)
 
@@ -425,7 +488,9 @@ class PreforkedProgram:
         try:
             name_process("hadelect-warm")
             child_process.detach(self._out, self._err, start_end, error_end)
-            spec.environment_of(0)  # Once ahead of need: it copies shared pages, which takes time.
+            # Build the environment once in advance. The first time is slow, because it makes the
+            # kernel copy the pages that are shared with the init.
+            spec.environment_of(0)
             term, deadline = wait_for_start(start_end)
             environment = spec.environment_of(term)
             child_process.reset_signals(self._ignored_signals)
@@ -440,7 +505,10 @@ class PreforkedProgram:
 
 
 def wait_for_start(start_end: int) -> tuple[int, int]:
-    """Returns (term, deadline). Ends this process when the init ends."""
+    """Block until the init orders the start of the scheduler, and return the term and the deadline.
+
+    If the init closes the pipe instead, this process exits.
+    """
     message = os.read(start_end, 64).split()
     if len(message) != 2:
         os._exit(0)
@@ -448,7 +516,11 @@ def wait_for_start(start_end: int) -> tuple[int, int]:
 
 
 def explain_exec_error(spec: Spec, data: bytes) -> str:
-    """The message for the errno in the pipe, with the remedy."""
+    """Return a message that says why the scheduler's program could not be run, and what to do about
+    it.
+
+    `data` is the errno of the failed exec, as decimal text.
+    """
     number = int(data or b"0")
     remedy = REMEDIES.get(number, "correct {name}").format(name=spec.controllee)
     return f"cannot run {spec.argv[0]}: {os.strerror(number)}; {remedy}"

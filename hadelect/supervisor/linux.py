@@ -1,8 +1,9 @@
-"""What hadelect needs of Linux: system calls that Python 3.11 lacks, processes as /proc shows
-them, an event loop, and sd_notify.
+"""Wrappers for the Linux features that hadelect needs: system calls that Python 3.11 lacks,
+processes as /proc shows them, an event loop, and sd_notify.
 
 Errors are raised as OSError with the name of the call. All instants are whole milliseconds of
-CLOCK_BOOTTIME: it goes on while the machine is suspended, and so must a deadline.
+CLOCK_BOOTTIME. That clock goes on while the machine is suspended, so a deadline also passes during
+a suspend.
 """
 
 from __future__ import annotations
@@ -26,7 +27,8 @@ CLONE_NEWUSER = 0x10000000
 CLONE_NEWPID = 0x20000000
 _MS_NOSUID_NODEV_NOEXEC = 2 | 4 | 8
 _MS_REC_SLAVE = 0x4000 | 0x80000
-# The machine is short of processes, memory or descriptors. That may pass.
+# These errors mean that the machine is short of processes, memory or descriptors. A later attempt
+# may succeed.
 SHORTAGE_ERRNOS = (errno.EAGAIN, errno.ENOMEM, errno.EMFILE, errno.ENFILE)
 _PR_SET_PDEATHSIG = 1
 _PR_SET_NAME = 15
@@ -37,14 +39,17 @@ _TFD_FLAGS = os.O_CLOEXEC | os.O_NONBLOCK
 _MFD_CLOEXEC_SEALING = 1 | 2
 _F_ADD_SEALS, _F_GET_SEALS = 1033, 1034
 _SEAL_SHRINK, _SEAL_GROW = 2, 4
-# The same on all architectures but Alpha and MIPS. glibc has these functions only from 2.36 on.
+# These numbers are the same on all architectures except Alpha and MIPS. glibc has wrappers for
+# these calls only from version 2.36 on.
 _SYSTEM_CALLS = {"pidfd_send_signal": 424, "pidfd_open": 434}
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
 class _TimerSpec(ctypes.Structure):
-    """struct itimerspec: interval, then the instant, each (seconds, nanoseconds)."""
+    """A _TimerSpec is the C `struct itimerspec`: a timer's interval and its expiry time, each in
+    seconds and nanoseconds.
+    """
 
     _fields_ = (
         ("interval_s", ctypes.c_long),
@@ -70,12 +75,14 @@ def _checked(name: str, result: int) -> int:
 
 
 def send_to(fd: int, data: bytes, address: bytes) -> None:
-    """sendto(2), with a struct sockaddr as it is."""
+    """Call sendto(2) with `address` as the raw bytes of a `struct sockaddr`."""
     _call("sendto", fd, data, ctypes.c_size_t(len(data)), 0, address, len(address))
 
 
 def lacks() -> str:
-    """What hadelect needs and this machine does not have, with the remedy; "" = nothing."""
+    """Return a message if the kernel or the C library lacks a feature that hadelect needs, or "" if
+    nothing is missing.
+    """
     try:
         os.close(memory_file("hadelect-trial"))
         pidfd = pidfd_open(os.getpid())
@@ -98,7 +105,11 @@ def lacks() -> str:
 
 
 def memory_file(name: str, size: int | None = None) -> int:
-    """With a size, it keeps that: so a mapping of it is safe, and it cannot fill the memory."""
+    """Create an anonymous file in memory (a memfd), and return its descriptor.
+
+    If `size` is given, the file is sealed at that size. It is then safe to map, and a writer cannot
+    fill the machine's memory.
+    """
     fd = _call("memfd_create", name.encode(), _MFD_CLOEXEC_SEALING)
     if size is not None:
         os.ftruncate(fd, size)
@@ -118,12 +129,14 @@ def boottime_ms() -> int:
 
 
 def alarm_fd() -> int:
-    """A descriptor that becomes readable at the instant given to set_alarm()."""
+    """Return a timer descriptor that becomes readable at the instant given to set_alarm()."""
     return _call("timerfd_create", time.CLOCK_BOOTTIME, _TFD_FLAGS)
 
 
 def set_alarm(fd: int, at_ms: int) -> None:
-    """If the instant has passed, the alarm fires at once."""
+    """Make the timer descriptor `fd` readable at the instant `at_ms`, or at once if that instant
+    has passed.
+    """
     at_ms = max(at_ms, 1)  # 0 would switch the alarm off.
     spec = _TimerSpec(0, 0, at_ms // 1000, at_ms % 1000 * 1_000_000)
     _call("timerfd_settime", fd, _TFD_TIMER_ABSTIME, ctypes.byref(spec), None)
@@ -137,7 +150,10 @@ def unshare(flags: int) -> None:
 
 
 def isolate_mounts() -> None:
-    """Enter a new mount namespace with a /proc of its own. It still gets new mounts of the host."""
+    """Enter a new mount namespace with a /proc of its own.
+
+    File systems that the host mounts later still appear in this namespace.
+    """
     unshare(CLONE_NEWNS)
     _call("mount", b"none", b"/", None, ctypes.c_ulong(_MS_REC_SLAVE), None)
     flags = ctypes.c_ulong(_MS_NOSUID_NODEV_NOEXEC)
@@ -145,7 +161,10 @@ def isolate_mounts() -> None:
 
 
 def enter_user_namespace() -> None:
-    """For a process that is not root. Its uid and gid stay the same in the new namespace."""
+    """Enter a new user namespace, in which this process has the same uid and gid as before.
+
+    This allows a process that is not root to create a PID namespace.
+    """
     uid, gid = os.geteuid(), os.getegid()
     unshare(CLONE_NEWUSER)
     write("/proc/self/setgroups", "deny")
@@ -154,37 +173,47 @@ def enter_user_namespace() -> None:
 
 
 def die_with_parent() -> None:
-    """Let the kernel kill us when the parent ends. A change of user or a fork resets this."""
+    """Ask the kernel to kill this process when its parent ends.
+
+    A change of the user clears this setting, and a forked child does not inherit it.
+    """
     _call("prctl", _PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
 
 
 def name_process(name: str) -> None:
-    """Set the name in ps and /proc/PID/comm, at most 15 characters."""
+    """Set the name that ps and /proc/PID/comm show for this process. It has at most 15
+    characters.
+    """
     _call("prctl", _PR_SET_NAME, name.encode(), 0, 0, 0)
 
 
 def set_timer_slack(most_ms: int) -> None:
-    """Let the kernel delay timers of this thread, and of threads that it starts later, so that it
-    can serve several at once. 0 restores the default. Other events are not delayed.
+    """Allow the kernel to delay this thread's timers by up to `most_ms`, so that it can serve
+    several timers at once.
+
+    Threads that this thread starts later inherit the setting. The value 0 restores the default.
+    Events other than timers are not delayed.
     """
     _call("prctl", _PR_SET_TIMERSLACK, most_ms * 1_000_000, 0, 0, 0)
 
 
 def raise_priority() -> None:
-    """Run before ordinary processes (SCHED_RR), if we may. Forked processes do not inherit it. If
-    the administrator gave us a policy or a nice value we keep it, because our children would lose
-    it.
+    """Give this thread the real-time policy SCHED_RR, if that is permitted. Forked processes do not
+    inherit the policy.
+
+    Do nothing if the administrator has set another policy or a nice value, because our children
+    would then lose that setting.
     """
     if os.sched_getscheduler(0) != os.SCHED_OTHER or os.getpriority(os.PRIO_PROCESS, 0):
         return
     try:
         os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(1))
     except OSError:
-        return  # Not root, or in a container. Then a busy machine may delay a kill.
+        return  # We are not root, or are in a container. A busy machine may then delay a kill.
 
 
 def adopt_orphans() -> None:
-    """Become a subreaper: descendants whose parent has ended become our children."""
+    """Make this process a subreaper, so that it adopts every descendant whose parent has exited."""
     _call("prctl", _PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
 
@@ -205,8 +234,9 @@ def boot_id() -> str:
 
 
 def _stat(pid: int) -> list[str]:
-    """/proc/PID/stat from its third field (the state) on. Empty if there is no such process, or if
-    we may not see it (hidepid).
+    """Return the fields of /proc/PID/stat, beginning with the third one (the process's state).
+
+    Return an empty list if the process does not exist, or if the mount option hidepid hides it.
     """
     try:
         with open(f"/proc/{pid}/stat", encoding="utf-8", errors="replace") as file:
@@ -216,21 +246,27 @@ def _stat(pid: int) -> list[str]:
 
 
 def _is_alive(fields: list[str]) -> bool:
-    """A zombie has ended, unless only the first of several threads has."""
+    """Return whether these fields of /proc/PID/stat describe a living process.
+
+    A zombie is not alive, unless only its first thread has exited and other threads still run.
+    """
     return bool(fields) and (fields[0] not in "ZX" or int(fields[17]) > 1)
 
 
 def start_time(pid: int) -> int:
-    """When the process started, in clock ticks since boot; 0 if it has ended, even as a zombie."""
+    """Return when the process started, in clock ticks since the boot. Return 0 if it has ended or
+    is a zombie.
+    """
     fields = _stat(pid)
     return int(fields[19]) if _is_alive(fields) else 0
 
 
 def children_of(root: int) -> dict[int, list[int]]:
-    """Each parent's living children, as far as /proc shows them. Those of `root` are complete.
+    """Return a map from each pid on this machine to the pids of its living children.
 
-    With hidepid, /proc does not show us a process that runs a setuid program or is just in an exec,
-    unless we are root. The kernel's list of the parent's children has it.
+    Only the list for `root` is sure to be complete. With the mount option hidepid, /proc hides a
+    process from ordinary users while it runs a setuid program or is in an exec. So the children of
+    `root` are also read from the kernel's own list.
     """
     children: dict[int, list[int]] = {root: []}
     for name in os.listdir("/proc"):
@@ -244,7 +280,10 @@ def children_of(root: int) -> dict[int, list[int]]:
 
 
 def _listed_children(pid: int) -> list[int]:
-    """With zombies. Empty if the process has ended or the kernel has no such list (since 4.2)."""
+    """Return the children of a process as the kernel lists them, including zombies.
+
+    Return an empty list if the process has ended, or if the kernel was built without this list.
+    """
     try:
         with open(f"/proc/{pid}/task/{pid}/children", "rb") as file:
             return [int(child) for child in file.read().split()]
@@ -257,7 +296,9 @@ def pidfd_open(pid: int) -> int:
 
 
 def pidfd_of(pid: int) -> int | None:
-    """None if no process has this pid. If a thread has the number, the kernel answers EINVAL, or
+    """Return a pidfd of the process `pid`, or None if no process has this pid.
+
+    The result is also None if the number belongs to a thread. The kernel then answers EINVAL, or
     ENOENT (seen with Linux 6.18).
     """
     try:
@@ -279,7 +320,7 @@ def _is_running(pid: int) -> bool:
 
 
 def descendants(root: int) -> list[int]:
-    """All living processes below `root`, ancestors first."""
+    """Return the pids of all living descendants of `root`. A parent comes before its children."""
     children = children_of(root)
     found: list[int] = []
     waiting = list(children.get(root, ()))
@@ -291,8 +332,9 @@ def descendants(root: int) -> list[int]:
 
 
 def has_ended(pidfd: int) -> bool:
-    """Whether the process has ended with all its threads. PID 1 of a PID namespace ends only after
-    all other processes in it.
+    """Return whether the process has ended, with all its threads.
+
+    PID 1 of a PID namespace ends only after all other processes in that namespace.
     """
     poll = select.poll()
     poll.register(pidfd, select.POLLIN)
@@ -300,7 +342,7 @@ def has_ended(pidfd: int) -> bool:
 
 
 def kill(pidfd: int, number: int = signal.SIGKILL) -> None:
-    """Send a signal. Does nothing if the process has ended."""
+    """Send a signal to the process with this pidfd. Do nothing if the process has ended."""
     try:
         _system_call("pidfd_send_signal", pidfd, number, 0, 0)
     except ProcessLookupError:
@@ -308,7 +350,7 @@ def kill(pidfd: int, number: int = signal.SIGKILL) -> None:
 
 
 def describe_exit(status: int) -> str:
-    """A wait status as a text for people."""
+    """Return a wait status as text for people, such as "exit code 1" or "signal 9 (Killed)"."""
     code = os.waitstatus_to_exitcode(status)
     if code >= 0:
         return f"exit code {code}"
@@ -318,8 +360,9 @@ def describe_exit(status: int) -> str:
 
 # --- The event loop: descriptors, timers and signals ---
 #
-# 1. Timers are instants on CLOCK_BOOTTIME, kept by a timerfd: they fire after a suspend, too.
-# 2. The handler of a descriptor that is no longer watched is never called, even if an event waits.
+# 1. Timers use a timerfd on CLOCK_BOOTTIME, so a timer that expires during a suspend fires right
+#    after it.
+# 2. After `unwatch`, the handler of a descriptor is never called, even if an event was waiting.
 
 READABLE = select.EPOLLIN
 GONE = select.EPOLLHUP | select.EPOLLRDHUP | select.EPOLLERR
@@ -361,7 +404,7 @@ class EventLoop:
         self._epoll.register(fd, READABLE | select.EPOLLRDHUP)
 
     def unwatch(self, fd: int) -> None:
-        """Must be called before the descriptor is closed."""
+        """Stop watching the descriptor. This must be called before the descriptor is closed."""
         if self._handlers.pop(fd, None):
             self._epoll.unregister(fd)
 
@@ -380,10 +423,13 @@ class EventLoop:
         signal.signal(number, _do_nothing)
 
     def run_once(self) -> None:
-        """Wait for events and handle them."""
+        """Wait until a descriptor, timer or signal is ready, and call the handlers of all that are
+        ready.
+        """
         events = [(fd, mask, self._handlers.get(fd)) for fd, mask in self._epoll.poll()]
         for fd, mask, act in events:
-            # Its number may be in use for another one by now.
+            # An earlier handler may have closed this descriptor, and its number may have been
+            # reused.
             if act and self._handlers.get(fd) is act:
                 act(mask)
 
@@ -399,7 +445,7 @@ class EventLoop:
         try:
             os.read(self._alarm, 8)
         except BlockingIOError:
-            return  # It was set again in this very turn.
+            return  # Another handler has set the alarm again in this turn of the loop.
         self._alarm_at = 0
         now = boottime_ms()
         while self._timers and self._timers[0].due <= now:
@@ -415,20 +461,28 @@ class EventLoop:
 
 
 def _do_nothing(_number: int, _frame: object) -> None:
-    """The loop is woken by the wake-up descriptor, and calls the handler between two events."""
+    """Serve as a Python signal handler that does nothing.
+
+    Python needs a handler in order to write the signal to the wake-up descriptor. The event loop
+    reads that descriptor, and calls the real handler between two events.
+    """
 
 
-# --- Tells systemd our state (sd_notify(3)): a datagram of NAME=value lines ---
+# --- Telling systemd our state (sd_notify(3)), in datagrams of NAME=value lines ---
 #
-# READY and WATCHDOG come from the event loop of the daemon itself: then a daemon that hangs is
-# noticed. While there is no daemon, WATCHDOG comes from the supervisor, which starts the next one.
+# The daemon sends READY and WATCHDOG from its own event loop, so that systemd notices a daemon that
+# hangs. While there is no daemon, the supervisor sends WATCHDOG, because it will start the next
+# daemon.
 
 
-PATIENCE_US = 30_000_000  # Longer than the longest pause between two runs of the daemon (10 s).
+# This is longer than the longest pause between two runs of the daemon (10 s).
+PATIENCE_US = 30_000_000
 
 
 class Notifier:
-    """Does nothing without NOTIFY_SOCKET."""
+    """A Notifier tells systemd the state of this service, as sd_notify(3) does. It does nothing if
+    NOTIFY_SOCKET is not set.
+    """
 
     def __init__(self, environ: Mapping[str, str]) -> None:
         address = environ.get("NOTIFY_SOCKET", "")
@@ -444,7 +498,11 @@ class Notifier:
         self._say(f"READY=1\nSTATUS={status}")
 
     def reloading(self) -> None:
-        """`ready` must follow: with Type=notify-reload systemd waits for both."""
+        """Tell systemd that a reload has begun.
+
+        The caller must call `ready` afterwards, because systemd waits for both messages with
+        Type=notify-reload.
+        """
         now = time.clock_gettime_ns(time.CLOCK_MONOTONIC) // 1000
         self._say(f"RELOADING=1\nMONOTONIC_USEC={now}")
 
@@ -452,12 +510,17 @@ class Notifier:
         self._say(f"STATUS={text}")
 
     def watchdog(self) -> None:
-        """Must be called every `watchdog_seconds`, which is half of what systemd allows."""
+        """Tell systemd's watchdog that this service is alive.
+
+        This must be called every `watchdog_seconds`, which is half of the time that systemd allows.
+        """
         self._say("WATCHDOG=1")
 
     def still_busy(self) -> None:
-        """Start or stop take longer than TimeoutStartSec= or TimeoutStopSec= allow. Without another
-        such message within PATIENCE_US systemd ends us.
+        """Ask systemd for more time to start or stop than TimeoutStartSec= or TimeoutStopSec=
+        allow.
+
+        systemd kills the service unless this call is repeated within PATIENCE_US.
         """
         self._say(f"EXTEND_TIMEOUT_USEC={PATIENCE_US}")
 
@@ -474,4 +537,4 @@ class Notifier:
         try:
             self._socket.sendto(lines.encode(), self._address)
         except OSError:
-            return  # systemd is gone or its queue is full. The next message will reach it.
+            return  # systemd is gone, or its queue is full. The next message may get through.

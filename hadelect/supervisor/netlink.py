@@ -1,7 +1,8 @@
-"""The network devices and addresses of this machine, through rtnetlink(7). Errors are OSError.
+"""Reads and changes the network devices and addresses of this machine, through rtnetlink(7).
 
-An address that we add has a short lifetime, so the kernel removes it unless somebody renews it.
-One with a longer lifetime or none is the machine's own: `remove` leaves it alone.
+An address that hadelect adds has a short lifetime, so the kernel removes it unless hadelect renews
+it. An address with a longer or unlimited lifetime is called fixed. Somebody else has added it, so
+`remove` leaves it alone. Errors are raised as OSError.
 """
 
 from __future__ import annotations
@@ -15,7 +16,9 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-LONGEST_SECONDS = 30  # Of our lifetimes. A DHCP client renews its own much earlier.
+# No address that hadelect adds has a longer lifetime than this. A DHCP client renews its address
+# long before so little time is left.
+LONGEST_SECONDS = 30
 
 _ERROR, _DONE, _GET_LINK, _NEW_ADDRESS, _DELETE_ADDRESS, _GET_ADDRESS = 2, 3, 18, 20, 21, 22
 _REQUEST, _ACK, _DUMP, _CREATE_OR_REPLACE = 0x1, 0x4, 0x300, 0x500
@@ -33,28 +36,29 @@ class Device:
         _, kind, index, flags, _ = _LINK.unpack_from(message)
         found = _attributes(message[_LINK.size :])
         self.index: int = index
-        self.kind: int = kind  # ARP's hardware type: 1 Ethernet, 32 InfiniBand.
+        self.kind: int = kind  # This is ARP's hardware type: 1 for Ethernet, 32 for InfiniBand.
         self.name = os.fsdecode(found[_IFLA_NAME].rstrip(b"\0"))
         self.is_up: bool = flags & _UP_WITH_CARRIER == _UP_WITH_CARRIER
         self.hardware = found.get(_IFLA_ADDRESS, b"")
-        self.permanent = found.get(_IFLA_PERM_ADDRESS, b"")  # Only a card has one.
+        # Only a physical network card has a permanent address.
+        self.permanent = found.get(_IFLA_PERM_ADDRESS, b"")
         self.broadcast = found.get(_IFLA_BROADCAST, b"")
 
 
 class Assigned:
-    """An address on a device."""
+    """An Assigned is an IP address that is configured on a network device of this machine."""
 
     __slots__ = ("device", "ip", "is_fixed", "prefix")
 
     def __init__(self, message: bytes) -> None:
         _, prefix, _, _, device = _ADDRESS.unpack_from(message)
         found = _attributes(message[_ADDRESS.size :])
-        self.ip = found.get(_IFA_LOCAL) or found.get(_IFA_ADDRESS, b"")  # 4 or 16 bytes.
+        self.ip = found.get(_IFA_LOCAL) or found.get(_IFA_ADDRESS, b"")  # `ip` has 4 or 16 bytes.
         self.prefix: int = prefix
         self.device: int = device
-        lifetimes = found.get(
-            _IFA_CACHEINFO, b"\xff" * 8
-        )  # Preferred and valid; all ones: for ever.
+        # The attribute begins with the preferred and the valid lifetime. All bits set means that
+        # the address never expires.
+        lifetimes = found.get(_IFA_CACHEINFO, b"\xff" * 8)
         self.is_fixed: bool = struct.unpack_from("II", lifetimes)[1] > LONGEST_SECONDS
 
 
@@ -67,9 +71,10 @@ def addresses() -> list[Assigned]:
 
 
 def add(ip: bytes, prefix: int, device: int, seconds: int) -> None:
-    """Add the address for so long, or renew it.
+    """Add the IP address to the device with a lifetime of `seconds`, or renew that lifetime.
 
-    An IPv6 address is never preferred, or the members' own connections would come from it.
+    An IPv6 address is added as deprecated. Otherwise the kernel would use it as the source of the
+    connections to other members.
     """
     is_v6 = len(ip) == 16
     lifetimes = struct.pack("IIII", 0 if is_v6 else seconds, seconds, 0, 0)
@@ -79,12 +84,17 @@ def add(ip: bytes, prefix: int, device: int, seconds: int) -> None:
 
 
 def remove(ip: bytes) -> None:
-    """Remove it from every device where it is not fixed."""
+    """Remove the IP address from every device on which it has a short lifetime, as hadelect gives
+    it.
+
+    An address with a longer or unlimited lifetime stays, because somebody else has added it.
+    """
     for one in [one for one in addresses() if one.ip == ip and not one.is_fixed]:
         try:
             _request(_DELETE_ADDRESS, _ACK, _address_message(ip, one.prefix, one.device))
         except OSError as error:
-            if error.errno != errno.EADDRNOTAVAIL:  # Its lifetime has just ended.
+            # EADDRNOTAVAIL means that the address has just expired.
+            if error.errno != errno.EADDRNOTAVAIL:
                 raise
 
 
@@ -95,7 +105,9 @@ def _address_message(ip: bytes, prefix: int, device: int) -> bytes:
 
 
 def _attribute(kind: int, value: bytes) -> bytes:
-    """All our values are a multiple of four bytes long."""
+    """Encode one netlink attribute. No padding is added, so the length of `value` must be a
+    multiple of four.
+    """
     return struct.pack("HH", 4 + len(value), kind) + value
 
 
@@ -104,7 +116,11 @@ def _attributes(data: bytes) -> dict[int, bytes]:
 
 
 def _records(data: bytes, length_format: str) -> Iterator[bytes]:
-    """Each begins with its length, and is padded to four bytes."""
+    """Split `data` into netlink messages or attributes.
+
+    Each record begins with its length in the struct format `length_format`, and is padded to a
+    multiple of four bytes.
+    """
     at = 0
     while at < len(data):
         (length,) = struct.unpack_from(length_format, data, at)

@@ -1,8 +1,10 @@
-"""Messages between daemon, supervisor and init: one JSON object per SOCK_SEQPACKET packet.
+"""The messages between daemon, supervisor and init. Each is one JSON object in a SOCK_SEQPACKET
+packet.
 
-1. Every object has a text `do`. Every command about a tree has its `term`.
+1. Every object has the key `do`, which names the command or event. The daemon's commands about a
+   run of the scheduler also have the key `term`.
 2. Nothing here blocks. An invalid packet raises JunkError with the reason.
-3. Descriptors are sent beside the object. The receiver must close them.
+3. File descriptors may be sent with the object. The receiver must close them.
 """
 
 from __future__ import annotations
@@ -13,25 +15,27 @@ import os
 import socket
 import struct
 
-MAX_BYTES = 128 * 1024  # An environment may be long.
+MAX_BYTES = 128 * 1024  # The limit is high, because an environment may be long.
 MAX_FDS = 4
 MAX_NUMBER = 2**63 - 1
 _CREDENTIALS = struct.Struct("3i")  # pid, uid, gid
 _ANCILLARY = socket.CMSG_SPACE(MAX_FDS * 4) + socket.CMSG_SPACE(_CREDENTIALS.size)
 _CUT = int(socket.MSG_TRUNC | socket.MSG_CTRUNC)
 
-_BUFFER = bytearray(MAX_BYTES)  # For the one thread that receives: nine times as fast as a new one.
-_decode = (
+# Only one thread receives packets, so all calls can share this buffer. That is nine times as fast
+# as a new buffer for each call.
+_BUFFER = bytearray(MAX_BYTES)
+_decode = (  # This is faster than json.loads, which first checks for other encodings.
     json.JSONDecoder().decode
-)  # Faster than json.loads, which first looks for other encodings.
+)
 
 Body = dict[str, object]
 
-NO_FAULTS = {"exec_failed": False, "lacks_state": False}  # Why a start failed.
+NO_FAULTS = {"exec_failed": False, "lacks_state": False}  # These flags say why a start has failed.
 
 
 class JunkError(ValueError):
-    """The other process sent something invalid."""
+    """A JunkError says that another process has sent an invalid packet."""
 
 
 class Packet:
@@ -41,7 +45,9 @@ class Packet:
         self.body = body
         self.do = str(body["do"])
         self.fds = fds
-        self.pid = pid  # The process that it is about, as we see it; 0 = not given.
+        # `pid` is the process that the packet is about, in the receiver's PID namespace. It is 0 if
+        # the packet has no pid.
+        self.pid = pid
 
 
 def pair() -> tuple[socket.socket, socket.socket]:
@@ -52,7 +58,10 @@ def pair() -> tuple[socket.socket, socket.socket]:
 
 
 def send(sock: socket.socket, body: Body, fds: tuple[int, ...] = ()) -> bool:
-    """Returns False if the other end is closed, or if its buffer is full."""
+    """Send `body` as one packet, together with the file descriptors `fds`.
+
+    Return False if the other end is closed, or if its buffer is full.
+    """
     if not fds:
         return _send(sock, body, [])
     rights = (socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", fds).tobytes())
@@ -60,9 +69,11 @@ def send(sock: socket.socket, body: Body, fds: tuple[int, ...] = ()) -> bool:
 
 
 def send_about(sock: socket.socket, body: Body, pid: int) -> bool:
-    """As `send`. The kernel translates `pid` for the receiver's PID namespace.
+    """Send `body` as one packet, together with a pid that the kernel translates into the receiver's
+    PID namespace.
 
-    This needs root in our own PID namespace. The pid is left out if its process has just ended.
+    The sender must be root in its own namespace. The pid is left out if its process has just ended.
+    Return False if the other end is closed, or if its buffer is full.
     """
     about = _CREDENTIALS.pack(pid, os.geteuid(), os.getegid())
     try:
@@ -78,22 +89,23 @@ def _send(sock: socket.socket, body: Body, ancillary: list[tuple[int, int, bytes
     try:
         sock.sendmsg([packet], ancillary)
     except (ProcessLookupError, PermissionError):
-        raise  # See send_about.
+        raise  # send_about handles these errors.
     except OSError:
         return False
     return True
 
 
 def receive(sock: socket.socket) -> Packet | None:
-    """Returns the next packet; None if the other end is closed.
+    """Return the next packet, or None if the other end is closed.
 
-    Raises BlockingIOError if nothing waits, JunkError if the packet is invalid.
+    Raises BlockingIOError if no packet is waiting, and JunkError if the packet is invalid.
     """
     try:
         size, ancillary, flags, _ = sock.recvmsg_into(
             [_BUFFER], _ANCILLARY, socket.MSG_CMSG_CLOEXEC
         )
-    except ConnectionResetError:  # Reported once, before the packets that still wait.
+    # The kernel reports this error once, before the packets that are still waiting.
+    except ConnectionResetError:
         return receive(sock)
     read = _BUFFER[:size]
     fds, pid = _ancillary_data(ancillary)
@@ -108,7 +120,9 @@ def receive(sock: socket.socket) -> Packet | None:
 
 
 def _ancillary_data(ancillary: list[tuple[int, int, bytes]]) -> tuple[list[int], int]:
-    """The descriptors and the pid that came beside a packet."""
+    """Return the file descriptors and the pid that came with a packet. The pid is 0 if none
+    came.
+    """
     if not ancillary:
         return [], 0
     fds = array.array("i")
@@ -133,14 +147,16 @@ def _parse(read: bytearray, *, is_cut: bool) -> Body:
     return body
 
 
-# --- Reading one field. Each raises JunkError ---
+# --- Reading one field of a packet. Each reader raises JunkError if the field is invalid ---
 
 
 def is_text(value: object) -> bool:
-    """Whether the kernel accepts it as a path, an argument or a variable."""
+    """Return whether `value` is a string that the kernel accepts as a path, an argument or an
+    environment variable.
+    """
     try:
         return isinstance(value, str) and b"\0" not in os.fsencode(value)
-    except UnicodeEncodeError:  # A surrogate.
+    except UnicodeEncodeError:  # The string contains a surrogate.
         return False
 
 
@@ -152,7 +168,11 @@ def text(body: Body, name: str) -> str:
 
 
 def prose(body: Body, name: str) -> str:
-    """A text for people, such as the output of a hook. Invalid characters are replaced."""
+    """Return the field `name` as a text for people, with invalid characters replaced.
+
+    This is meant for texts such as the output of a hook. Raises JunkError if the field is not a
+    string.
+    """
     value = body.get(name)
     if not isinstance(value, str):
         raise JunkError(f"{name}: a text is needed")

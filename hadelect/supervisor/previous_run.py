@@ -1,8 +1,11 @@
-"""The lock on the state directory, and the record that lets the next run find a leftover tree.
+"""Locks HAD_STATE_DIR, and records the init process on disk, so that the next supervisor can kill a
+scheduler that this one has left behind.
 
-1. The init is on record before it may start anything. The older of two slots (double_slot_file.py)
-   is overwritten in place, so that a full disk does not prevent a restart of the scheduler.
-2. No process is killed for its pid alone: boot id, pid and start time must all match the record.
+1. The init is recorded before it may start anything. The record has two slots
+   (double_slot_file.py), and the older one is overwritten in place. So a full disk does not prevent
+   a restart of the scheduler.
+2. No process is killed because of its pid alone. The boot id, the pid and the start time must all
+   match the record.
 """
 
 from __future__ import annotations
@@ -29,17 +32,18 @@ if TYPE_CHECKING:
     from hadelect.supervisor.spec import External, Spec
 
 FILE = "tree.json"
-FORMAT = 1  # Another format needs the next number, and another sample in tests/formats.
-# A supervisor that was just killed needs some milliseconds to end. Nothing of ours runs yet, so we
-# may wait.
+FORMAT = 1  # A new format needs the next number here, and a new sample in tests/formats.
+# A supervisor that was just killed needs some milliseconds to release the lock. This supervisor
+# runs no scheduler yet, so it can afford to wait.
 _LOCK_TRIES = 10
 _LOCK_GAP_S = 0.03
 
 
 def lock_state_dir(state_dir: str) -> int:
-    """Returns a descriptor that holds the lock until this process ends.
+    """Lock HAD_STATE_DIR against a second HAD, and return the descriptor of the lock.
 
-    Raises ConfigurationError; OSError if it may work later (too many open files …).
+    Raises ConfigurationError if another HAD has the lock, or if the directory cannot be used.
+    Raises OSError if a later attempt may succeed, for example after too many files were open.
     """
     path = f"{state_dir}/lock"
     try:
@@ -74,7 +78,9 @@ def lock_state_dir(state_dir: str) -> int:
 
 
 def _write_pid(fd: int) -> None:
-    """For people. On a full disk the file stays empty."""
+    """Write this process's pid into the lock file, as information for people. On a full disk, the
+    file stays empty.
+    """
     try:
         os.ftruncate(fd, 0)
         os.pwrite(fd, f"{os.getpid()}\n".encode(), 0)
@@ -83,9 +89,11 @@ def _write_pid(fd: int) -> None:
 
 
 def record(state_dir: str, kind: str, pid: int, cgroup: str, external: External | None) -> None:
-    """Record the init. Only the first record is flushed to disk: a record counts in its boot only.
+    """Write the identity of the init process to tree.json, so that a later supervisor can find and
+    kill it.
 
-    The file is opened anew each time: if it was removed, it is made again.
+    Only the creation of the file is flushed to disk, because a record is of no use after a reboot.
+    The file is opened anew each time, and is created again if somebody has removed it.
     """
     body = {
         "format": FORMAT,
@@ -106,7 +114,9 @@ def record(state_dir: str, kind: str, pid: int, cgroup: str, external: External 
 
 
 def _overwrite(path: str, content: bytes) -> bool:
-    """Whether there was a record to overwrite."""
+    """Write `content` over the older slot of the record file. Return False if the file does not
+    exist or has no valid slot.
+    """
     try:
         fd = os.open(path, os.O_RDWR | os.O_CLOEXEC)
     except FileNotFoundError:
@@ -126,7 +136,11 @@ def _overwrite(path: str, content: bytes) -> bool:
 
 
 def read(path: str) -> packets.Body:
-    """The newest record. Raises OSError, ValueError, NewerError."""
+    """Return the newest record in tree.json, which identifies the last init process.
+
+    Raises OSError if the file cannot be read, ValueError if it is damaged, and NewerError if a
+    newer release has written it in another format.
+    """
     fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         newest = double_slot_file.read(fd).newest
@@ -138,15 +152,18 @@ def read(path: str) -> packets.Body:
     if not isinstance(body, dict):
         raise JunkError("not a JSON object")
     double_slot_file.format_of(body, FORMAT)
-    if "external" not in body and newest:  # The first releases wrote one line without it.
+    # The first releases wrote a plain line of JSON without slots, and without the key `external`.
+    if "external" not in body and newest:
         raise JunkError("external is missing")
     return body
 
 
 def find_leftover(spec: Spec, reaper: Reaper) -> Fence | None:
-    """A fence around everything that must end before this run takes part; None if there is nothing.
+    """Return a fence that kills all processes of an earlier scheduler on this host, or None if
+    there are none.
 
-    If another manager runs the scheduler it is always asked, whatever the record says.
+    If another manager runs the scheduler, a fence is always returned, because only that manager
+    knows whether the scheduler runs.
     """
     left = recorded_leftover(spec.state_dir, reaper)
     if spec.external is None:
@@ -157,9 +174,11 @@ def find_leftover(spec: Spec, reaper: Reaper) -> Fence | None:
 
 
 def recorded_leftover(state_dir: str, reaper: Reaper) -> Fence | None:
-    """A fence around the recorded tree; None if nothing of it lives.
+    """Return a fence that kills the process tree which an earlier supervisor has recorded in
+    tree.json. Return None if that process tree is known to be dead.
 
-    ConfigurationError if the record cannot be understood, OSError if it may work later.
+    Raises ConfigurationError if the record cannot be understood, and OSError if a later attempt may
+    succeed.
     """
     path = f"{state_dir}/{FILE}"
     try:
@@ -192,7 +211,9 @@ def recorded_leftover(state_dir: str, reaper: Reaper) -> Fence | None:
 
 
 def clean_up(state_dir: str, reaper: Reaper) -> None:
-    """Remove the cgroup of an earlier run that has ended. If that fails it does no harm."""
+    """Remove the empty cgroup that an earlier supervisor has left behind. Errors are ignored,
+    because an empty cgroup does no harm.
+    """
     with contextlib.suppress(OSError, ConfigurationError):
         recorded_leftover(state_dir, reaper)
 
@@ -202,18 +223,21 @@ def _recorded_tree(kind: str, cgroup: str, pid: int, started: int) -> Fence | No
         fence = CgroupFence(cgroup)
         if not fence.is_gone():
             return fence
-        remove_cgroup(cgroup)  # A killed supervisor has left it behind.
+        remove_cgroup(cgroup)  # A killed supervisor has left the empty cgroup behind.
         return None
     pidfd = _same_process(pid, started)
     return None if pidfd is None else make_fence(kind, pid, pidfd, cgroup)
 
 
 def _same_process(pid: int, started: int) -> int | None:
-    """A pidfd of the recorded process; None if it has ended, even if its pid is in use again."""
+    """Return a pidfd of the process that has this pid and this start time.
+
+    Return None if that process has ended, even if another process has its pid by now.
+    """
     pidfd = pidfd_of(pid)
     if pidfd is None:
         return None
-    # We read the start time after we have the pidfd: so both are of the same process.
+    # The start time is read after the pidfd is opened, so that both belong to the same process.
     if started and start_time(pid) == started:
         return pidfd
     os.close(pidfd)

@@ -1,8 +1,11 @@
-"""One init and all processes below it, as the supervisor sees them; and how they are started.
+"""The supervisor's handle on an init process and all processes below it, and the code that forks an
+init.
 
-1. A tree is gone when its fence says so, never because its init says so.
-2. We hold its mount namespace open. Otherwise the kernel would take it down when the init ends:
-   this takes milliseconds in which the init is not dead yet and no other member may take over.
+1. A process tree is dead only when its fence (fence.py) has verified this. A report of the init is
+   not enough.
+2. The supervisor has the init's mount namespace open. Otherwise the kernel would tear the namespace
+   down while the init exits. That takes milliseconds, in which the init is not dead yet and no
+   other head node may take over.
 """
 
 from __future__ import annotations
@@ -37,7 +40,10 @@ if TYPE_CHECKING:
 
 
 class Tree:
-    """One init, its fence, and its socket to the supervisor."""
+    """A Tree is the supervisor's handle on one init process and the scheduler's processes below it.
+
+    It contains the socket to the init, and the fence that kills all these processes.
+    """
 
     __slots__ = (
         *("cgroup", "channel", "deadline", "end_reason", "faults", "fence", "is_orphan"),
@@ -46,30 +52,44 @@ class Tree:
     )
 
     def __init__(self, kind: str, pid: int, channel: socket.socket, outputs: list[int]) -> None:
-        self.kind = kind  # namespace, cgroup, subreaper or external.
-        self.pid = pid  # The init's, as the supervisor sees it.
+        self.kind = kind  # The kind is "namespace", "cgroup", "subreaper" or "external".
+        self.pid = pid  # This is the init's pid in the supervisor's namespace.
         self.pidfd = pidfd_open(pid)
         self.channel = channel
-        self.outputs = outputs  # Read ends of the scheduler's stdout and stderr.
+        self.outputs = outputs  # These are the read ends of the scheduler's stdout and stderr.
         self.cgroup = ""
-        self.state_lock = state_lock.NONE  # The init's open file: we have it open, too.
-        self.mounts = -1  # Its mount namespace; -1 = it has none of its own.
+        # The supervisor and the init share this open file, so the lock survives the death of
+        # either.
+        self.state_lock = state_lock.NONE
+        # `mounts` is a descriptor of the init's mount namespace, or -1 if the init has none of its
+        # own.
+        self.mounts = -1
         self.fence: Fence = fence.NamespaceFence(self.pidfd)
-        self.term = 0  # 0 until the init is told to start.
+        self.term = 0  # `term` is 0 until the init is told to start the scheduler.
         self.deadline = 0
-        self.stop_reason = ""  # Why the daemon has stopped it; "" = it has not.
-        self.is_orphan = False  # Its daemon is gone.
-        self.kill_loop: KillLoop | None = None  # Set when SIGKILL is due.
-        self.end_reason = ""  # In the words of the init, or of the manager.
-        self.faults = packets.NO_FAULTS  # Why its start failed.
-        self.is_clean = False  # It has ended with exit code 0.
+        # `stop_reason` says why the daemon has ended the leadership. It is empty until then.
+        self.stop_reason = ""
+        self.is_orphan = False  # True once the daemon has died.
+        self.kill_loop: KillLoop | None = None  # This is set once the killing has begun.
+        # `end_reason` says why the process tree has ended, in the words of the init or of
+        # ControlleeManager.
+        self.end_reason = ""
+        self.faults = packets.NO_FAULTS  # These flags say why the start has failed.
+        self.is_clean = False  # True if the scheduler has exited with code 0.
 
     def facts(self) -> packets.Body:
-        """The daemon makes a fence of its own from this and the pidfd."""
+        """Return the kind of the fence, the init's pid and the cgroup, as fields for a packet to
+        the daemon.
+
+        With these fields and the init's pidfd, the daemon can kill the process tree by itself.
+        """
         return {"fence": self.kind, "pid": self.pid, "cgroup": self.cgroup}
 
     def full_fence(self, children: ChildReaper) -> Fence:
-        """The fence. A subreaper's must know which of our children do not belong to the tree."""
+        """Return the fence that kills this process tree.
+
+        A subreaper fence is first told which children of the supervisor it must spare.
+        """
         if isinstance(self.fence, fence.SubreaperFence):
             children.exclude_foreign_orphans(self.pidfd)
             self.fence.spared = children.expected
@@ -78,12 +98,16 @@ class Tree:
     # --- A scheduler that another manager runs ---
 
     def add_external_fence(self, spec: Spec, reaper: Reaper) -> None:
-        """Put a fence around the other manager's scheduler, our init and its commands."""
+        """If another manager, such as systemd, runs the scheduler, extend the fence so that it
+        kills that scheduler as well as our init and its commands.
+        """
         if spec.external:
             self.fence = ExternalFence(spec.external, self.fence, reaper)
 
     def start(self, term: int, deadline: int, prelude: list[str]) -> bool:
-        """Tell the init to start. Returns False if it is gone."""
+        """Tell the init process to start the scheduler. Return False if the message cannot be
+        sent.
+        """
         self.term, self.deadline = term, deadline
         if isinstance(self.fence, ExternalFence):
             self.fence.term = term
@@ -106,7 +130,9 @@ class Tree:
         return packets.send(self.channel, body)
 
     def receive(self) -> tuple[list[packets.Packet], bool]:
-        """All packets that wait, and whether more may come."""
+        """Return all waiting packets from the init process, and whether the connection to the init
+        is still usable.
+        """
         heard: list[packets.Packet] = []
         while True:
             try:
@@ -122,7 +148,11 @@ class Tree:
             heard.append(packet)
 
     def _pidfd_inside(self, pid: int) -> int:
-        """A pidfd of a process in this PID namespace; -1 if the pid is now another process's."""
+        """Return a pidfd of the process `pid`, or -1 if no such process is in the init's PID
+        namespace.
+
+        The check is needed because an unrelated process may have got the same pid by now.
+        """
         try:
             pidfd = pidfd_open(pid)
         except OSError:
@@ -133,7 +163,11 @@ class Tree:
         return -1
 
     def why_ended(self, status: int | None) -> str:
-        """`status`: the init's wait status, if it is known."""
+        """Return a text that says why the process tree has ended.
+
+        If no reason was recorded, the text describes `status`, which is the init's wait status or
+        None.
+        """
         ended = (
             f"its guard process was ended by {describe_exit(status)}"
             if status
@@ -147,7 +181,9 @@ class Tree:
         self.outputs = []
 
     def close(self) -> None:
-        """It is gone: close all descriptors and remove its cgroup."""
+        """Close all descriptors of this process tree, and remove its cgroup. Its processes must be
+        dead.
+        """
         self.close_outputs()
         self.channel.close()
         first = self.fence.first if isinstance(self.fence, fence.NamespaceFence) else -1
@@ -159,46 +195,64 @@ class Tree:
 
 
 def _namespace(pid: int) -> str:
-    """The PID namespace of a process; "" if it has ended or we may not see it."""
+    """Return the id of the process's PID namespace, or "" if the process has ended or we may not
+    inspect it.
+    """
     try:
         return os.readlink(f"/proc/{pid}/ns/pid")
     except OSError:
         return ""
 
 
-# --- Starting an init behind the best fence that is possible here ---
+# --- Starting an init with the best fence that is possible here ---
 #
-# 1. The init is forked ahead of need. For a PID namespace a middle process enters the namespace,
-#    forks the init and ends: so the supervisor's own namespaces never change, and the init becomes
-#    its child.
-# 2. The init is on record (previous_run.py) before it may start anything.
-# 3. A weaker fence is only for machines that support no better one. If processes, memory or
-#    descriptors are short, or the machine is too busy, nothing is started, and it is tried again
-#    later.
+# 1. The init is forked in advance. For a PID namespace, a middle process creates the namespace,
+#    forks the init, and exits. So the supervisor's own namespaces never change, and the supervisor
+#    adopts the init as its child.
+# 2. The init is recorded on disk (previous_run.py) before it may start anything.
+# 3. A weaker fence is used only on a machine that supports no better one. If the machine is merely
+#    short of processes, memory or descriptors, or is too busy, no init is started. The supervisor
+#    then tries again later.
 
-EXTERNAL = "external"  # The kind of a tree that another manager runs.
+EXTERNAL = "external"  # This is the kind of the fence if another manager runs the scheduler.
 _PREPARE_LIMIT_S = 2.0  # An init must be prepared within this time.
 
 
 class NoFenceError(Exception):
-    """This kind of fence is not possible here. The text says why."""
+    """A NoFenceError says that no init process could be started in a way that lets us kill all
+    processes of the scheduler. Its text gives the reason.
+    """
 
 
 class UnrecordedError(NoFenceError):
-    """The init cannot be recorded, so it may not start. Another kind of fence would not help."""
+    """An UnrecordedError says that the scheduler may not start, because tree.json or state.lock in
+    HAD_STATE_DIR cannot be written.
+
+    Trying another kind of fence would not help.
+    """
 
 
 class ShortageError(NoFenceError):
-    """This machine is short of something at the moment. Another kind of fence would not help."""
+    """A ShortageError says that the machine is short of processes, memory, descriptors or CPU time
+    at the moment.
+
+    A later attempt may succeed, but trying another kind of fence would not help.
+    """
 
 
 def _error_of(number: int, because: str) -> NoFenceError:
-    """The error to raise for an errno."""
+    """Return a ShortageError if the errno `number` means a temporary shortage, or else a
+    NoFenceError.
+    """
     return ShortageError(because) if number in SHORTAGE_ERRNOS else NoFenceError(because)
 
 
 def spawn_tree(spec: Spec, fence_factory: FenceFactory | None) -> Tree:
-    """Start a warm init behind the best fence that is allowed here. Raises NoFenceError."""
+    """Fork an init process that waits for the order to start the scheduler.
+
+    The init gets the best fence (PID namespace, cgroup or subreaper) that works here and that the
+    configuration allows. Raises NoFenceError if there is none.
+    """
     if spec.external:
         return _spawn_one(spec, EXTERNAL, fence_factory)
     kinds = fence.KINDS if spec.fence == "auto" else (spec.fence,)
@@ -302,7 +356,8 @@ def _fork(spec: Spec, kind: str, lock: int) -> Tree:
     ours.setsockopt(socket.SOL_SOCKET, socket.SO_PASSCRED, 1)
     out, out_end, err, err_end = _pipes()
     if spec.user and os.geteuid() == 0:
-        for fd in (out_end, err_end):  # To open /dev/stdout the scheduler's user must own it.
+        # The scheduler's user must own the pipes to open /dev/stdout.
+        for fd in (out_end, err_end):
             os.fchown(fd, spec.user.uid, spec.user.gid)
     ends = (out_end, err_end)
     init = (
@@ -342,7 +397,11 @@ def _fork_plain(init: Init) -> int:
 
 
 def _fork_namespace(init: Init) -> int:
-    """The middle process writes the init's pid, or an errno and the reason, and ends."""
+    """Fork the init as PID 1 of a new PID namespace, and return its pid in our own namespace.
+
+    A short-lived middle process creates the namespace. It reports the init's pid, or an errno and
+    the reason, through a pipe.
+    """
     read_end, write_end = os.pipe2(os.O_CLOEXEC)
     try:
         middle = os.fork()

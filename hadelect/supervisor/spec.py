@@ -1,4 +1,6 @@
-"""The configuration that the daemon sends to the supervisor (`configure`), checked as a whole."""
+"""Parses and checks the configuration that the daemon sends to the supervisor in the packet
+`configure`.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +30,8 @@ if TYPE_CHECKING:
 
     EnvironmentOf = Callable[[int], dict[str, str]]
 
-# systemd and condor_master address us with these. With them the scheduler could speak in our name.
+# systemd and condor_master pass these environment variables to hadelect. The scheduler must not
+# inherit them, because it could then send messages in hadelect's name.
 NOT_FOR_CONTROLLEES = (
     *("NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID", "MAINPID", "JOURNAL_STREAM"),
     *("LISTEN_FDS", "LISTEN_PID", "LISTEN_FDNAMES", "HADELECT_SUPERVISOR_FD"),
@@ -37,11 +40,15 @@ NOT_FOR_CONTROLLEES = (
 
 
 class ConfigurationError(Exception):
-    """The administrator must do something. The text says what."""
+    """A ConfigurationError says that the administrator must repair something. Its text gives the
+    remedy.
+    """
 
 
 class Spec:
-    """What runs here, and how it is started and stopped."""
+    """A Spec is the supervisor's configuration: which scheduler runs on this member, and how it is
+    started, stopped and killed.
+    """
 
     __slots__ = (
         *("state_dir", "pool", "member", "controllee", "argv", "environment", "user"),
@@ -50,29 +57,34 @@ class Spec:
     )
 
     def __init__(self, body: Body) -> None:
-        """Raises JunkError."""
+        """Read the fields of the daemon's `configure` packet. Raises JunkError if a field is
+        invalid.
+        """
         self.state_dir = text(body, "state_dir")
         self.pool = text(body, "pool")
         self.member = text(body, "member")
         self.controllee = text(body, "controllee")
         self._set_program(body)
         self.external = optional_external(body.get("external"), self.environment_of)
-        self.state_lock = text(body, "state_lock")  # A path; "" if no state is replicated.
+        # `state_lock` is the path of state.lock. It is empty if no state is replicated.
+        self.state_lock = text(body, "state_lock")
         self.address = service_address(body)
         self.adjust(body)
-        self.fence = text(body, "fence")  # auto or one of KINDS.
+        self.fence = text(body, "fence")  # This is "auto" or one of KINDS.
         self.may_be_unfenced = truth(body, "may_be_unfenced")
         if self.fence not in ("auto", *KINDS):
             raise JunkError(f"fence {self.fence!r}: auto, {', '.join(KINDS)} are known")
 
     @property
     def runs_something(self) -> bool:
-        """False on a witness."""
+        """Return whether this member has a scheduler that it could start. A witness has none."""
         return bool(self.argv or self.external)
 
     def adjust(self, body: Body) -> None:
-        """What a reload may change: how the scheduler is stopped, and what the next start runs.
-        Raises JunkError first of all.
+        """Apply the settings that a reload may change: how the scheduler is stopped, and what the
+        next start runs.
+
+        If a field is invalid, raise JunkError and change nothing.
         """
         stop_signal = number(body, "stop_signal")
         stop_timeout_ms = number(body, "stop_timeout_ms")
@@ -86,15 +98,24 @@ class Spec:
         self.start_grace_ms = start_grace_ms
 
     def _set_program(self, body: Body) -> None:
-        """Raises JunkError first of all."""
+        """Read the scheduler's command line, environment and user from `body`.
+
+        If a field is invalid, raise JunkError and change nothing.
+        """
         argv, environment, user = texts(body, "argv"), environment_pairs(body), optional_user(body)
         defaults = environment_pairs(body, "defaults") if "defaults" in body else {}
-        self.argv = argv  # Empty on a witness, and if another manager runs the scheduler.
+        # `argv` is empty on a witness, and also if another manager runs the scheduler.
+        self.argv = argv
         self.environment = environment
-        self.defaults = defaults  # Each is set unless the environment has that name in any case.
+        # Each of the `defaults` is added to the environment, unless the environment has that name
+        # already in upper or lower case.
+        self.defaults = defaults
         self.user = user
 
     def check_user(self) -> None:
+        """Raise ConfigurationError if this process may not run the scheduler as the configured
+        user.
+        """
         if self.user and os.geteuid() not in (0, self.user.uid):
             raise ConfigurationError(
                 f"{self.controllee}_USER = {self.user.name} needs hadelect to run as root; "
@@ -102,7 +123,7 @@ class Spec:
             )
 
     def environment_of(self, term: int) -> dict[str, str]:
-        """The scheduler's environment in `term`."""
+        """Return the environment variables with which the scheduler is started in `term`."""
         kept = dict(os.environ)
         if self.user:
             kept.update(HOME=self.user.home, USER=self.user.name, LOGNAME=self.user.name)
@@ -114,12 +135,14 @@ class Spec:
             HADELECT_MEMBER=self.member,
             HADELECT_CONTROLLEE=self.controllee,
         )
-        kept.pop("HADELECT_HOOK", None)  # In case a hook of another pool has started us.
+        kept.pop("HADELECT_HOOK", None)  # A hook of another pool may have started this HAD.
         return {k: v for k, v in kept.items() if k not in NOT_FOR_CONTROLLEES}
 
 
 def service_address(body: Body) -> bytes:
-    """HAD_SERVICE_ADDRESS as the kernel has it; empty = there is none."""
+    """Return the service address in this packet as 4 or 16 bytes. The result is empty if the pool
+    has no service address.
+    """
     try:
         return bytes.fromhex(text(body, "address")) if "address" in body else b""
     except ValueError:
@@ -149,16 +172,22 @@ def optional_user(body: Body) -> User | None:
 
 # --- A scheduler that another manager runs ---
 #
-# 1. If its cgroup is known, the cgroup decides whether it runs. Else STATUS does.
-# 2. STATUS exits with 0 if it runs and with 3 if it is stopped. Any other exit code, or no answer
-#    in time, means "unknown", and that is not "stopped".
-# 3. KILL also ends a START that is still under way. So does STOP if no KILL is configured.
+# 1. If the scheduler's cgroup is known, the cgroup decides whether the scheduler runs. Otherwise
+#    STATUS decides.
+# 2. STATUS exits with 0 if the scheduler runs, and with 3 if it is stopped. Any other exit code, or
+#    no answer in time, means "unknown". Unknown is never treated as stopped.
+# 3. KILL must also cancel a start that is still under way. If no KILL is configured, STOP must do
+#    so.
 
-RUNS, STOPPED = 0, 3  # Exit codes of STATUS.
+RUNS, STOPPED = 0, 3  # These are the exit codes of STATUS.
 
 
 class External:
-    """The four commands, and the cgroup of the scheduler's unit."""
+    """An External describes how to control a scheduler that another manager, such as systemd, runs.
+
+    It contains the commands <X>_START, <X>_STOP, <X>_STATUS and <X>_KILL, their time limits, and
+    the cgroup of the scheduler's unit.
+    """
 
     __slots__ = (
         *("body", "start", "stop", "status", "kill", "cgroup"),
@@ -166,14 +195,18 @@ class External:
     )
 
     def __init__(self, body: Body, environment_of: EnvironmentOf) -> None:
-        """Raises JunkError."""
-        self.body = body  # As it is kept on disk for the next run (previous_run.py).
+        """Read the object `external` of the daemon's `configure` packet. Raises JunkError if a
+        field is invalid.
+        """
+        self.body = body  # previous_run.py stores `body` on disk for the next supervisor.
         self.start = texts(body, "start")
         self.stop = texts(body, "stop")
         self.status = texts(body, "status")
-        self.kill = texts(body, "kill")  # May be empty.
-        self.cgroup = text(body, "cgroup")  # The directory of the unit's cgroup v2; "" = not known.
-        self.kill_limit_ms = number(body, "kill_limit_ms")  # For KILL, and for STATUS after it.
+        self.kill = texts(body, "kill")  # The list is empty if no KILL is configured.
+        # `cgroup` is the directory of the unit's cgroup v2. It is empty if no unit is configured.
+        self.cgroup = text(body, "cgroup")
+        # KILL and the STATUS after it share this time limit.
+        self.kill_limit_ms = number(body, "kill_limit_ms")
         self.status_limit_ms = number(body, "status_limit_ms")
         self.status_gap_ms = number(body, "status_gap_ms")
         self._environment_of = environment_of
@@ -183,15 +216,21 @@ class External:
     def run(
         self, argv: list[str], limit_ms: int, term: int, reaper: Reaper, start: Starter | None
     ) -> Command:
-        """Start one of the commands, with the fencing token (the term) in its environment."""
+        """Start a command such as <X>_START with the scheduler's environment, which includes `term`
+        as HADELECT_TERM.
+        """
         return Command(argv, self._environment_of(term), limit_ms, reaper, start)
 
     def has_processes(self) -> bool:
-        """Whether the cgroup holds a process. False if there is no such cgroup."""
+        """Return whether the cgroup of the scheduler's unit contains a process. Return False if
+        that cgroup does not exist.
+        """
         return not CgroupFence(self.cgroup).is_gone()
 
     def main_pid(self) -> int:
-        """The oldest process in the cgroup; 0 if it is not known."""
+        """Return the pid of the oldest process in the cgroup of the scheduler's unit, or 0 if it is
+        unknown.
+        """
         if not self.cgroup:
             return 0
         try:
@@ -203,7 +242,11 @@ class External:
 
 
 def optional_external(body: object, environment_of: EnvironmentOf) -> External | None:
-    """None if we run the scheduler ourselves. Raises JunkError."""
+    """Parse the commands for a scheduler that another manager runs.
+
+    Return None if `body` is None, which means that hadelect runs the scheduler itself. Raises
+    JunkError if `body` is invalid.
+    """
     if body is None:
         return None
     if not isinstance(body, dict):

@@ -1,13 +1,15 @@
-"""Whether a scheduler may start on the replicated state: state.lock and state.expected.
+"""Decides whether the scheduler may start on the replicated state, by the files state.lock and
+state.expected in HAD_STATE_DIR.
 
-$(HAD_STATE_DIR)/state.lock says that the scheduler may be using the replicated state.
+A shared lock on state.lock means that the scheduler may be using the replicated state.
 
-1. We hold the lock (flock, shared) from before the exec until the tree is verified dead. The
-   replication daemon takes it exclusively to install another version, and installs nothing without
-   it.
-2. The supervisor and the init share one open file: the lock lasts until both have closed it, so it
-   survives the death of either. The scheduler never has it. (If both are killed at the same
-   instant, the kernel closes their files just before it has killed the rest of the namespace.)
+1. The supervisor and the init have this lock (flock, shared) from before the exec until the
+   scheduler's process tree is verified to be dead. The replication daemon replaces the state with
+   another version only while it has the lock exclusively.
+2. The supervisor and the init share one open file. The lock lasts until both have closed that file,
+   so it survives the death of either. The scheduler never has the file open. If both are killed at
+   the same instant, the kernel releases the lock just before it has killed the rest of the
+   namespace.
 3. If no state is replicated, there is no file and no lock, and a start does not wait.
 """
 
@@ -33,20 +35,27 @@ if TYPE_CHECKING:
         def __call__(self, because: str, *, lacks_state: bool = False) -> None: ...
 
 
-NONE = -1  # No descriptor: no state is replicated.
+NONE = -1  # This stands for the descriptor if no state is replicated.
 GAP_MS = 5
-LIMIT_MS = 2000  # To install a version takes milliseconds.
+LIMIT_MS = 2000  # This is ample, because the replication daemon replaces the state in milliseconds.
 
 
 def open_lock(path: str) -> int:
-    """Open the file without locking it. Raises OSError."""
+    """Open or create the lock file without locking it, and return its descriptor.
+
+    Return NONE if `path` is empty, which means that no state is replicated. Raises OSError.
+    """
     if not path:
         return NONE
     return os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o640)
 
 
 def restoring_path(lock: str) -> str:
-    """No scheduler starts while this file exists (runtime/admin/unfinished_restore.py)."""
+    """Return the path of the file state.restoring, which lies beside the file `lock`.
+
+    That file marks an unfinished restore of the state, and no scheduler starts while it exists. See
+    runtime/admin/unfinished_restore.py.
+    """
     return os.path.join(os.path.dirname(lock), "state.restoring")
 
 
@@ -56,9 +65,11 @@ def close(fd: int) -> None:
 
 
 class LockWaiter:
-    """Waits until no version is being installed, then calls `on_locked` with the lock held.
+    """A LockWaiter takes the shared lock on state.lock before a start of the scheduler, and then
+    calls `on_locked`.
 
-    Calls `on_failed` with the remedy if that takes too long, or if the state is not complete.
+    It waits while the replication daemon replaces the state. It calls `on_failed` with the reason
+    if that takes too long, if a restore is unfinished, or if files of the state are missing.
     """
 
     def __init__(
@@ -68,7 +79,10 @@ class LockWaiter:
         on_locked: Callable[[], None],
         on_failed: OnFailed,
     ) -> None:
-        """`lock`: its path, and its descriptor from open_lock()."""
+        """Prepare the wait, which begins with the first call of `check`.
+
+        `lock` contains the path of the lock file and its descriptor from open_lock().
+        """
         self._loop = loop
         self._path, self._fd = lock
         self._on_locked = on_locked
@@ -105,20 +119,23 @@ class LockWaiter:
             )
 
 
-# --- state.expected: the files that must be there at a start ---
+# --- state.expected: the files that must exist at a start ---
 #
-# 1. The replication daemon writes it. The init reads it under the lock just before the exec. If a
-#    scheduler started on files that were just deleted, that empty state would become the newest
-#    state on all members. If there is no file, nothing is checked.
-# 2. A file that a power cut has emptied counts as missing, even if others are there: many file
-#    systems do that to the files that were written last. While the machine runs a scheduler may
-#    empty its files.
-# 3. The check is quick: it checks that each root exists, and stops at the first file that is not
-#    empty. Only the replication daemon, which has read everything, can tell whether the state is
-#    complete.
+# 1. The replication daemon writes this list. The init reads it under the lock, just before the
+#    exec. Without this check, a scheduler could start on files that were just deleted, and that
+#    empty state would become the newest version on all head nodes. If there is no list, nothing is
+#    checked.
+# 2. After a reboot, a file that has become empty is treated as missing, even if other files are
+#    intact. On many file systems, a power cut empties the files that were written last. Without a
+#    reboot, an empty file is accepted, because a scheduler may empty its own files.
+# 3. The check is quick. It tests that each path of STATE_FILE exists, and stops at the first file
+#    that is not empty. Only the replication daemon, which has read everything, can tell whether the
+#    state is complete.
 
-FORMAT = 1  # The file's format. A file without `format` has the first one.
-MAX_ENTRIES = 5_000  # Checked in each root at most: the init has deadlines to keep.
+FORMAT = 1  # This is the format of state.expected. A file without `format` has format 1.
+# At most this many entries are checked in each root, because the init must stay able to kill at the
+# deadline.
+MAX_ENTRIES = 5_000
 
 
 def precheck_path(lock: str) -> str:
@@ -128,14 +145,18 @@ def precheck_path(lock: str) -> str:
 def write_precheck(
     path: str, roots: list[str], filled: list[str], *, content: bool, seen: bool = True
 ) -> None:
-    """Expect that all `roots` exist, that no file of `filled` is empty after a power cut, and, with
-    `content`, that at least one root has a file that is not empty.
+    """Write the file state.expected, which says what must be true before the scheduler may start.
 
-    `seen`: this was checked now; else it was true at the last call. Raises OSError.
+    - Every path in `roots` must exist. If `roots` is empty, state.expected is removed instead.
+    - After a reboot, no path in `filled` may be empty, because a power cut may have emptied it.
+    - If `content` is true, at least one of the roots must contain a file that is not empty.
+
+    `seen` says that the caller has just seen the files. If it is false, the boot id of the previous
+    call stays in the file, so that a reboot since then is still noticed. Raises OSError.
     """
     if not roots:
         with contextlib.suppress(FileNotFoundError):
-            os.unlink(path)  # Needs no room on the disk.
+            os.unlink(path)  # Removing the file also works on a full disk.
         return
     known = {
         "format": FORMAT,
@@ -158,7 +179,10 @@ def write_precheck(
 
 
 def _read(path: str) -> dict[str, object] | None:
-    """None if there is no file; {} if it was damaged, as by a power cut."""
+    """Return the JSON object in the file, or None if the file does not exist.
+
+    Return {} if the file is unreadable or damaged, for example by a power cut.
+    """
     try:
         with open(path, encoding="ascii") as file:
             old = json.load(file)
@@ -170,7 +194,11 @@ def _read(path: str) -> dict[str, object] | None:
 
 
 def precheck(path: str) -> str:
-    """Why no scheduler may start on the files that are there; "" if it may."""
+    """Compare the scheduler's files with the expectations in the file state.expected at `path`.
+
+    Return why the scheduler may not start, or "" if it may. If `path` does not exist, the scheduler
+    may start.
+    """
     try:
         with open(path, encoding="ascii") as file:
             expected = json.load(file)
@@ -198,7 +226,7 @@ def precheck(path: str) -> str:
 
 
 def is_missing(path: str) -> bool:
-    """A path that cannot be checked counts as existing."""
+    """Return whether the path is known not to exist. Return False if the path cannot be checked."""
     try:
         os.lstat(path)
     except (FileNotFoundError, NotADirectoryError):
@@ -209,9 +237,10 @@ def is_missing(path: str) -> bool:
 
 
 def has_content(path: str, left: list[int]) -> bool:
-    """Whether it is a file that is not empty, or a directory that holds one.
+    """Return whether `path` is a file that is not empty, or a directory that contains such a file.
 
-    True if it cannot be checked, or if `left` entries were checked without a result.
+    `left[0]` is the number of directory entries that may still be checked, and is counted down.
+    Return True if that number is used up, or if the path cannot be checked.
     """
     try:
         found = os.lstat(path)

@@ -1,21 +1,23 @@
-"""The supervisor: the main process of `hadelect had`. It starts the daemon and restarts it.
+"""The supervisor, which is the main process of `hadelect had`. It starts the daemon, and restarts
+the daemon after a crash.
 
-| the daemon ends with | then the supervisor |
+| the daemon ends with | what the supervisor does |
 |---|---|
-| 0 | ends with 0 |
-| 78 (configuration) | ends with 78 before the first `ready`; later: as after a crash |
-| anything, before the first `configure` | ends with the same: the daemon never took part |
-| the SIGTERM, SIGINT or SIGQUIT that we forwarded | ends with 0: the daemon never led |
-| anything else after one of these | ends with the same (128 + n for signal n) |
-| any other code or signal: a crash | restarts it after 0.1, 0.2, 0.4 … 10 s (*) |
+| 0 | It exits with 0. |
+| 78 (bad configuration), before the first `ready` | It exits with 78. |
+| anything, before the first `configure` | It exits with the same code. |
+| the SIGTERM, SIGINT or SIGQUIT that we forwarded | It exits with 0. |
+| anything else after one of these signals | It exits with the same code (128 + n for signal n). |
+| any other code or signal | It restarts the daemon after 0.1, 0.2, 0.4 … 10 s. |
 
-(*) From 0.1 s again if it ran for 60 s.
+The pause before a restart goes back to 0.1 s if the daemon has run for 60 s.
 
-1. When the daemon is dying, its socket closes or its process ends, none of its packets is obeyed
-   any more, not even a queued one. Its tree is killed and verified gone, and the death notice is
-   sent, before another daemon starts.
-2. There are never two daemons. A tree that cannot be killed does not delay the next daemon, which
-   is told so and is not ready until then.
+1. As soon as the daemon begins to die, closes its socket or exits, none of its packets is obeyed
+   any more, not even a queued one. The scheduler's process tree is killed and verified to be dead,
+   and the death notice is sent, before another daemon starts.
+2. There are never two daemons. If the process tree cannot be killed, the next daemon starts after a
+   second all the same. It is told about the problem, and gets no `ready` until the process tree is
+   dead.
 """
 
 from __future__ import annotations
@@ -51,13 +53,19 @@ if TYPE_CHECKING:
 
 FD_VARIABLE = "HADELECT_SUPERVISOR_FD"
 CONFIGURATION = 78  # EX_CONFIG
-_UNKNOWN_STATUS = 1 << 8  # A wait status that could not be read counts as exit code 1: a crash.
-_MAX_BATCH = 256  # Packets read at once: all that may wait when a frozen supervisor wakes up.
-_TREE_LIMIT_MS = 1000  # The next daemon waits at most so long for a tree to be gone.
-_FINAL_TREE_LIMIT_MS = 5000  # The same before we end.
-_DAEMON_LIMIT_MS = 4000  # A daemon that has closed its socket may log its reason for so long.
+# A wait status that could not be read is treated as exit code 1, which is a crash.
+_UNKNOWN_STATUS = 1 << 8
+# At most this many packets are read at once. That is enough for all that may be queued when a
+# frozen supervisor wakes up.
+_MAX_BATCH = 256
+# The start of the next daemon waits at most this long for the old scheduler to die.
+_TREE_LIMIT_MS = 1000
+# Before the supervisor exits, it waits at most this long for the scheduler to die.
+_FINAL_TREE_LIMIT_MS = 5000
+# A daemon that has closed its socket gets this much time to log its reason, and is then killed.
+_DAEMON_LIMIT_MS = 4000
 _CHECK_MS = 5
-_RECONFIGURE_MS = 1000  # Until a failed `configure` is tried again.
+_RECONFIGURE_MS = 1000  # A failed `configure` is tried again after this time.
 _BACKOFF_MS, _BACKOFF_MAX_MS, _BACKOFF_RESET_MS = 100, 10_000, 60_000
 # SIGQUIT is condor_master's fast shutdown.
 _END_SIGNALS = (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
@@ -65,10 +73,15 @@ _FORWARDED_SIGNALS = (*_END_SIGNALS, signal.SIGHUP)
 
 
 class Supervisor:
-    """Connects the daemon with the parts that do its work here."""
+    """A Supervisor starts and restarts the daemon, and passes the daemon's commands to the parts
+    that run the scheduler and the hooks.
+    """
 
     def __init__(self, command: list[str], fence_factory: FenceFactory | None = None) -> None:
-        """`command` starts the daemon; `fence_factory`: see ControlleeManager."""
+        """Create a supervisor that will start the daemon with the command line `command`.
+
+        With `fence_factory`, a test can replace the object that kills the scheduler's processes.
+        """
         self._command = command
         self._loop = EventLoop()
         self._notices = NoticeSender(self._loop)
@@ -78,20 +91,24 @@ class Supervisor:
         self._daemon: Daemon | None = None
         self._systemd = Notifier(os.environ)
         self._asked_to_end = False
-        self._ends_without_daemon = False  # We were asked to end when there was no daemon.
+        # True if a signal to exit came while there was no daemon.
+        self._ends_without_daemon = False
         self._crashes = 0
-        self._crash_report = ""  # Why the last daemon crashed, until the next one can log it.
-        self._code: int | None = None  # Our exit code, once it is known.
+        # `_crash_report` says why the last daemon has crashed. It is stored until the next daemon
+        # can log it.
+        self._crash_report = ""
+        self._code: int | None = None  # This is the supervisor's exit code, once it is known.
 
     def run(self) -> int:
-        """Returns the exit code."""
+        """Start the daemon, supervise it until HAD is to exit, and return the exit code."""
         raise_priority()
         adopt_orphans()
         self._children.exclude_existing()
         for number in _FORWARDED_SIGNALS:
             self._loop.on_signal(number, lambda number=number: self._forward(number))  # type: ignore[misc]
         self._loop.on_signal(signal.SIGCHLD, self._children.reap)
-        signal.pthread_sigmask(signal.SIG_UNBLOCK, _FORWARDED_SIGNALS)  # See cli/had.py.
+        # cli/had.py has blocked these signals before its exec.
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, _FORWARDED_SIGNALS)
         self._start_daemon()
         while self._code is None:
             self._loop.run_once()
@@ -127,7 +144,9 @@ class Supervisor:
             self._end_without_daemon(boottime_ms())
 
     def _end_without_daemon(self, since: int) -> None:
-        """End once everything of the dead daemon is gone, or after the time limit."""
+        """Exit with 0 as soon as the scheduler and the hooks of the dead daemon are dead, but at
+        most 5 s after the instant `since`.
+        """
         if self._is_idle or boottime_ms() - since >= _FINAL_TREE_LIMIT_MS:
             self._code = 0
         else:
@@ -179,7 +198,10 @@ class Supervisor:
         self._manager.report("refused", what=packet.do, term=0, because=str(error))
 
     def _send(self, body: Body, fds: tuple[int, ...]) -> None:
-        """If its buffer is full the daemon has not read for long: it hangs, so we kill it."""
+        """Send a packet to the daemon, and kill the daemon if the packet cannot be sent.
+
+        A full buffer means that the daemon has not read for a long time, so it hangs.
+        """
         daemon = self._daemon
         if daemon and not daemon.gone_at and not packets.send(daemon.sock, body, fds):
             kill(daemon.pidfd)
@@ -187,7 +209,9 @@ class Supervisor:
     # --- The end of the daemon ---
 
     def _watch_for_death(self, daemon: Daemon, packet: Packet) -> None:
-        """Raises JunkError."""
+        """Begin to watch the mutex that the daemon has sent in `packet`, in order to notice the
+        daemon's death early. Raises JunkError if that is not possible.
+        """
         if daemon.watch is None:
             daemon.watch = death_watch.DeathWatch(
                 self._loop, packet, lambda: self._on_daemon_gone(daemon)
@@ -197,7 +221,8 @@ class Supervisor:
         if daemon.gone_at:
             return
         daemon.gone_at = boottime_ms()
-        # The commands come first: they hold back the notice that the manager may send at once.
+        # The commands come first, because they must delay the death notice, which the manager may
+        # send at once.
         self._commands.on_daemon_gone()
         self._manager.on_daemon_gone()
         self._loop.unwatch(daemon.sock.fileno())
@@ -211,14 +236,20 @@ class Supervisor:
         daemon.has_ended = True
         if daemon.watch:
             daemon.watch.end()
-            daemon.watch = None  # Frees its page at once, without the garbage collector.
+            # This frees the shared page at once, without the garbage collector.
+            daemon.watch = None
         self._loop.unwatch(daemon.pidfd)
         status = self._children.status(daemon.pid)
         os.close(daemon.pidfd)
         self._end_or_restart(daemon, _UNKNOWN_STATUS if status is None else status)
 
     def _end_or_restart(self, daemon: Daemon, status: int) -> None:
-        """Once its tree is gone, or after the time limit: end, or start another daemon."""
+        """After the daemon has ended with the wait status `status`, either exit or start another
+        daemon.
+
+        This first waits, for a limited time, until the scheduler and the hooks of that daemon are
+        dead.
+        """
         if self._ends_without_daemon:
             return
         code = exit_code(status)
@@ -243,6 +274,9 @@ class Supervisor:
         return self._manager.is_idle and self._commands.is_idle
 
     def _should_exit(self, code: int) -> bool:
+        """Return whether the supervisor should exit, instead of restarting a daemon that has exited
+        with `code`.
+        """
         on_purpose = code == 0 or (code == CONFIGURATION and not self._manager.was_ready)
         return on_purpose or self._asked_to_end or self._manager.spec is None
 
@@ -250,11 +284,15 @@ class Supervisor:
         self._crashes += 1
         wait = min(_BACKOFF_MAX_MS, _BACKOFF_MS * 2 ** min(self._crashes - 1, 16))
         self._loop.after(wait, self._start_daemon)
-        self._systemd.watchdog()  # systemd would end us while there is no daemon.
+        self._systemd.watchdog()  # Otherwise systemd would kill us while there is no daemon.
 
 
 def read_batch(daemon: Daemon) -> list[Packet] | None:
-    """All packets that wait. None if the daemon has closed its socket: then none of them counts."""
+    """Return the packets that are waiting on the daemon's socket.
+
+    Return None if the daemon has closed the socket, because its last packets must then not be
+    obeyed.
+    """
     batch: list[Packet] = []
     while len(batch) < _MAX_BATCH:
         try:
@@ -273,10 +311,10 @@ def read_batch(daemon: Daemon) -> list[Packet] | None:
 
 
 def drop_cancelled_starts(batch: list[Packet]) -> list[Packet]:
-    """Drop each `start` that is followed by a `stop` of its term.
+    """Return the packets without each `start` that is followed by a `stop` for the same term.
 
-    A daemon whose supervisor is frozen sends `stop` before it gives up the leadership. When the
-    supervisor wakes up, the `start` that waited before it must not run even for a moment.
+    If the supervisor is frozen, the daemon sends `stop` and then resigns. When the supervisor wakes
+    up, it must not carry out the queued `start` even for a moment.
     """
     kept: list[Packet] = []
     stopped: set[object] = set()
@@ -290,18 +328,22 @@ def drop_cancelled_starts(batch: list[Packet]) -> list[Packet]:
 
 
 def log(line: str) -> None:
-    """Write to stderr. The line is dropped if stderr is not read: the supervisor never waits."""
+    """Write a line to stderr. The line is dropped if the write would block, because the supervisor
+    must never wait.
+    """
     poll = select.poll()
     poll.register(2, select.POLLOUT)
     try:
         if any(mask & select.POLLOUT for _, mask in poll.poll(0)):
             os.write(2, f"hadelect supervisor: {line}\n".encode())
     except OSError:
-        return  # No stderr.
+        return  # stderr is closed.
 
 
 class Daemon:
-    """One process of the daemon, and its socket."""
+    """A Daemon is the supervisor's handle on one daemon process, with the socket to that
+    process.
+    """
 
     __slots__ = (
         *("failed_configure", "gone_at", "has_ended"),
@@ -309,7 +351,7 @@ class Daemon:
     )
 
     def __init__(self, command: list[str]) -> None:
-        """Starts it. Raises OSError."""
+        """Start the daemon with the command line `command`. Raises OSError."""
         self.sock, theirs = packets.pair()
         os.set_inheritable(theirs.fileno(), True)
         environment = {**os.environ, FD_VARIABLE: str(theirs.fileno())}
@@ -319,21 +361,23 @@ class Daemon:
                 command,
                 environment,
                 setpgroup=0,  # ^C reaches only the supervisor, which forwards it.
-                setsigmask=(signal.SIGHUP,),  # Blocked until the daemon handles it.
+                setsigmask=(signal.SIGHUP,),  # SIGHUP stays blocked until the daemon has a handler.
                 setsigdef=(signal.SIGPIPE, signal.SIGXFSZ),
             )
         finally:
             theirs.close()
         self.pidfd = pidfd_open(self.pid)
         self.started_at = boottime_ms()
-        self.gone_at = 0  # When we closed its socket; 0 = its packets are obeyed.
+        # `gone_at` is the instant at which the supervisor stopped obeying this daemon. It is 0
+        # until then.
+        self.gone_at = 0
         self.has_ended = False
-        self.watch: DeathWatch | None = None  # Once it has sent `mortal`.
-        self.failed_configure: Packet | None = None  # To be tried again.
+        self.watch: DeathWatch | None = None  # This is set once the daemon has sent `mortal`.
+        self.failed_configure: Packet | None = None  # This packet is to be tried again.
 
 
 def exit_code(status: int) -> int:
-    """The exit code of a wait status, as in a shell: 128 + n for signal n."""
+    """Convert a wait status into an exit code as a shell does, with 128 + n for signal n."""
     code = os.waitstatus_to_exitcode(status)
     return code if code >= 0 else 128 - code
 

@@ -1,4 +1,4 @@
-"""The account under which the supervisor runs a program."""
+"""Defines the Unix account under which the supervisor runs a program."""
 
 from __future__ import annotations
 
@@ -6,7 +6,11 @@ from hadelect.supervisor.packets import Body, JunkError, entries, number, text
 
 
 class User:
-    """The user that a program runs as. The daemon looks it up: name services may hang."""
+    """A User is the Unix account under which the scheduler or its probe runs.
+
+    The daemon looks up the account and sends the result, because a name service may hang and the
+    supervisor must not.
+    """
 
     __slots__ = ("gid", "groups", "home", "name", "uid")
 
