@@ -1,6 +1,8 @@
-"""Checks that need more than one value: relations, safety, and what the machine must have.
+"""The checks that need more than one value: relations between variables, safety, and what the
+machine must provide.
 
-Every check only adds findings. All checks run, so that all errors are reported at once.
+A check only adds errors and warnings to the Settings, and raises nothing. All checks run, so that
+all errors are reported at once.
 """
 
 import os
@@ -18,31 +20,33 @@ from hadelect.config.schema import Kind
 from hadelect.config.values import MOST_VOTERS, Settings, timing_written
 from hadelect.core.texts.pool_name import SUFFIX
 
-LONGEST_POOL = 255  # Characters.
-LONGEST_SOCKET_PATH = 107  # Bytes; the size of sun_path in the kernel.
+LONGEST_POOL = 255  # The limit is in characters.
+LONGEST_SOCKET_PATH = 107  # The kernel's sun_path has room for this many bytes.
 
 
 def check_all(settings: Settings, config: Config) -> None:
-    pool(settings, config)
-    voters(settings, config)
-    timing(settings, config)
-    security(settings, config)
-    controllee(settings, config)
+    _check_pool_name(settings, config)
+    _check_voters(settings, config)
+    _check_timing(settings, config)
+    _check_security(settings, config)
+    _check_scheduler(settings, config)
     commands.check_commands(settings, config)
-    places(settings, config)
-    not_yet(settings)
-    master(settings)
-    encoding(settings)
-    comments(settings)
+    _check_paths(settings, config)
+    _check_shared_port(settings)
+    _check_condor_master(settings)
+    _check_encoding(settings)
+    _check_comments(settings)
     replication.check(settings, config)
-    lock(settings, config)
+    _check_lock_file(settings, config)
     service_address.check(settings, config)
     settings.warn_unknown()
 
 
-def pool(settings: Settings, config: Config) -> None:
-    """Check the pool's name. Peers refuse a member with an invalid one, and in mode none that
-    member would lead beside them.
+def _check_pool_name(settings: Settings, config: Config) -> None:
+    """Add an error if HAD_POOL is empty, too long or not printable.
+
+    The peers would refuse a member with such a name. In mode none, that member would then become a
+    second leader.
     """
     if not (0 < len(config.pool) <= LONGEST_POOL and config.pool.isprintable()):
         settings.error(
@@ -52,7 +56,7 @@ def pool(settings: Settings, config: Config) -> None:
         )
 
 
-def voters(settings: Settings, config: Config) -> None:
+def _check_voters(settings: Settings, config: Config) -> None:
     if not has_members(settings):
         return
     counts = Counter((entry.host.lower(), entry.port) for entry in config.voters)
@@ -76,12 +80,12 @@ def voters(settings: Settings, config: Config) -> None:
 
 
 def double(one: Address, other: Address) -> tuple[str, str]:
-    """What is wrong with two entries that are one member, and the remedy."""
+    """Return the error text and the remedy for two list entries that are the same member."""
     return f"{one.name} and {other.name} are the same member", f"remove {other.name}"
 
 
 def has_members(settings: Settings) -> bool:
-    """Whether HAD_LIST has an entry. If not, this adds an error."""
+    """Return whether HAD_LIST has an entry. If it has none, also add an error to `settings`."""
     if values.entries(settings.text("HAD_LIST")):
         return True
     settings.error("HAD_LIST", "required", "list the members: HAD_LIST = cm1:51450, cm2:51450")
@@ -92,8 +96,10 @@ def _count(config: Config, host: str, port: int) -> int:
     return sum(1 for entry in config.members if (entry.host.lower(), entry.port) == (host, port))
 
 
-def timing(settings: Settings, config: Config) -> None:
-    """Check the relations on which the safety of a lease depends."""
+def _check_timing(settings: Settings, config: Config) -> None:
+    """Check that the heartbeat interval, the lease and the margin fit together, because the safety
+    of the lease depends on that.
+    """
     if settings.refused & {"HAD_LEASE_DURATION", "HAD_HEARTBEAT_INTERVAL", "HAD_LEASE_MARGIN"}:
         return  # The intended value is unknown.
     asked = timing_written(settings)
@@ -145,7 +151,7 @@ def timing(settings: Settings, config: Config) -> None:
         )
 
 
-def security(settings: Settings, config: Config) -> None:
+def _check_security(settings: Settings, config: Config) -> None:
     tls = ("HAD_TLS_CERT", "HAD_TLS_KEY", "HAD_TLS_CA")
     given = [name for name in tls if settings.text(name)]
     if 0 < len(given) < len(tls):
@@ -154,7 +160,7 @@ def security(settings: Settings, config: Config) -> None:
     for name in given:
         file = settings.path(name)
         if file is not None and not os.access(file, os.R_OK):
-            settings.not_there(
+            settings.absence_error(
                 name, "must be a file that can be read", "correct the path or its permissions"
             )
     if given or all(is_loopback(entry.host) for entry in config.voters):
@@ -176,10 +182,11 @@ def security(settings: Settings, config: Config) -> None:
 
 
 def trusts_hosts(settings: Settings) -> bool:
-    """Whether HTCondor's own variables trust hosts, while HAD_ALLOW_INSECURE is not set.
+    """Return whether HTCondor's ALLOW_* or HOSTALLOW_* variables are set, while HAD_ALLOW_INSECURE
+    is not set.
 
-    HTCondor's sample configuration sets HOSTALLOW_*: so it works unchanged
-    (docs/reference/htcondor.md).
+    In that case hadelect runs without TLS, and only warns. HTCondor's sample configuration sets
+    HOSTALLOW_*, and should work unchanged (see docs/reference/htcondor.md).
     """
     if settings.is_set("HAD_ALLOW_INSECURE"):
         return False
@@ -191,9 +198,10 @@ def trusts_hosts(settings: Settings) -> bool:
     )
 
 
-def controllee(settings: Settings, config: Config) -> None:
+def _check_scheduler(settings: Settings, config: Config) -> None:
     name = settings.controllee
-    if config.witness or (settings.unresolved and config.witnesses):  # A witness needs none.
+    # A witness needs no scheduler.
+    if config.witness or (settings.unresolved and config.witnesses):
         return
     if "HAD_CONTROLLEE" in settings.refused:
         return  # The intended value is unknown.
@@ -210,15 +218,17 @@ def controllee(settings: Settings, config: Config) -> None:
         remedy = f"correct {name}; arguments go to {name}_ARGS"
         if not settings.is_set(name):
             remedy = f"set {name}, or name another scheduler, such as HAD_CONTROLLEE = SLURMCTLD"
-        settings.not_there(name, "this program does not exist", remedy)
+        settings.absence_error(name, "this program does not exist", remedy)
     elif not os.access(program, os.X_OK):
         settings.error(name, "this program is not executable", f"chmod +x {program}")
-    _fence(settings, config)
-    _user(settings, config)
+    _check_fence(settings, config)
+    _check_user(settings, config)
 
 
-def _fence(settings: Settings, config: Config) -> None:
-    """Report what the supervisor would refuse at the start, as far as the file shows it."""
+def _check_fence(settings: Settings, config: Config) -> None:
+    """Add an error if HAD_FENCE_TREE = subreaper is not allowed in this mode. The supervisor would
+    refuse that setting at its start.
+    """
     sure = config.fence_tree != "subreaper" or config.allow_unfenced
     if config.arbitration != "none" and not sure:
         settings.error(
@@ -228,7 +238,7 @@ def _fence(settings: Settings, config: Config) -> None:
         )
 
 
-def _user(settings: Settings, config: Config) -> None:
+def _check_user(settings: Settings, config: Config) -> None:
     name, user = f"{settings.controllee}_USER", config.controllee.user
     if not user:
         return
@@ -236,14 +246,16 @@ def _user(settings: Settings, config: Config) -> None:
         uid = pwd.getpwnam(user).pw_uid
     except (KeyError, ValueError):
         remedy = "create the user, or correct the name"
-        settings.not_there(name, "no such user on this host", remedy)
+        settings.absence_error(name, "no such user on this host", remedy)
         return
     if os.geteuid() not in {0, uid}:
         settings.error(name, "only root runs programs as another user", f"run as root or {user}")
 
 
-def places(settings: Settings, config: Config) -> None:
-    """Check files and sockets, so that problems are reported before the start."""
+def _check_paths(settings: Settings, config: Config) -> None:
+    """Check that the paths of the sockets are short enough, and that HAD_STATE_DIR and the logs can
+    be written.
+    """
     socket = os.fsencode(config.control_socket)
     if len(socket) > LONGEST_SOCKET_PATH:
         settings.error(
@@ -257,23 +269,26 @@ def places(settings: Settings, config: Config) -> None:
             f"replication.sock in it must be at most {LONGEST_SOCKET_PATH} bytes long",
             "set a shorter HAD_STATE_DIR",
         )
-    _writable(settings, "HAD_STATE_DIR", config.state_dir)
-    _log(settings, "HAD_LOG", config.log.path)
+    _check_writable(settings, "HAD_STATE_DIR", config.state_dir)
+    _check_log(settings, "HAD_LOG", config.log.path)
     if config.replication is not None:
-        _log(settings, "REPLICATION_LOG", config.replication.log.path)
+        _check_log(settings, "REPLICATION_LOG", config.replication.log.path)
 
 
-def _log(settings: Settings, name: str, path: Path | None) -> None:
+def _check_log(settings: Settings, name: str, path: Path | None) -> None:
     if path is None:
         return
     if path.is_dir():
         settings.error(name, "must be a file, this is a directory", "name a file in it")
     else:
-        _writable(settings, name, path.parent)
+        _check_writable(settings, name, path.parent)
 
 
-def _writable(settings: Settings, name: str, directory: Path) -> None:
-    """Check that the directory can be written or created, by creating one in it."""
+def _check_writable(settings: Settings, name: str, directory: Path) -> None:
+    """Add an error for the variable `name` unless the directory is writable or can be created.
+
+    The test creates and removes a temporary directory.
+    """
     nearest = directory
     while not os.path.lexists(nearest) and nearest != nearest.parent:
         nearest = nearest.parent
@@ -293,14 +308,16 @@ def _writable(settings: Settings, name: str, directory: Path) -> None:
         )
 
 
-def comments(settings: Settings) -> None:
-    """Warn about a `#` where any text is allowed: it is part of the value there, not a comment."""
+def _check_comments(settings: Settings) -> None:
+    """Warn about values that seem to end with a `# comment`. In this language, such a comment is
+    part of the value.
+    """
     for name, row in settings.variables:
         text = settings.text(name)
         if row.kind is Kind.ARGUMENTS:
             found = any(word.startswith("#") for word in settings.arguments(name))
         elif row.kind is Kind.ENVIRONMENT and text.startswith('"'):
-            continue  # In quotes a # is intended; behind them it is an error.
+            continue  # Inside the quotes, a # is intended. After them, it is an error anyway.
         else:
             found = row.kind in {Kind.TEXT, Kind.ENVIRONMENT} and values.has_comment(text)
         if found:
@@ -308,21 +325,23 @@ def comments(settings: Settings) -> None:
             settings.warn(name, message, values.COMMENT_REMEDY)
 
 
-def not_yet(settings: Settings) -> None:
-    """Warn about settings that have no effect in this release."""
+def _check_shared_port(settings: Settings) -> None:
+    """Warn that HAD_USE_SHARED_PORT has no effect, if it is set to true."""
     shared = settings.macros.find("HAD_USE_SHARED_PORT")
-    refused = "HAD_LIST" in settings.refused  # Then the error says it.
+    refused = "HAD_LIST" in settings.refused  # That error mentions the shared port already.
     if shared is not None and shared.text.lower() in TRUE and not refused:
         text = "HAD_USE_SHARED_PORT has no effect: each HAD has a port of its own"
         settings.warnings.append(str(Finding(shared.place, text, "remove it")))
 
 
-def master(settings: Settings) -> None:
-    """Warn if condor_master starts what hadelect starts: there would be two schedulers."""
+def _check_condor_master(settings: Settings) -> None:
+    """Warn if condor_master is configured to start a daemon that hadelect starts or replaces. Two
+    schedulers could run then.
+    """
     for name in ("DAEMON_LIST", "MASTER_HA_LIST"):
         found = settings.macros.find(name)
         if found is not None and found.place.source in settings.language.htcondors:
-            _started_by_master(settings, name, found)  # Else condor_master does not read it.
+            _started_by_master(settings, name, found)  # condor_master reads only HTCondor's files.
 
 
 def _started_by_master(settings: Settings, variable: str, found: Definition) -> None:
@@ -339,13 +358,15 @@ def _started_by_master(settings: Settings, variable: str, found: Definition) -> 
         settings.warnings.append(str(Finding(found.place, text, remedy)))
 
 
-def encoding(settings: Settings) -> None:
-    """Warn about characters that have become others, or look like others."""
+def _check_encoding(settings: Settings) -> None:
+    """Warn about values with bytes that are not UTF-8, or with spaces or dashes that only look like
+    the ASCII ones.
+    """
     for name, row in settings.variables:
         found = settings.macros.find(name)
         if found is None:
             continue
-        # Other bytes have become text such as \xfc.
+        # The parser has turned bytes that are not UTF-8 into escapes such as \xfc.
         foreign = found.place.source in settings.language.not_utf8
         if foreign and re.search(r"\\x[89a-f][0-9a-f]", found.text):
             text = "the file is not UTF-8, so this value is not what was written"
@@ -360,7 +381,7 @@ def encoding(settings: Settings) -> None:
             settings.warn(name, text, "type the dash again")
 
 
-def lock(settings: Settings, config: Config) -> None:
+def _check_lock_file(settings: Settings, config: Config) -> None:
     named = settings.is_set("HAD_LOCK_FILE")
     if config.arbitration != "lock":
         if named:

@@ -1,9 +1,9 @@
-"""Every configuration variable, one row each; then the names that HTCondor predefines.
+"""The table of all configuration variables, followed by the names that HTCondor predefines.
 
-Parsing, checks, reload, digest and the manual use these rows.
+The parsing, the checks, the reload, the digest and the manual all use this table.
 
 `<X>` in a name stands for the name of the scheduler (HAD_CONTROLLEE). A default may refer to other
-names; "" means none. Units: seconds, bytes.
+variables. The default "" means that there is none. Times are in seconds, and sizes are in bytes.
 """
 
 import contextlib
@@ -34,14 +34,17 @@ class Kind(Enum):
     HTTP = "address"
 
 
-PRIVATE = frozenset({Kind.ARGUMENTS, Kind.ENVIRONMENT})  # People write passwords into these.
+# Values of these kinds may contain passwords.
+PRIVATE = frozenset({Kind.ARGUMENTS, Kind.ENVIRONMENT})
 
 
 class Change(Enum):
-    """The effect of a reload on a new value."""
+    """A Change says what is needed before a new value of a variable takes effect, for example a
+    reload or a restart.
+    """
 
     LIVE = "reload"
-    NEXT_START = "next start of <X>"  # `hadelect restart` is one.
+    NEXT_START = "next start of <X>"  # `hadelect restart` causes such a start.
     RESTART = "restart"
     MEMBERSHIP = "`hadelect member`"
     NEVER = "all stopped"  # Members with different values refuse each other.
@@ -55,20 +58,23 @@ class Variable:
     help: str
     low: float | None = None
     high: float | None = None
-    words: tuple[str, ...] = ()  # Allowed words, for Kind.WORD.
+    words: tuple[str, ...] = ()  # These are the allowed values of a Kind.WORD.
     change: Change = Change.RESTART
-    equal: bool = False  # Should be equal on all members, and is part of the digest.
+    # If `equal` is True, the value should be the same on all members, and is part of the digest.
+    equal: bool = False
 
     @property
     def private(self) -> bool:
-        """Whether only those who may read the file may see the value. Hadelect never writes it to a
-        log, a history, a status or an error.
+        """Return whether the value may contain a password.
+
+        hadelect never writes such a value to a log, the history, the status or an error that others
+        can read.
         """
         return self.kind in PRIVATE
 
     @property
     def allowed(self) -> str:
-        """For the manual."""
+        """Return a description of the allowed values, for the manual."""
         if self.kind is Kind.WORD:
             return ", ".join(f"`{word}`" for word in self.words)
         if self.low is not None and self.high is not None:
@@ -87,100 +93,100 @@ DAY = 86_400.0
 # fmt: off
 VARIABLES: tuple[Variable, ...] = (
     # The pool.
-    Variable("HAD_LIST", MEMBERS, "", "members, highest priority first: HOST:PORT, IP:PORT or [V6]:PORT, each also in <>; the entry is the member's name", change=MEMBERSHIP, equal=True),
-    Variable("HAD_WITNESS_LIST", MEMBERS, "", "members that vote and never lead", change=MEMBERSHIP, equal=True),
-    Variable("HAD_ARGS", ARGUMENTS, "", "-p PORT: the port of this member, which with its own addresses finds its entry"),
-    Variable("HAD_MEMBER", TEXT, "", "the entry of HAD_LIST or HAD_WITNESS_LIST that this member is; decides outright"),
-    Variable("HAD_POOL", TEXT, "hadelect", "name of the pool; members of another are refused", change=NEVER, equal=True),
-    Variable("HAD_ARBITRATION", WORD, "none", "what gives the right to lead: the consent of all that are reached (none), votes of a majority, or a lock on a shared file system", words=("none", "majority", "lock"), change=NEVER, equal=True),
-    Variable("HAD_LOCK_FILE", PATH, "", "in mode lock: a file on the file system that all members share; the lock lies in the directory of this name with .d at its end. Default: $(HAD_CONTROLLEE).lock in HTCondor's HA_LOCK_URL"),
-    Variable("HAD_USE_PRIMARY", BOOLEAN, "false", "the first entry leads whenever it is alive and fit", change=LIVE, equal=True),
-    Variable("HAD_PREEMPT_DELAY", SECONDS, "0", "how long a returned primary waits before it asks for the handover", 0, DAY, change=LIVE, equal=True),
+    Variable("HAD_LIST", MEMBERS, "", "This lists the head nodes, the one with the highest priority first. An entry is `HOST:PORT`, `IP:PORT` or `[IPv6]:PORT`, and may be enclosed in `<>`. The entry is also the name of that head node.", change=MEMBERSHIP, equal=True),
+    Variable("HAD_WITNESS_LIST", MEMBERS, "", "This lists the witnesses, in the same form as HAD_LIST. A witness votes, but never becomes the leader.", change=MEMBERSHIP, equal=True),
+    Variable("HAD_ARGS", ARGUMENTS, "", "`-p PORT` gives the port of this member. HAD uses this port and the addresses of its machine to find its own entry in HAD_LIST or HAD_WITNESS_LIST."),
+    Variable("HAD_MEMBER", TEXT, "", "This says which entry of HAD_LIST or HAD_WITNESS_LIST this member is. If it is set, HAD does not search for its entry by address and port."),
+    Variable("HAD_POOL", TEXT, "hadelect", "This is the name of the pool. A member refuses connections from members that have another value.", change=NEVER, equal=True),
+    Variable("HAD_ARBITRATION", WORD, "none", "This is the mode, which decides who may lead. In mode `majority`, the leader needs the votes of more than half of the members. In mode `lock`, the leader needs a lock on a shared disk. In mode `none`, the leader needs only the consent of the members that it can reach, so a broken network can lead to two schedulers.", words=("none", "majority", "lock"), change=NEVER, equal=True),
+    Variable("HAD_LOCK_FILE", PATH, "", "In mode `lock`, this is a path on the file system that all members share. hadelect adds `.d` to the path, and stores the lock in a directory of that name. If HTCondor's HA_LOCK_URL is set, the default is the file `$(HAD_CONTROLLEE).lock` in that directory."),
+    Variable("HAD_USE_PRIMARY", BOOLEAN, "false", "If this is true, the scheduler moves back to the primary whenever the primary is running and is not unfit. The primary is the first head node in HAD_LIST.", change=LIVE, equal=True),
+    Variable("HAD_PREEMPT_DELAY", SECONDS, "0", "With HAD_USE_PRIMARY, a primary that has come back waits this long before it asks the leader to hand over.", 0, DAY, change=LIVE, equal=True),
     # Timing.
-    Variable("HAD_PRESET", WORD, "default", "fast: heartbeat 0.2 and lease 1; fastest: 0.05 and 0.28; each unless it is set", words=("default", "fast", "fastest"), change=LIVE),
-    Variable("HAD_CONNECTION_TIMEOUT", SECONDS, "5", "upper bound for one connection attempt", 0.1, 600, change=LIVE, equal=True),
-    Variable("HAD_HEARTBEAT_INTERVAL", SECONDS, "0.5", "between two Alive messages; a sixth of the lease if that is too short for the default; default in mode lock: HTCondor's HA_POLL_PERIOD, if that is set", 0.01, 600, change=LIVE, equal=True),
-    Variable("HAD_LEASE_DURATION", SECONDS, "3", "how long authority lasts after an acknowledged Alive, and the silence after which a leader is suspected; at least 4 heartbeats, in mode majority at most 15; default in mode lock: HTCondor's HA_LOCK_HOLD_TIME, if that is set", 0.1, 3600, change=LIVE, equal=True),
-    Variable("HAD_LEASE_MARGIN", SECONDS, "", "SIGKILL is due this long before authority ends; default: a sixth of the lease, and at least 0.25 if the lease is above 0.5; in modes majority and lock never below a sixth", 0.001, 1800, change=LIVE, equal=True),
+    Variable("HAD_PRESET", WORD, "default", "A preset makes failovers faster by changing the defaults of HAD_HEARTBEAT_INTERVAL and HAD_LEASE_DURATION. `fast` means a heartbeat every 0.2 s and a lease of 1 s. `fastest` means a heartbeat every 0.05 s and a lease of 0.28 s. A value that you set yourself overrides the preset.", words=("default", "fast", "fastest"), change=LIVE),
+    Variable("HAD_CONNECTION_TIMEOUT", SECONDS, "5", "One attempt to connect to another member may take at most this long.", 0.1, 600, change=LIVE, equal=True),
+    Variable("HAD_HEARTBEAT_INTERVAL", SECONDS, "0.5", "This is the time between two heartbeats of the leader. If the default is too long for the lease, a sixth of the lease is used instead. In mode `lock`, the default is HTCondor's HA_POLL_PERIOD, if that variable is set.", 0.01, 600, change=LIVE, equal=True),
+    Variable("HAD_LEASE_DURATION", SECONDS, "3", "This is the length of the lease. After each heartbeat that enough members have answered, the leader may lead for this long. The other members wait this long for a silent leader before they elect a new one. The lease must be at least 4 heartbeat intervals long. In mode `majority`, at most 15 s are used. In mode `lock`, the default is HTCondor's HA_LOCK_HOLD_TIME, if that variable is set.", 0.1, 3600, change=LIVE, equal=True),
+    Variable("HAD_LEASE_MARGIN", SECONDS, "", "If the leader cannot renew its lease, the scheduler is killed this long before the lease ends. The default is a sixth of the lease. For a lease above 0.5 s, the default is at least 0.25 s. In the modes `majority` and `lock`, hadelect never uses less than a sixth of the lease.", 0.001, 1800, change=LIVE, equal=True),
     # The scheduler.
-    Variable("HAD_SCHEDULER", TEXT, "", "slurm, htcondor, schedd or torque: hadelect checks that users are served, and repairs the state after an unplanned end; the probe is then built in, with an interval and a timeout of 40 unless these are set"),
-    Variable("HAD_CONTROLLEE", TEXT, "NEGOTIATOR", "name of the scheduler, <X> below", change=NEVER, equal=True),
-    Variable("<X>", TEXT, "", "path of the scheduler's program (default for NEGOTIATOR: $(SBIN)/condor_negotiator)", change=NEXT_START),
-    Variable("<X>_ARGS", ARGUMENTS, "", "its arguments, as condor_master reads them; it must stay in the foreground", change=NEXT_START),
-    Variable("<X>_ENVIRONMENT", Kind.ENVIRONMENT, "", "added to its environment: A=1;B=2", change=NEXT_START),
-    Variable("<X>_USER", TEXT, "", "user it runs as", change=NEXT_START),
-    Variable("<X>_STOP_SIGNAL", Kind.SIGNAL, "TERM", "signal of a graceful stop", change=LIVE),
-    Variable("<X>_STOP_TIMEOUT", SECONDS, "10", "after the signal; then SIGKILL", 0, DAY, change=LIVE),
-    Variable("<X>_START_GRACE", SECONDS, "30", "a first process that exits with 0 within this time and leaves others has daemonised; failed probes within it do not count before the first success", 0, DAY, change=LIVE),
-    Variable("<X>_CHECK", ARGUMENTS, "", "health probe command, run as <X>_USER: exit 0 = well; 3, 126, 127 or not to be run = unknown, which never counts; anything else = failed. condor_negotiator has one built in", change=LIVE),
-    Variable("<X>_CHECK_INTERVAL", SECONDS, "10", "between two probes", 0.1, DAY, change=LIVE),
-    Variable("<X>_CHECK_TIMEOUT", SECONDS, "5", "a probe that takes longer has failed", 0.1, DAY, change=LIVE),
-    Variable("<X>_CHECK_FAILURES", COUNT, "3", "so many failed probes in a row: it hangs; it is ended and started again", 1, 1000, change=LIVE),
-    Variable("<X>_READY", ARGUMENTS, "", "command that a member which does not lead runs now and then: exit 0 = the scheduler would be of use there; else others stand first. condor_negotiator has one built in", change=LIVE),
-    Variable("<X>_START", ARGUMENTS, "", "instead of a path: command that has another manager start it, within <X>_START_GRACE"),
-    Variable("<X>_STOP", ARGUMENTS, "", "command that has it stopped, within <X>_STOP_TIMEOUT"),
-    Variable("<X>_STATUS", ARGUMENTS, "", "command that exits with 0 if it runs, 3 if it is stopped; anything else is unknown, which is not stopped"),
-    Variable("<X>_STATUS_INTERVAL", SECONDS, "2", "between two STATUS commands", 0.1, DAY),
-    Variable("<X>_STATUS_TIMEOUT", SECONDS, "5", "a STATUS that takes longer is unknown", 0.1, 600),
-    Variable("<X>_KILL", ARGUMENTS, "", "command that surely kills it; majority and lock need this or <X>_UNIT"),
-    Variable("<X>_KILL_TIMEOUT", SECONDS, "", "for KILL and the STATUS that verifies it; below HAD_LEASE_MARGIN; default: three quarters of that", 0.01, 600),
-    Variable("<X>_UNIT", TEXT, "", "its systemd unit, or the directory of its cgroup v2, which is killed and verified; with a unit START, STOP and STATUS are `systemctl` unless they are set"),
-    Variable("HAD_FENCE_TREE", WORD, "auto", "how all processes of the scheduler are killed and verified", words=("auto", "namespace", "cgroup", "subreaper")),
-    Variable("HAD_ALLOW_UNFENCED", BOOLEAN, "false", "mode majority may start where neither namespace nor cgroup can be had"),
-    Variable("HAD_RESTART_LIMIT", COUNT, "3", "exits of the scheduler within the window before the member is unfit", 0, 1000, change=LIVE, equal=True),
-    Variable("HAD_RESTART_WINDOW", SECONDS, "300", "the window of HAD_RESTART_LIMIT", 1, 7 * DAY, change=LIVE, equal=True),
-    Variable("HAD_UNFIT_COOLDOWN", SECONDS, "360", "how long an unfit member does not stand", 0, 7 * DAY, change=LIVE, equal=True),
-    Variable("HAD_FENCE_COMMAND", ARGUMENTS, "", "in mode none, before taking over from a silent leader: must exit with 0, else the take-over is put off", change=LIVE),
-    Variable("HAD_PRE_START", ARGUMENTS, "", "hook before every start of the scheduler; anything but exit 0 is a veto: the member is unfit, the next one stands", change=LIVE),
-    Variable("HAD_POST_START", ARGUMENTS, "", "hook after every start", change=LIVE),
-    Variable("HAD_PRE_STOP", ARGUMENTS, "", "hook before a planned stop", change=LIVE),
-    Variable("HAD_POST_STOP", ARGUMENTS, "", "hook after every end, and once when hadelect starts; the successor starts after it if the move is planned", change=LIVE),
-    Variable("HAD_ON_LEADER_CHANGE", ARGUMENTS, "", "hook on every member after the leader changed", change=LIVE),
-    Variable("HAD_HOOK_TIMEOUT", SECONDS, "10", "a hook that takes longer has failed", 0.1, DAY, change=LIVE),
+    Variable("HAD_SCHEDULER", TEXT, "", "This turns on hadelect's support for one kind of scheduler: `slurm`, `htcondor` (the negotiator), `schedd` or `torque`. hadelect then checks that users are served, and repairs the state after a crash. It also uses a built-in probe. For that probe, `<X>_CHECK_INTERVAL` and `<X>_CHECK_TIMEOUT` have a default of 40 s."),
+    Variable("HAD_CONTROLLEE", TEXT, "NEGOTIATOR", "This is the name of the scheduler, for example SLURMCTLD. It replaces `<X>` in the names of the following variables.", change=NEVER, equal=True),
+    Variable("<X>", TEXT, "", "This is the absolute path of the scheduler's program. The default for NEGOTIATOR is `$(SBIN)/condor_negotiator`.", change=NEXT_START),
+    Variable("<X>_ARGS", ARGUMENTS, "", "These are the arguments of the scheduler's program, in the syntax of HTCondor's condor_master. Include the option that makes the scheduler stay in the foreground, such as `-D` for slurmctld.", change=NEXT_START),
+    Variable("<X>_ENVIRONMENT", Kind.ENVIRONMENT, "", "These variables are added to the scheduler's environment. Write them as `A=1;B=2`.", change=NEXT_START),
+    Variable("<X>_USER", TEXT, "", "The scheduler runs as this user. By default, it runs as the same user as HAD.", change=NEXT_START),
+    Variable("<X>_STOP_SIGNAL", Kind.SIGNAL, "TERM", "hadelect sends this signal to ask the scheduler to stop.", change=LIVE),
+    Variable("<X>_STOP_TIMEOUT", SECONDS, "10", "If the scheduler still runs this long after hadelect has asked it to stop, hadelect kills it with SIGKILL.", 0, DAY, change=LIVE),
+    Variable("<X>_START_GRACE", SECONDS, "30", "This is the time that the scheduler gets to start up. During this time, failed probes are ignored until one probe has succeeded. Also during this time, the scheduler may go into the background: its first process may exit with 0 and leave other processes running.", 0, DAY, change=LIVE),
+    Variable("<X>_CHECK", ARGUMENTS, "", "This is the probe, a command that checks whether the scheduler works. It runs on the leader as `<X>_USER`. Exit code 0 means that the scheduler works. The result is unknown if the exit code is 3, 126 or 127, or if the command cannot be run. An unknown result never causes a restart. Any other exit code is a failure. For condor_negotiator, hadelect has a built-in probe.", change=LIVE),
+    Variable("<X>_CHECK_INTERVAL", SECONDS, "10", "This is the time between two probes.", 0.1, DAY, change=LIVE),
+    Variable("<X>_CHECK_TIMEOUT", SECONDS, "5", "A probe that takes longer than this has failed.", 0.1, DAY, change=LIVE),
+    Variable("<X>_CHECK_FAILURES", COUNT, "3", "After this many failed probes in a row, hadelect stops the scheduler and starts it again.", 1, 1000, change=LIVE),
+    Variable("<X>_READY", ARGUMENTS, "", "Each standby runs this command from time to time, to check whether the scheduler would work well there. If the command does not exit with 0, the standby is not ready, and other head nodes are preferred as the leader. For condor_negotiator, hadelect has a built-in check.", change=LIVE),
+    Variable("<X>_START", ARGUMENTS, "", "This command tells another manager, such as systemd, to start the scheduler. Set it instead of `<X>` if hadelect should not run the scheduler itself. The scheduler must be running within `<X>_START_GRACE`."),
+    Variable("<X>_STOP", ARGUMENTS, "", "With `<X>_START`, this command tells the other manager to stop the scheduler. The scheduler must have stopped within `<X>_STOP_TIMEOUT`."),
+    Variable("<X>_STATUS", ARGUMENTS, "", "With `<X>_START`, this command says whether the scheduler runs. It must exit with 0 if the scheduler runs, and with 3 if the scheduler is stopped. After any other exit code, hadelect does not assume that the scheduler is stopped."),
+    Variable("<X>_STATUS_INTERVAL", SECONDS, "2", "This is the time between two runs of `<X>_STATUS`.", 0.1, DAY),
+    Variable("<X>_STATUS_TIMEOUT", SECONDS, "5", "If `<X>_STATUS` takes longer than this, its result is unknown.", 0.1, 600),
+    Variable("<X>_KILL", ARGUMENTS, "", "With `<X>_START`, this command must kill the scheduler for certain. In the modes `majority` and `lock`, a scheduler under another manager needs either this variable or `<X>_UNIT`."),
+    Variable("<X>_KILL_TIMEOUT", SECONDS, "", "`<X>_KILL` and the run of `<X>_STATUS` that confirms the kill must together finish within this time. The value must be less than HAD_LEASE_MARGIN. The default is three quarters of HAD_LEASE_MARGIN.", 0.01, 600),
+    Variable("<X>_UNIT", TEXT, "", "If another manager runs the scheduler, this names the scheduler's systemd unit, or the directory of its cgroup (v2). hadelect can then kill all processes in that cgroup, and verify that they are dead. If you name a unit, `<X>_START`, `<X>_STOP` and `<X>_STATUS` default to `systemctl` commands."),
+    Variable("HAD_FENCE_TREE", WORD, "auto", "This selects how the supervisor finds and kills all processes of the scheduler. `namespace` runs the scheduler in a PID namespace, from which no process can escape. `cgroup` runs it in a cgroup. `subreaper` only tracks its child processes, which is the least safe method. `auto` takes the first of these three that works on the machine.", words=("auto", "namespace", "cgroup", "subreaper")),
+    Variable("HAD_ALLOW_UNFENCED", BOOLEAN, "false", "If this is true, the modes `majority` and `lock` may use the method `subreaper` of HAD_FENCE_TREE. Set it only on a machine where neither a PID namespace nor a cgroup is available."),
+    Variable("HAD_RESTART_LIMIT", COUNT, "3", "If the scheduler exits this many times within HAD_RESTART_WINDOW, the leader hands over to another head node.", 0, 1000, change=LIVE, equal=True),
+    Variable("HAD_RESTART_WINDOW", SECONDS, "300", "This is the period in which the exits of the scheduler are counted for HAD_RESTART_LIMIT.", 1, 7 * DAY, change=LIVE, equal=True),
+    Variable("HAD_UNFIT_COOLDOWN", SECONDS, "360", "This is the length of the cooldown. After a leader has handed over because of a fault, other head nodes are preferred for this long. The cooldown doubles if the fault comes back.", 0, 7 * DAY, change=LIVE, equal=True),
+    Variable("HAD_FENCE_COMMAND", ARGUMENTS, "", "In mode `none`, a standby runs this command before it takes over from a leader that does not answer. The command should switch the old leader off. The standby does not take over until the command exits with 0.", change=LIVE),
+    Variable("HAD_PRE_START", ARGUMENTS, "", "This hook runs before every start of the scheduler. If the hook does not exit with 0, the scheduler is not started, and another head node takes over.", change=LIVE),
+    Variable("HAD_POST_START", ARGUMENTS, "", "This hook runs after every start of the scheduler.", change=LIVE),
+    Variable("HAD_PRE_STOP", ARGUMENTS, "", "This hook runs before a planned stop of the scheduler.", change=LIVE),
+    Variable("HAD_POST_STOP", ARGUMENTS, "", "This hook runs whenever the scheduler has stopped, and once when HAD starts. In a planned move, the next leader starts its scheduler only after this hook has finished.", change=LIVE),
+    Variable("HAD_ON_LEADER_CHANGE", ARGUMENTS, "", "This hook runs on every member after the leader has changed.", change=LIVE),
+    Variable("HAD_HOOK_TIMEOUT", SECONDS, "10", "A hook that takes longer than this is killed, and has failed.", 0.1, DAY, change=LIVE),
     # Files, addresses, security.
-    Variable("HAD_STATE_DIR", PATH, "/var/lib/hadelect", "durable term, vote, promise and voters' list; lock, record of the running scheduler, history; on a local disk. Default with --pool-name: /var/lib/hadelect-pools/NAME"),
-    Variable("HAD_CONTROL_SOCKET", PATH, "$(HAD_STATE_DIR)/control.sock", "Unix socket for operators, mode 0660"),
-    Variable("HAD_HTTP_ADDRESS", Kind.HTTP, ":9460", "/metrics, /leader, /health, /ready, status page; off for none; port 0 picks one, which the log names. Default with --pool-name: off"),
-    Variable("HAD_SERVICE_ADDRESS", TEXT, "", "IPv4 or IPv6 address that moves with the scheduler: 10.0.0.100/24, or 10.0.0.100/24 dev eth0; the same address on all members"),
-    Variable("HAD_TLS_CERT", PATH, "", "certificate of this member; with HAD_TLS_KEY and HAD_TLS_CA: mutual TLS; read again at a reload", change=LIVE),
-    Variable("HAD_TLS_KEY", PATH, "", "its private key", change=LIVE),
-    Variable("HAD_TLS_CA", PATH, "", "certificates that sign the members'", change=LIVE),
-    Variable("HAD_ALLOW_INSECURE", BOOLEAN, "false", "members on other hosts without TLS", equal=True),
+    Variable("HAD_STATE_DIR", PATH, "/var/lib/hadelect", "hadelect stores its own files in this directory, such as this member's vote, the list of members and the history. It must be on a local disk. It is not the directory of the scheduler's state, which STATE_FILE names. With `--pool-name NAME`, the default is `/var/lib/hadelect-pools/NAME`."),
+    Variable("HAD_CONTROL_SOCKET", PATH, "$(HAD_STATE_DIR)/control.sock", "Commands such as `hadelect status` reach the HAD of their own machine through this Unix socket. The socket has the permissions 0660."),
+    Variable("HAD_HTTP_ADDRESS", Kind.HTTP, ":9460", "HAD serves its status page and the paths /metrics, /leader, /health and /ready at this address. `off` turns HTTP off. With port 0, HAD chooses a free port and writes it to the log. With `--pool-name`, the default is `off`."),
+    Variable("HAD_SERVICE_ADDRESS", TEXT, "", "This is the service address, an extra IPv4 or IPv6 address that only the leader has. Write `10.0.0.100/24`, or `10.0.0.100/24 dev eth0` to choose the network device. The address must be the same on all members."),
+    Variable("HAD_TLS_CERT", PATH, "", "This file contains the TLS certificate of this member. If HAD_TLS_CERT, HAD_TLS_KEY and HAD_TLS_CA are all set, the members use TLS and check each other's certificates. A reload reads the files again.", change=LIVE),
+    Variable("HAD_TLS_KEY", PATH, "", "This file contains the private key for HAD_TLS_CERT.", change=LIVE),
+    Variable("HAD_TLS_CA", PATH, "", "This file contains the certificates of the authorities that sign the members' certificates.", change=LIVE),
+    Variable("HAD_ALLOW_INSECURE", BOOLEAN, "false", "If this is true, members on different machines may talk to each other without TLS. Set it only on a network that you trust.", equal=True),
     # Log.
-    Variable("HAD_LOG", PATH, "", "log file; default: standard error", change=LIVE),
-    Variable("MAX_HAD_LOG", SIZE, "10 MB", "the log is rotated at this size; 0: never", change=LIVE),
-    Variable("HAD_DEBUG", TEXT, "", "D_FULLDEBUG for more", change=LIVE),
-    Variable("HAD_LOG_FORMAT", WORD, "text", "form of a line", words=("text", "json"), change=LIVE),
-    Variable("HAD_UPDATE_INTERVAL", SECONDS, "300", "a status line to the log, and an ad to HTCondor's collectors, besides every change", 1, 7 * DAY, change=LIVE),
-    Variable("HAD_ADVERTISE", PATH, "$(SBIN)/condor_advertise", "program that shows this member in `condor_status -subsystem had`; nothing happens where it is not installed; empty: never", change=LIVE),
-    Variable("MAX_HAD_HISTORY", SIZE, "4 MB", "the history of changes in HAD_STATE_DIR is rotated at this size, one old file is kept: some 20 000 changes at the least; 0: never"),
-    Variable("HAD_FLIGHT_RECORDER", BOOLEAN, "true", "keep what the election was told and decided, in HAD_STATE_DIR/flight, for `hadelect replay`"),
-    Variable("MAX_HAD_FLIGHT_RECORDER", SIZE, "16 MB", "what it may take on disk: a day or so of a quiet pool; the oldest goes first"),
+    Variable("HAD_LOG", PATH, "", "HAD writes its log to this file. By default, the log goes to standard error.", change=LIVE),
+    Variable("MAX_HAD_LOG", SIZE, "10 MB", "HAD_LOG is rotated when it reaches this size. With 0, it is never rotated.", change=LIVE),
+    Variable("HAD_DEBUG", TEXT, "", "Set this to D_FULLDEBUG to get more details in the log of HAD.", change=LIVE),
+    Variable("HAD_LOG_FORMAT", WORD, "text", "This selects whether each line in the logs of both daemons is plain text or a JSON object.", words=("text", "json"), change=LIVE),
+    Variable("HAD_UPDATE_INTERVAL", SECONDS, "300", "At this interval, HAD writes a status line to its log and sends its ClassAd to HTCondor's collectors, even if nothing has changed.", 1, 7 * DAY, change=LIVE),
+    Variable("HAD_ADVERTISE", PATH, "$(SBIN)/condor_advertise", "HAD runs this program so that the member appears in HTCondor's `condor_status -subsystem had`. If the program does not exist, nothing is sent. To turn this off, name a path that does not exist.", change=LIVE),
+    Variable("MAX_HAD_HISTORY", SIZE, "4 MB", "The history file in HAD_STATE_DIR is rotated when it reaches this size, and one old file is kept. The default is enough for about 20,000 entries or more. With 0, the history is never rotated."),
+    Variable("HAD_FLIGHT_RECORDER", BOOLEAN, "true", "If this is true, HAD records every input and every decision of the election in `$(HAD_STATE_DIR)/flight`. `hadelect replay` reads this recording."),
+    Variable("MAX_HAD_FLIGHT_RECORDER", SIZE, "16 MB", "The recording of HAD_FLIGHT_RECORDER may use this much disk space. The oldest part is deleted first. The default is enough for about one day of a quiet pool."),
     # `hadelect monitor`, which reads these at each run.
-    Variable("HAD_MONITOR_MAIL_TO", TEXT, "$(CONDOR_ADMIN:root)", "who gets the mail of `hadelect monitor`; several are separated by commas", change=LIVE),
-    Variable("HAD_MONITOR_SENDMAIL", PATH, "/usr/sbin/sendmail", "program that sends this mail; called with -i -t", change=LIVE),
-    Variable("HAD_MONITOR_COMMAND", ARGUMENTS, "", "run instead of sending mail: it reads the text from standard input", change=LIVE),
-    Variable("HAD_MONITOR_MISSING", SECONDS, "1800", "a member that does not answer for so long is announced", 0, 30 * DAY, change=LIVE),
-    Variable("HAD_MONITOR_STATE", PATH, "$(HAD_STATE_DIR)/monitor.json", "what `hadelect monitor` has read and announced", change=LIVE),
+    Variable("HAD_MONITOR_MAIL_TO", TEXT, "$(CONDOR_ADMIN:root)", "`hadelect monitor` sends its mail to these addresses. Separate several addresses with commas. The default is HTCondor's CONDOR_ADMIN, or root if that variable is not set.", change=LIVE),
+    Variable("HAD_MONITOR_SENDMAIL", PATH, "/usr/sbin/sendmail", "`hadelect monitor` sends its mail with this program, and calls it with the options `-i -t`.", change=LIVE),
+    Variable("HAD_MONITOR_COMMAND", ARGUMENTS, "", "If this is set, `hadelect monitor` runs this command instead of sending mail. The command gets the text of the message on its standard input.", change=LIVE),
+    Variable("HAD_MONITOR_MISSING", SECONDS, "1800", "`hadelect monitor` reports a member that has not answered for this long.", 0, 30 * DAY, change=LIVE),
+    Variable("HAD_MONITOR_STATE", PATH, "$(HAD_STATE_DIR)/monitor.json", "In this file, `hadelect monitor` records what it has already read and reported.", change=LIVE),
     # Replication. The replication daemon applies changes at its own SIGHUP.
-    Variable("HAD_USE_REPLICATION", BOOLEAN, "false", "replicate STATE_FILE among the members; each runs `hadelect replication` besides", equal=True),
-    Variable("REPLICATION_LIST", MEMBERS, "", "replication daemons, in the order of HAD_LIST; members tell each other where theirs listen, so only a change of a member's own entry needs its restart", change=LIVE, equal=True),
-    Variable("REPLICATION_ARGS", ARGUMENTS, "", "-p PORT: the port of this member's replication daemon, which with its own addresses finds its entry"),
-    Variable("STATE_FILE", Kind.PATHS, "$(SPOOL)/Accountantnew.log", "files and directories that are replicated as one, separated by commas or blanks; the same number in the same order on all members. In mode lock, without replication: a `disable` starts no scheduler where they and the lock are missing"),
-    Variable("REPLICATION_INTERVAL", SECONDS, "300", "the whole state is compared this often at the latest, whatever inotify says", 1, DAY, change=LIVE, equal=True),
-    Variable("REPLICATION_SETTLE", SECONDS, "0.05", "a change is taken when nothing has changed for so long; at the latest after five times that, or a second; with HAD_SCHEDULER, a line in the scheduler's journal does not wait", 0, 60, change=LIVE),
-    Variable("REPLICATION_MAX_LAG", SECONDS, "300", "how much older than the newest known the state may be that a winner starts on when the newest cannot be had; more needs `hadelect state accept --accept-loss`", 0, 7 * DAY, change=LIVE, equal=True),
-    Variable("REPLICATION_FLUSH_TIMEOUT", SECONDS, "30", "how long a planned move waits for the successor to have the last version; also how long a member that has just started waits for the last leader", 1, DAY, change=LIVE),
-    Variable("REPLICATION_KEEP", COUNT, "10", "versions that are kept, for `hadelect state restore`: the newest, and older ones ever farther apart, up to more than a day old", 0, 1000, change=LIVE),
-    Variable("MAX_TRANSFER_LIFETIME", SECONDS, "300", "upper bound for one transfer; the next attempt goes on from what is there", 1, DAY, change=LIVE),
-    Variable("REPLICATION_RATE_LIMIT", SIZE, "0", "bytes per second that this daemon sends, and receives, at the most; 0: no limit", change=LIVE),
-    Variable("REPLICATION_COMPRESSION", WORD, "none", "of what is sent", words=("none", "zstd"), change=LIVE),
-    Variable("REPLICATION_KEY_FILE", PATH, "", "file with a secret of at least 16 bytes, the same on all members, mode 0600: versions are authenticated by it; default: derived from HAD_POOL, which shows damage, not forgery"),
-    Variable("REPLICATION_SNAPSHOT_COMMAND", ARGUMENTS, "", "run before each snapshot on the leader, to have the scheduler write out its state; anything but exit 0 puts the snapshot off", change=LIVE),
-    Variable("REPLICATION_HTTP_ADDRESS", Kind.HTTP, "off", "/metrics and /health of the replication daemon; off for none; port 0 picks one"),
-    Variable("REPLICATION_LOG", PATH, "", "log file of the replication daemon; default: standard error", change=LIVE),
-    Variable("MAX_REPLICATION_LOG", SIZE, "10 MB", "it is rotated at this size; 0: never", change=LIVE),
-    Variable("REPLICATION_DEBUG", TEXT, "", "D_FULLDEBUG for more", change=LIVE),
+    Variable("HAD_USE_REPLICATION", BOOLEAN, "false", "If this is true, the state is copied from the leader to the standbys. Every head node must then also run the replication daemon, `hadelect replication`.", equal=True),
+    Variable("REPLICATION_LIST", MEMBERS, "", "This lists the replication daemons as `HOST:PORT`, one for each head node, in the order of HAD_LIST. If you change an entry, only the head node of that entry needs a restart. It tells the other head nodes its new address.", change=LIVE, equal=True),
+    Variable("REPLICATION_ARGS", ARGUMENTS, "", "`-p PORT` gives the port of this head node's replication daemon. The daemon uses this port and the addresses of its machine to find its own entry in REPLICATION_LIST."),
+    Variable("STATE_FILE", Kind.PATHS, "$(SPOOL)/Accountantnew.log", "This lists the files and directories of the scheduler's state, separated by commas or spaces. They are copied together, as one version. Every head node must list the same number of paths, in the same order. Without replication, it names the state on the shared disk. In mode `lock` after `hadelect disable`, a head node that finds neither these paths nor the lock does not start the scheduler."),
+    Variable("REPLICATION_INTERVAL", SECONDS, "300", "The replication daemon checks all files of the state at least this often, even if the kernel has reported no change.", 1, DAY, change=LIVE, equal=True),
+    Variable("REPLICATION_SETTLE", SECONDS, "0.05", "After a change of the state, the replication daemon waits until the files have been unchanged for this long, and then records a version. If the changes go on, it waits at most five times this long, and at most 1 s. With HAD_SCHEDULER, it does not wait after a new line in a file to which the scheduler only appends, such as HTCondor's job_queue.log.", 0, 60, change=LIVE),
+    Variable("REPLICATION_MAX_LAG", SECONDS, "300", "If a new leader cannot get the newest version of the state, it may start the scheduler on an older copy. It does so only if at most this many seconds of changes are lost. To accept a larger loss, run `hadelect state accept --accept-loss`.", 0, 7 * DAY, change=LIVE, equal=True),
+    Variable("REPLICATION_FLUSH_TIMEOUT", SECONDS, "30", "A planned move waits at most this long for the last version to reach the next leader. A head node that has just started also waits at most this long for the previous leader, which may have newer changes.", 1, DAY, change=LIVE),
+    Variable("REPLICATION_KEEP", COUNT, "10", "Each head node stores this many versions for `hadelect state restore`. It stores the newest version, and older versions at growing intervals. The oldest one can be more than a day old.", 0, 1000, change=LIVE),
+    Variable("MAX_TRANSFER_LIFETIME", SECONDS, "300", "One transfer of a version may take at most this long. The next attempt continues with the data that has already arrived.", 1, DAY, change=LIVE),
+    Variable("REPLICATION_RATE_LIMIT", SIZE, "0", "The replication daemon sends at most this many bytes per second, and receives at most as many. 0 means no limit.", change=LIVE),
+    Variable("REPLICATION_COMPRESSION", WORD, "none", "This selects how the replication daemon compresses the data that it sends.", words=("none", "zstd"), change=LIVE),
+    Variable("REPLICATION_KEY_FILE", PATH, "", "This file contains a secret with which the replication daemons authenticate each version. It must have at least 16 bytes and the permissions 0600, and must be the same on all head nodes. Without this file, the key is derived from HAD_POOL. That key detects damaged data, but not forged data."),
+    Variable("REPLICATION_SNAPSHOT_COMMAND", ARGUMENTS, "", "The leader runs this command before it records each version, for example to make the scheduler write its state to disk. If the command does not exit with 0, that version is postponed.", change=LIVE),
+    Variable("REPLICATION_HTTP_ADDRESS", Kind.HTTP, "off", "The replication daemon serves the paths /metrics and /health at this address. `off` turns HTTP off. With port 0, the daemon chooses a free port."),
+    Variable("REPLICATION_LOG", PATH, "", "The replication daemon writes its log to this file. By default, the log goes to standard error.", change=LIVE),
+    Variable("MAX_REPLICATION_LOG", SIZE, "10 MB", "REPLICATION_LOG is rotated when it reaches this size. With 0, it is never rotated.", change=LIVE),
+    Variable("REPLICATION_DEBUG", TEXT, "", "Set this to D_FULLDEBUG to get more details in the log of the replication daemon.", change=LIVE),
 )
 # fmt: on
 
@@ -190,7 +196,7 @@ PRESETS: dict[str, dict[str, str]] = {
     "fastest": {"HAD_HEARTBEAT_INTERVAL": "0.05", "HAD_LEASE_DURATION": "0.28"},
 }
 
-# HTCondor's names that have no effect here and do no harm.
+# These variables of HTCondor have no effect in hadelect, and are not reported as unknown.
 WITHOUT_EFFECT = frozenset({
     "HAD_FIPS_MODE", "HAD_STAND_ALONE_DEBUG", "HAD_SOCKET_NAME", "HAD_ENVIRONMENT", "HAD_LOCK",
     "HAD_USE_SHARED_PORT", "REPLICATION_SOCKET_NAME", "REPLICATION_USE_SHARED_PORT",
@@ -201,9 +207,10 @@ WITHOUT_EFFECT = frozenset({
 def builtins(
     host_name: str, addresses: Iterable[str] = (), pool: str | None = None
 ) -> dict[str, str]:
-    """The values of $(NAME) that nobody has defined. Keys are in lower case.
+    """Return the default value of every variable and predefined name, with the names in lower case.
 
-    `pool` is the name of another pool of this machine, if the values are for that one.
+    Some defaults depend on the pool's name. Pass `pool` to get the defaults for another pool of
+    this machine than the one that this process has chosen.
     """
     defaults = {row.name: row.default for row in VARIABLES if "<X>" not in row.name}
     defaults |= places.defaults_of(pool_name.chosen() if pool is None else pool)
@@ -214,19 +221,17 @@ def builtins(
 
 # --- What HTCondor defines by itself: its version, names, values and templates ---
 #
-# Source: param_info.in and condor_config.cpp of HTCondor 25.14. A test compares this with HTCondor's
-# own parser (tests/config/test_htcondor.py).
+# The sources are param_info.in and condor_config.cpp of HTCondor 25.14.
+# tests/config/test_htcondor.py compares these values with HTCondor's own parser.
 
-HTCONDOR_VERSION = (
-    25,
-    14,
-    1,
-)  # `if version` compares with it: nobody has to ask the installed HTCondor.
+# `if version` compares with this version, so hadelect need not ask the installed HTCondor.
+HTCONDOR_VERSION = (25, 14, 1)
 
-# Debian's package has the first, the RPM package the second.
+# Debian's package of HTCondor uses the first directory, and the RPM package uses the second.
 SPOOLS = ("/var/spool/condor", "/var/lib/condor/spool")
 
-# Without a main file of HTCondor: the paths of its packages, so that an HA section works alone.
+# These defaults apply if HTCondor's main file is not included. They are the paths of HTCondor's
+# packages, so that the high-availability lines of an HTCondor configuration work on their own.
 PREDEFINED: dict[str, str] = {
     "RELEASE_DIR": "/usr",
     "BIN": "$(RELEASE_DIR)/bin",
@@ -255,7 +260,8 @@ PREDEFINED: dict[str, str] = {
     "UNAME_OPSYS": "Linux",
 }
 
-# A file that defines one of these moves all that lies below it, as HTCondor's own defaults do.
+# If a file defines LOCAL_DIR or RELEASE_DIR, the defaults of the directories below it change, too,
+# as they do in HTCondor.
 MOVED_BY: dict[str, dict[str, str]] = {
     "local_dir": {
         "etc": "$(LOCAL_DIR)",
@@ -268,7 +274,8 @@ MOVED_BY: dict[str, dict[str, str]] = {
     "release_dir": {"lib": "$(RELEASE_DIR)/lib", "libexec": "$(RELEASE_DIR)/libexec"},
 }
 
-# `use CATEGORY : TEMPLATE`. All other templates of these categories set nothing that HAD reads.
+# These are the categories and templates of `use CATEGORY : TEMPLATE`. All other templates of these
+# categories set nothing that HAD reads.
 CATEGORIES = frozenset({"role", "security", "feature", "policy"})
 _CENTRAL_MANAGER = {"DAEMON_LIST": "$(DAEMON_LIST) COLLECTOR NEGOTIATOR"}
 TEMPLATES: dict[tuple[str, str], dict[str, str]] = {
@@ -288,7 +295,8 @@ TEMPLATES: dict[tuple[str, str], dict[str, str]] = {
     },
 }
 
-# Files of LOCAL_CONFIG_DIR that are not read: LOCAL_CONFIG_DIR_EXCLUDE_REGEXP.
+# This is the default of LOCAL_CONFIG_DIR_EXCLUDE_REGEXP. Files in LOCAL_CONFIG_DIR that match it
+# are not read.
 EXCLUDED = (
     r"^((\..*)|(.*\.pl)|(.*\.py)|(.*\.sh)|(.*~)|(#.*)|(.*\.rpmsave)|(.*\.rpmnew)"
     r"|(.*\.dpkg-old)|(.*\.dpkg-dist)|(.*\.cfsaved))$"
@@ -296,7 +304,9 @@ EXCLUDED = (
 
 
 def of_this_host(name: str, addresses: Iterable[str]) -> dict[str, str]:
-    """The predefined names whose value depends on the machine."""
+    """Return HTCondor's predefined variables that depend on the machine, such as HOSTNAME and
+    IP_ADDRESS.
+    """
     parsed = [ipaddress.ip_address(address) for address in addresses]
     v4 = _most_public([address for address in parsed if address.version == 4])
     v6 = _most_public([address for address in parsed if address.version == 6])
@@ -314,7 +324,12 @@ def of_this_host(name: str, addresses: Iterable[str]) -> dict[str, str]:
 
 
 def _most_public(addresses: list[ipaddress.IPv4Address | ipaddress.IPv6Address]) -> str:
-    """HTCondor's choice. "" = there is none, or several that are as good: that would be a guess."""
+    """Return the address that HTCondor would choose for this host: a public one before a private,
+    link-local or loopback one.
+
+    Return "" if there is no address, or if several are equally good, because hadelect does not
+    guess.
+    """
 
     def rank(address: ipaddress.IPv4Address | ipaddress.IPv6Address) -> int:
         if address.is_loopback:
@@ -327,7 +342,9 @@ def _most_public(addresses: list[ipaddress.IPv4Address | ipaddress.IPv6Address])
 
 
 def home_of_condor() -> str:
-    """$(TILDE): the home directory of the user condor; "" = there is no such user."""
+    """Return the home directory of the user condor, which is the value of $(TILDE). Return "" if
+    there is no such user.
+    """
     with contextlib.suppress(KeyError):
         return pwd.getpwnam("condor").pw_dir
     return ""
