@@ -301,7 +301,7 @@ class CommandMonitor:
         This must be called in the forked monitor process. Any exception makes that process exit.
         """
         try:
-            name_process("hadelect-errand")
+            name_process("hadelect-action")
             os.setsid()
             child_process.close_other_fds(self._channel.fileno())
             for number in child_process.SIGNALS_TO_IGNORE:

@@ -10,7 +10,7 @@ no cut, a kind network) to exactly one leader with a running scheduler whom all 
   + probe      three datagrams, 50 ms apart
   + turns      the k-th survivor waits k x 150 ms
   + rounds     an objection or a silent voter costs a round of 500 ms, an even split another one
-  + errands    three hooks that hang, the wait after a fence command that failed
+  + actions    three hooks that hang, the wait after a fence command that failed
   + dead tree  the old scheduler dies with its deadline, at the latest a lease after the last ack
 
 Mute, promise, patience and the old tree's lease run at the same time but for patience, which may

@@ -32,7 +32,7 @@ def configured(rules: Rules, name: str, value: str) -> Rules:
             return replace(rules, heartbeat_ms=Millis(millis(value)))
         case "margin":
             return replace(rules, margin_ms=Millis(millis(value)))
-        case "errands":
+        case "actions":
             actions = tuple(ActionKind(word) for word in value.split(",") if word)
             return replace(rules, actions=actions)
         case "primary":

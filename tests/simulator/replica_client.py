@@ -4,7 +4,7 @@
    and what was not answered is asked again.
 2. A daemon that says nothing for SILENT_MS (it says something every second) does not answer.
    After OVERDUE_MS already its copy is not ready.
-3. Every errand ends: done, failed, or unknown because the daemon is silent.
+3. Every action ends: done, failed, or unknown because the daemon is silent.
 4. A leader that leaves starts a stand-in if no daemon runs (runtime/stand_in.py). The stand-in ends
    with HAD or soon after the leadership, and the real daemon starts only then.
 """
@@ -246,7 +246,7 @@ class ReplicaClient:
 
     def _end(self, had: "Daemon", number: int, outcome: Outcome, because: str) -> None:
         if self._asked.pop(number, None) is not None:
-            self._world.counters[f"errands of the state: {outcome.value}"] += 1
+            self._world.counters[f"actions of the state: {outcome.value}"] += 1
             had.feed(ActionFinished(number, outcome, because))
 
     # -- the daemon's side -----------------------------------------------------------------------

@@ -85,7 +85,7 @@ class Script:
 
     def pool(self, words: list[str]) -> None:
         """`pool SIZE [none|majority|lock] [primary] [replicates|copies] [witness] [off] [lease=T]
-        [errands=NAME,…]`.
+        [actions=NAME,…]`.
 
         The first boots last. `replicates`: the replication daemons say what `replica` tells them.
         `copies`: they run the real policy, and the scheduler writes every five seconds.
@@ -97,7 +97,7 @@ class Script:
             "replicates": "replicates" in words,
         }
         given = dict(word.split("=") for word in words if "=" in word)
-        named = given.pop("errands", "")
+        named = given.pop("actions", "")
         timing["actions"] = tuple(ActionKind(name) for name in named.split(",") if name)
         timing |= {f"{name}_ms": millis(value) for name, value in given.items()}
         copies = "copies" in words
@@ -174,7 +174,7 @@ class Script:
             self.world.say(machine.name, f"is configured with {word}")
 
     def reload(self, words: list[str]) -> None:
-        """`reload MEMBER lease=T|heartbeat=T|margin=T|primary=yes|errands=NAME,… …`: live."""
+        """`reload MEMBER lease=T|heartbeat=T|margin=T|primary=yes|actions=NAME,… …`: live."""
         machine = self.machine(words[0])
         rules = machine.rules
         for word in words[1:]:
@@ -216,7 +216,7 @@ class Script:
             self.machine(name).controllee_hangs()
 
     def action(self, words: list[str]) -> None:
-        """`errand MEMBER NAME fails|hangs|unknown|works`: what becomes of that command there."""
+        """`action MEMBER NAME fails|hangs|unknown|works`: what becomes of that command there."""
         self.machine(words[0]).habits[ActionKind(words[1])] = words[2]
 
     def replica(self, words: list[str]) -> None:

@@ -56,7 +56,7 @@ def config_of(given: dict[str, Any]) -> Config:
         controllee=ControlleeSpec(name="NEGOTIATOR", **spec),
         actions=tuple(
             (key, ActionSpec(key, tuple(argv), limit))
-            for key, (argv, limit) in given.get("errands", {}).items()
+            for key, (argv, limit) in given.get("actions", {}).items()
         ),
         fence_tree=given.get("fence", "auto"),
         allow_unfenced=given.get("allow_unfenced", False),
@@ -126,7 +126,7 @@ class StandIn:
                 self.client.end(EndRun(term, "the test says so"))
             case "run":
                 action, cause = (
-                    ActionKind(order["errand"]),
+                    ActionKind(order["action"]),
                     Cause(order.get("cause", "cold_start")),
                 )
                 names = (Name(name) for name in order.get("change", ()))
