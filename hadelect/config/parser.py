@@ -106,14 +106,14 @@ class Macros:
             self.builtin[key] = schema.home_of_condor()
         return self.builtin.get(key, "")
 
-    def find(self, name: str) -> Definition | None:
+    def find(self, name: str, *, even_if_empty: bool = False) -> Definition | None:
         """Return the definition of HAD.NAME, or else that of NAME, or else None.
 
-        A definition with an empty value is ignored, as in HTCondor.
+        A definition with an empty value is ignored, as in HTCondor, unless `even_if_empty` is set.
         """
         for key in (_SUBSYSTEM + name.lower(), name.lower()):
             found = self._own.get(key)
-            if found is not None and found.text:
+            if found is not None and (found.text or even_if_empty):
                 return found
         return None
 

@@ -62,6 +62,9 @@ class Variable:
     change: Change = Change.RESTART
     # If `equal` is True, the value should be the same on all members, and is part of the digest.
     equal: bool = False
+    # As in HTCondor, `NAME =` gives a variable its default. If `may_be_empty` is True, that line
+    # gives it no value instead.
+    may_be_empty: bool = False
 
     @property
     def private(self) -> bool:
@@ -158,7 +161,7 @@ VARIABLES: tuple[Variable, ...] = (
     Variable("HAD_DEBUG", TEXT, "", "Set this to D_FULLDEBUG to get more details in the log of HAD.", change=LIVE),
     Variable("HAD_LOG_FORMAT", WORD, "text", "This selects whether each line in the logs of both daemons is plain text or a JSON object.", words=("text", "json"), change=LIVE),
     Variable("HAD_UPDATE_INTERVAL", SECONDS, "300", "At this interval, HAD writes a status line to its log and sends its ClassAd to HTCondor's collectors, even if nothing has changed.", 1, 7 * DAY, change=LIVE),
-    Variable("HAD_ADVERTISE", PATH, "$(SBIN)/condor_advertise", "HAD runs this program so that the member appears in HTCondor's `condor_status -subsystem had`. If the program does not exist, nothing is sent. To turn this off, name a path that does not exist.", change=LIVE),
+    Variable("HAD_ADVERTISE", PATH, "$(SBIN)/condor_advertise", "HAD runs this program so that the member appears in HTCondor's `condor_status -subsystem had`. If the program does not exist, nothing is sent. To turn this off, write `HAD_ADVERTISE =` without a value.", change=LIVE, may_be_empty=True),
     Variable("MAX_HAD_HISTORY", SIZE, "4 MB", "The history file in HAD_STATE_DIR is rotated when it reaches this size, and one old file is kept. The default is enough for about 20,000 entries or more. With 0, the history is never rotated."),
     Variable("HAD_FLIGHT_RECORDER", BOOLEAN, "true", "If this is true, HAD records every input and every decision of the election in `$(HAD_STATE_DIR)/flight`. `hadelect replay` reads this recording."),
     Variable("MAX_HAD_FLIGHT_RECORDER", SIZE, "16 MB", "The recording of HAD_FLIGHT_RECORDER may use this much disk space. The oldest part is deleted first. The default is enough for about one day of a quiet pool."),

@@ -667,7 +667,8 @@ class Settings:
         return f"{name}_CHECK" if name in HTCONDOR_DAEMONS else f"{name}_"
 
     def _raw(self, name: str) -> tuple[str, Place]:
-        found = self.macros.find(name)
+        row = self._rows.get(name)
+        found = self.macros.find(name, even_if_empty=row is not None and row.may_be_empty)
         if found is not None:
             return found.text, found.place
         if name in self._preset:

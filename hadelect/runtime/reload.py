@@ -168,6 +168,7 @@ def reloaded(old: Config, new: Config) -> Config:
         max_history=old.max_history,
         max_flight=old.max_flight,
         lock_file=old.lock_file,
+        state_files=old.state_files,
         service_address=old.service_address,
         replication=_replication(old, new),
         tls=new.tls if old.tls and new.tls else old.tls,

@@ -147,3 +147,9 @@ def test_another_probe_is_told_from_the_same_with_other_limits(loaded: Load) -> 
     assert rules_of(loaded(same, "NEGOTIATOR_CHECK_FAILURES=9")).check_digest == digest
     assert rules_of(loaded(other)).check_digest != digest
     assert "-a" not in digest
+
+
+def test_another_state_file_needs_a_restart(loaded: Load) -> None:
+    """This holds for a state on a shared disk, too."""
+    old, new = loaded("STATE_FILE=/shared/old"), loaded("STATE_FILE=/shared/new")
+    assert reloaded(old, new).state_files == (Path("/shared/old"),)

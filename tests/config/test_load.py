@@ -362,3 +362,11 @@ def test_the_monitor_knows_what_a_failover_may_take() -> None:
     assert load_monitor(None, sets).bound == 1.52
     assert load_monitor(None, [*sets, "HAD_PRE_START=/bin/true"]).bound == 11.52
     assert load_monitor(None, [*sets, "NEGOTIATOR_UNIT=negotiator.service"]).bound == 31.52
+
+
+def test_an_empty_advertise_turns_advertising_off(loaded: Load) -> None:
+    """`hadelect demo` relies on it. Every other empty variable has its default, as in HTCondor."""
+    config = loaded("HAD_ADVERTISE=", "HAD_LEASE_DURATION=")
+    assert (config.advertise, config.lease) == (None, 3)
+    assert loaded().advertise.name == "condor_advertise"
+    assert loaded("HAD_ADVERTISE=", "HAD_ADVERTISE=/bin/true").advertise == Path("/bin/true")
