@@ -8,7 +8,7 @@
 import asyncio
 import threading
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise
 from math import inf
 from typing import Any
@@ -17,9 +17,10 @@ import grpc.aio
 
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.queries import reaches
+from hadelect.core.state import LONG_AGO, State
 from hadelect.core.texts.log_events import Kind
 from hadelect.core.texts.sentences import without_operator
-from hadelect.core.vocabulary import Name, Role
+from hadelect.core.vocabulary import Millis, Name, Role, Rules
 from hadelect.pb.control_pb2 import HistoryRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.runtime.admin.control import CommandDeps
@@ -36,7 +37,11 @@ MOST_LINES = 1000  # Of one member.
 LONGEST_TEXT = 300
 
 # What a leader writes at every move. The list of leaders shows the move.
-ROUTINE = {Kind.RESIGNS, Kind.RESIGNS_TO, Kind.RUNS, Kind.RUNS_EXTERNALLY, Kind.RELOADED_UNCHANGED}
+ROUTINE = {
+    *(Kind.RESIGNS, Kind.RESIGNS_TO, Kind.STATE_HANDED_OVER),
+    *(Kind.START_WAITS, Kind.STATE_READY, Kind.RUNS, Kind.RUNS_EXTERNALLY, Kind.SERVES),
+    Kind.RELOADED_UNCHANGED,
+}
 
 Entry = Mapping[str, Any]
 
@@ -51,14 +56,45 @@ class ReadHistory:
     trouble: str = ""  # Why it cannot be read now.
 
 
+@frozen_struct
+class SilentPeer:
+    """A SilentPeer is a member that this member does not reach."""
+
+    member: str
+    # `since` is the time of its last message, in seconds since 1970. If this member has received no
+    # message from that peer, `since` is the start of this member.
+    since: float
+    was_leading: bool  # In its last message, the peer said that it leads.
+
+
+def silent_peers(rules: Rules, state: State, now: Millis, wall_clock: float) -> list[SilentPeer]:
+    """Return the peers that this member does not reach. `wall_clock` is `now` since 1970."""
+    found = []
+    for peer in state.peers:
+        if not reaches(rules, peer, now):
+            last = state.started_at if peer.heard_at == LONG_AGO else peer.heard_at
+            was_leading = peer.peer_state is not None and peer.peer_state.role is Role.LEADER
+            found.append(SilentPeer(peer.name, wall_clock - (now - last) / 1000, was_leading))
+    return found
+
+
 def timeline_dict(
-    known: Mapping[Name, ReadHistory], leader: str | None, now: float
+    known: Mapping[Name, ReadHistory],
+    leader: str | None,
+    now: float,
+    silent: Sequence[SilentPeer] = (),
 ) -> dict[str, Any]:
     """For scripts and the page; an unknown value is null. `leader` leads now."""
     entries = sorted(_of_the_day(known, now), key=lambda one: one[0])
     found = (milestone_of(entry, source) for _, entry, source in entries)
     answered = frozenset(name for name, one in known.items() if not one.trouble)
-    spans = leaderships(in_order(filter(None, found)), Answers(now, answered, {}))
+    # Only a candidate writes that it has lost its leader. A witness or a drained head node does
+    # not, so a dead leader's time ends with its last message.
+    last_seen = {peer.member: peer.since for peer in silent if peer.member != leader}
+    spans = leaderships(in_order(filter(None, found)), Answers(now, answered, {}, last_seen))
+    if not (spans or leader):  # The last leader may have been elected before this day.
+        led = (peer for peer in silent if peer.was_leading and peer.since > now - DAY)
+        spans = [Span(peer.member, 0, -inf, peer.since, exact=False) for peer in led]
     if leader and not any(span.member == leader and span.end >= now for span in spans):
         since = max((span.end for span in spans if span.end < now), default=-inf)
         spans.append(Span(leader, 0, since, now))  # Nothing is known of its beginning.
@@ -156,7 +192,9 @@ class PoolHistory:
         with self._turn:
             if self._made_of is not known or self._leader != leader:
                 self._made_of, self._leader = known, leader
-                self._made = timeline_dict(known, leader, time.time())
+                now = time.time()
+                silent = silent_peers(driver.rules, state, driver.now, now)
+                self._made = timeline_dict(known, leader, now, silent)
             return self._made
 
     async def _refresh(self) -> None:

@@ -14,7 +14,13 @@ from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import Role
 from hadelect.pb.control_pb2 import HandoverRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
-from hadelect.runtime.admin.timeline import LONGEST_TEXT, MOST, ReadHistory, timeline_dict
+from hadelect.runtime.admin.timeline import (
+    LONGEST_TEXT,
+    MOST,
+    ReadHistory,
+    silent_peers,
+    timeline_dict,
+)
 from hadelect.runtime.clock import stamp, stamp_at
 from hadelect.runtime.telemetry.history import entry_for
 from tests.certificates import certify
@@ -66,13 +72,15 @@ def leads_now(world: World) -> str | None:
     return running[-1] if running else None
 
 
-def told(histories: Histories, leader: str | None, now: float, off=()) -> list[tuple[Any, ...]]:
+def told(
+    histories: Histories, leader: str | None, now: float, off=(), silent=()
+) -> list[tuple[Any, ...]]:
     """(member, since, until) in seconds since the beginning of the story; `?`: not exactly."""
     known = {
         name: ReadHistory(tuple(texts), trouble="off" * (name in off))
         for name, texts in histories.items()
     }
-    found = timeline_dict(known, leader, BEGIN + now)["leaders"]
+    found = timeline_dict(known, leader, BEGIN + now, silent)["leaders"]
 
     def seconds(text: str | None) -> float | None:
         return text and round(datetime.fromisoformat(text).timestamp() - BEGIN, 1)
@@ -121,6 +129,31 @@ def test_who_led_by_the_others_word(lived: Any) -> None:
     ]
     nobody = told({"cm2": histories["cm2"][:-2]}, None, 9.0)
     assert nobody == [("cm1", 1.1, 4.6, "")]
+
+
+def test_a_dead_leader_that_nobody_replaces() -> None:
+    """Both head nodes lose power. The witness writes nothing, but knows their last messages."""
+    script = Script()
+    for command in ("pool 2 majority witness", "run 5s", "power-off cm1", "power-off cm2"):
+        script.obey(command)
+    script.obey("run 60s")
+    witness = script.world.machines[script.world.names[-1]].daemon
+    silent = silent_peers(witness.rules, witness.state, witness.now(), BEGIN + 65)
+    follows = Emit(Role.PASSIVE, 64, logged(Kind.FOLLOWS, leader="cm1", term=64))
+    for lines, since in (([entry(1.1, "cm3", follows)], 1.1), ([], None)):  # Or it led for days.
+        ((member, begin, end, doubt),) = told({"cm3": lines}, None, 65.0, silent=silent)
+        assert (member, begin, doubt) == ("cm1", since, "?")
+        assert 4.5 <= end <= 5
+
+
+@pytest.mark.parametrize("story", ["state_handover", "state_fetched_first"])
+def test_the_steps_of_a_move_are_no_changes_of_their_own(lived: Any, story: str) -> None:
+    """The list of leaders shows each move once."""
+    histories, world = lived(story)
+    known = {name: ReadHistory(tuple(lines)) for name, lines in histories.items()}
+    found = timeline_dict(known, leads_now(world), BEGIN + world.now / 1000)
+    assert len(found["leaders"]) > 1
+    assert found["changes"] == []
 
 
 def test_a_quiet_day() -> None:

@@ -3,6 +3,7 @@
 HADELECT_PICTURES=DIRECTORY keeps a picture of every page.
 """
 
+import json
 import os
 import shutil
 from collections.abc import Callable, Iterator
@@ -12,9 +13,19 @@ from typing import Any
 
 import pytest
 
+from hadelect.core.effects import Emit
 from hadelect.core.frozen import replace
+from hadelect.core.replication.versions import Replica
+from hadelect.core.texts.log_events import Kind, logged
+from hadelect.core.vocabulary import Hold, Role
+from hadelect.pb.control_pb2 import StatusReply, TaggedWarning
+from hadelect.runtime.admin.health import add_warnings
 from hadelect.runtime.admin.http import HttpServer, HttpView, WebView
+from hadelect.runtime.admin.status import status_dict, status_of
+from hadelect.runtime.admin.timeline import ReadHistory, timeline_dict
 from hadelect.runtime.clock import stamp
+from hadelect.runtime.telemetry.history import entry_for
+from tests.runtime.admin import test_status as member
 from tests.seeds import few_first
 
 CHROMIUM = next(filter(None, map(shutil.which, ("chromium", "google-chrome"))), None)
@@ -256,7 +267,7 @@ def test_a_warning_about_a_copy(look: Open, serve: Serve) -> None:
     warned = row(A)
     warned["replica"] = {"version": "7.4", "lag_seconds": 366 * 86_400, "warnings": ["mend it"]}
     page = look(serve(status(warned, leader(B), row(C), faults=[f"{A}: mend it"])))
-    has(page, "#warnings", "mend it", "cm1")
+    has(page, "#todo", "cm1: mend it")
     has(page, "#members", "7.4, lag unknown")
     assert page.locator("html").get_attribute("data-state") == "warn"
 
@@ -265,6 +276,92 @@ def test_a_degraded_pool_is_amber(look: Open, serve: Serve) -> None:
     faults = [f"{A} is drained"]
     page = look(serve(status(row(A, drained=True), leader(B), row(C), faults=faults)))
     has(page, "header", "cm2 leads, but the pool is degraded", "cm1 is drained")
+    assert page.locator("html").get_attribute("data-state") == "warn"
+
+
+def shown(page: Any) -> str:
+    """Return all text of the page, once the members and the last day are drawn."""
+    page.locator("#changes").wait_for()
+    text = page.locator("body").inner_text()
+    assert "`" not in text
+    return text
+
+
+def at(page: Any, time: str) -> str:
+    """Return this time as the page writes it."""
+    return page.evaluate("(time) => clock(time)", time)
+
+
+def real_status(state: Any, **rules: Any) -> StatusReply:
+    """Return what cm2 says: cm1 leads, and the witness cm3 was never heard."""
+    facts = replace(member.FACTS, rules=replace(member.RULES, **rules))
+    reply = status_of(facts, {}, state, member.NOW)
+    kind, text = TaggedWarning.KIND_UNREACHABLE, f"{member.C} is not connected: no route"
+    add_warnings(reply, [TaggedWarning(kind=kind, text=text, member=member.C, because="no route")])
+    return reply
+
+
+def test_each_fault_is_shown_once(look: Open, serve: Serve) -> None:
+    """The status has most faults twice: as a fault, and in a warning or in a member's row."""
+    alarm = "saved copy 7.4 may hold lost changes; `hadelect state forget 7.4` deletes it"
+    own = Replica(problem="the disk is full", warnings=(alarm,), unreachable=((member.A, "cut"),))
+    state = member.replicating(own, Replica(problem="the daemon hangs"))
+    page = look(serve(status_dict(real_status(state)), past()))
+    has(page, "h1", "degraded")
+    text = shown(page)
+    for words in ("no route", "saved copy 7.4", "disk is full", "daemon hangs", "goes nowhere"):
+        assert text.count(words) == 1, words
+    assert (text.count("cannot talk"), text.count("no state goes")) == (1, 0)
+    assert "hadelect state forget 7.4" in page.locator("#todo code").all_inner_texts()
+    has(page, "#warnings", member.FACTS.warnings[0])
+
+
+def test_a_pause_is_shown_once_and_hides_no_other_fault(look: Open, serve: Serve) -> None:
+    hold = Hold(member.A, is_pause=True, because="new switches (ann)", since=1_790_000_000, until=0)
+    page = look(serve(status_dict(real_status(member.follower(), hold=hold)), past()))
+    has(page, "#todo", "hadelect resume", "cm3 is unreachable")
+    assert shown(page).count("new switches") == 1
+
+
+def test_since_when_the_pool_is_degraded(look: Open, serve: Serve) -> None:
+    """Each fault has its own time, or the page says that it does not know the beginning."""
+    away = row(A, role="UNREACHABLE", reachable=False, last_heard_seconds=754.0)
+    faults = [f"{A} is unreachable", f"{C} is drained", f"{B}: an alarm of 3 s"]
+    says, drained_at = status(away, leader(B), row(C, drained=True), faults=faults), ago(hours=2)
+    order = entry_for(Emit(Role.PASSIVE, 7, logged(Kind.DRAINED, because="a disk")), drained_at, C)
+    history = ReadHistory((json.dumps({**order, "operator": "ann"}),))
+    changes = timeline_dict({C: history}, None, datetime.now(UTC).timestamp())["changes"]
+    page = look(serve(says, past(period(B, ago(hours=5)), changes=changes)))
+    has(page, "#todo li:nth-child(1)", "since ", "(13 min)")
+    has(page, "#todo li:nth-child(2)", f"since {at(page, drained_at)} (2 h")
+    has(page, "#todo li:nth-child(3)", "beginning not known")
+    assert "since" not in page.locator("#more").inner_text(), "that is the leader's time"
+    faults[2:] = [f"{B}: an alarm of 4 s", f"{B}: a new fault"]
+    has(page, "#todo li:nth-child(4)", "a new fault", "since ")
+    has(page, "#todo li:nth-child(3)", "4 s", "beginning not known")
+
+
+def test_since_when_nobody_leads(look: Open, serve: Serve) -> None:
+    """The drain is named once, although the status and the explanation both have it."""
+    gone = {"reachable": False, "role": "UNREACHABLE", "hears": [], "last_heard_seconds": 754.0}
+    nobody = {"kind": "KIND_NOBODY_FIT", "text": "no leader: nobody is fit", "member": ""}
+    rows = (row(A, **gone), row(B, **gone), row(C, drained=True, hears=[]))
+    says, end = status(*rows, warnings=[nobody["text"]], tagged=[nobody]), ago(seconds=754)
+    line = {"topic": "drained", "text": "drained until `hadelect undrain`", "holds_back": True}
+    told = past({**period(B, ago(hours=3), end), "until_is_exact": False})
+    web = WebView(explain=lambda: {"member": C, "lines": [line]}, timeline=lambda: told)
+    page = look(serve(says, web=web))
+    has(page, "#more", f"since {at(page, end)} or earlier (at least 13 min)")
+    assert shown(page).count("undrain") == 1
+    assert page.locator("#warnings").is_hidden()
+    has(look(serve(says, past())), "#more", "beginning not known")
+
+
+def test_a_leader_that_only_others_reach(look: Open, serve: Serve) -> None:
+    """This member knows nothing of the scheduler, so it does not say that none runs."""
+    away = row(B, role="UNREACHABLE", reachable=False)
+    page = look(serve(status(row(A), away, row(C), leader=B, faults=[f"{B} is unreachable"])))
+    has(page, "h1", "cm2 leads, say the other members")
     assert page.locator("html").get_attribute("data-state") == "warn"
 
 
@@ -281,7 +378,7 @@ def test_the_timeline_of_a_young_pool(look: Open, serve: Serve) -> None:
 def test_trouble(look: Open, serve: Serve) -> None:
     """A leader whose scheduler does not run, and two leaders, are not shown as well."""
     page = look(serve(status(row(A), leader(B, state="stop_failed"), row(C))))
-    has(page, "header", "cm2 leads since", "NEGOTIATOR does not run", "It cannot be killed")
+    has(page, "header", "cm2 leads", "NEGOTIATOR does not run", "It cannot be killed")
     assert page.locator("html").get_attribute("data-state") == "bad"
     page = look(serve(status(leader(A), leader(B), row(C))))
     has(page, "h1", "cm1 and cm2 lead at the same time")
@@ -316,7 +413,7 @@ def test_a_member_that_answers_no_more(look: Open, serve: Serve) -> None:
 def test_text_stays_text(look: Open, serve: Serve) -> None:
     """What users, members and programs wrote is shown as it is."""
     name, evil = "<script>alert(1)</script>", "<img src=x onerror=alert(1)>"
-    rows = (row(name, unfit_because=evil, fit=False), leader(B, hears=[name]))
+    rows = (row(name, unfit_because=f"{evil} `{evil}`", fit=False), leader(B, hears=[name]))
     told = past(
         period(name, ago(hours=2), ago(hours=1), cause=evil, because=evil, operator=evil),
         period(B, ago(hours=1)),
@@ -329,6 +426,7 @@ def test_text_stays_text(look: Open, serve: Serve) -> None:
         has(page, where, evil)
     for where in ("#members", "#changes", "#source"):
         has(page, where, name)
+    has(page, "#members code", evil)
     assert page.locator("script").count() == 1
     assert page.locator("img").count() == 0
 
