@@ -119,11 +119,11 @@ def test_too_few_are_there(pool: Pool, hadelect: Terminal) -> None:
     first, _, problems = hadelect("status").out.split("\n\n")
     then, *others = problems.splitlines()
     assert first.endswith("NO LEADER: 1 of 3 members are reachable, and 2 must be")
-    assert then.startswith("also: start the members that are off")
+    assert then.startswith("what to do: start the members that are off")
     assert f"`hadelect member force --lost {two} --lost {three} --reason …`" in then
     assert [line.split(" is unreachable")[0] for line in others] == [
-        f"also: {two}",
-        f"also: {three}",
+        f"problem: {two}",
+        f"problem: {three}",
     ]
 
 

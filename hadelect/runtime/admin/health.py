@@ -32,11 +32,14 @@ class Health:
     code: Verdict
     line: str  # Leader and term, or what is wrong with them.
     faults: tuple[str, ...]  # Why it is degraded; empty when all is well.
+    ways_out: tuple[str, ...] = ()  # These entries of `faults` say what brings a leader back.
 
     def fault_lines(self) -> list[str]:
-        """To stand below `line`."""
-        what = "degraded" if self.code is Verdict.DEGRADED else "also"
-        return [f"{what}: {fault}" for fault in self.faults]
+        """Return one line for each fault, with a label before it, to print below `line`."""
+        label = "degraded" if self.code is Verdict.DEGRADED else "problem"
+        return [
+            f"{'what to do' if fault in self.ways_out else label}: {fault}" for fault in self.faults
+        ]
 
 
 def judge_pool(view: StatusReply) -> Health:
@@ -55,7 +58,8 @@ def judge_pool(view: StatusReply) -> Health:
             line += f", and {needed} must be"
         elif reached and not any(map(_could_lead, view.members)):
             line += ", and none of them may lead"
-        return Health(Verdict.NO_LEADER, line, (*_ways_out(view), *_faults(view, None)))
+        ways_out = tuple(_ways_out(view))
+        return Health(Verdict.NO_LEADER, line, (*ways_out, *_faults(view, None)), ways_out)
     if len(found) > 1:
         named = " and ".join(f"{row.member} (term {row.term or 'unknown'})" for row in found)
         line = f"{len(found)} LEADERS: {named}"
@@ -130,7 +134,8 @@ def _ways_out(view: StatusReply) -> list[str]:
         return [f"{start}; if they are gone for good: {force_without(silent)}"]
     if _waits_for_lock(view) and not silent and not any(map(_could_lead, living)):
         on = view.paused.holder or living[0].member
-        return [f"if the file server stays away: `{HADELECT} disable --on {on} --reason …`"]
+        disable = f"{HADELECT} disable --on {on} --reason …"
+        return [f"bring the file server of the lock back; if it stays away: `{disable}`"]
     return []
 
 

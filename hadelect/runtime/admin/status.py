@@ -668,11 +668,11 @@ def replica_dict(row: MemberStatus) -> dict[str, Any] | None:
 
 
 def replica_words(copy: ReplicaStatus) -> str:
-    """For example `state 7.42, 3.1 s behind`."""
+    """For example `copy 7.42, 3.1 s behind`."""
     if not copy.version:
-        return "no state yet"
+        return "no copy yet"
     behind = f", {lag_in_words(copy.lag_seconds)}" if copy.lag_seconds >= 1 else ""
-    return f"state {copy.version}{behind}"
+    return f"copy {copy.version}{behind}"
 
 
 def replica_warnings(rules: Rules, state: State) -> Iterator[str]:

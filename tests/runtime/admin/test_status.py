@@ -228,8 +228,8 @@ def test_copies_of_the_state() -> None:
     assert told[0]["replica"]["known"] is None
     assert told[2]["replica"] is None
     lines = page(status_of(FACTS, {}, state, NOW))
-    assert "stopped, state 64.5, 100.0 s behind" in lines
-    assert "no state yet" in page(status_of(FACTS, {}, replicating(Replica(), None), NOW))
+    assert "stopped, copy 64.5, 100.0 s behind" in lines
+    assert "no copy yet" in page(status_of(FACTS, {}, replicating(Replica(), None), NOW))
 
 
 def test_copies_that_want_an_operator() -> None:
@@ -292,7 +292,7 @@ def test_probes_that_fail_within_the_start_grace() -> None:
 def test_the_text_page_gives_advice() -> None:
     """That of `hadelect status`, below all other lines."""
     lines = page(status_of(FACTS, {}, follower(), Millis(NOW + 9000))).splitlines()
-    advice = next(line for line in lines if line.startswith("also: start the members"))
+    advice = next(line for line in lines if line.startswith("what to do: start the members"))
     assert lines.index(advice) > lines.index(f"warning: {FACTS.warnings[0]}")
 
 
