@@ -71,7 +71,7 @@ def test_the_readme_shows_what_status_prints() -> None:
         one.controllee.name, one.controllee.since = "SLURMCTLD", "2026-11-25T17:01:22Z"
     for head in rows[:2]:
         head.replica.CopyFrom(ReplicaStatus(version="64.42"))
-    reply = view("cm1:51450", rows, pool="hadelect", failures_left=1)
+    reply = view("cm1:51450", rows, pool="slurm", failures_left=1)
     console = Console(width=80, no_color=True)
     with console.capture() as captured:
         console.print(pool_table(reply, judge_pool(reply)))

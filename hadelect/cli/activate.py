@@ -72,13 +72,13 @@ def shared_options(command: Command) -> Command:
             "--unit",
             metavar="NAME",
             default="",
-            help="The scheduler's own systemd unit.  [default: the usual one]",
+            help="Name the scheduler's own systemd unit.  [default: the usual one]",
         ),
         click.option(
             "--lost",
             metavar="MEMBER",
             multiple=True,
-            help="Go on without this machine, which is off; may be repeated.",
+            help="Go on without this member, which is switched off. You can repeat this option.",
         ),
     ):
         command = option(command)
@@ -86,25 +86,31 @@ def shared_options(command: Command) -> Command:
 
 
 @click.command()
-@click.option("--here", is_flag=True, help="Do not ask: the pool begins with this machine's state.")
+@click.option(
+    "--here", is_flag=True, help="Do not ask, and let the pool begin with this machine's state."
+)
 @click.option(
     "--standby",
     is_flag=True,
-    help="Only prepare this machine. A scheduler that runs here is stopped.",
+    help="Only prepare this machine. If a scheduler runs here, stop it.",
 )
 @wait_option(180.0)
 @shared_options
 def activate(here: bool, standby: bool, wait: float, form: str, **given: object) -> None:
-    """Put the scheduler under hadelect. Run it on every machine of the pool, after `init`.
+    """Let hadelect run the scheduler. Run this on every member, after `hadelect init`.
 
-    Where the scheduler does not run, this disables its own start and starts hadelect, which waits.
-    Where it runs, this is the cut-over: it stops the scheduler, makes its files the pool's state,
-    and has hadelect start it. If that fails, the old scheduler is started again. The cut-over is
-    refused until the other machines are prepared, so no order does harm. You may repeat it.
+    On a member where the scheduler does not run, the command disables the scheduler's own service
+    and starts hadelect. That member then waits for the cut-over.
 
-    It never edits the scheduler's own files, but prints the lines that you must change.
+    On the head node where the scheduler runs, the command makes the cut-over. It stops the
+    scheduler, makes the scheduler's files the state of the pool, and lets hadelect start the
+    scheduler. If this fails, the command starts the old scheduler again.
 
-    Exit code: 0 done, 1 refused or failed, with the reason.
+    The cut-over is refused until the other members are prepared, so a wrong order does no harm. You
+    can repeat the command. It never edits the scheduler's configuration, but prints the lines that
+    you must change.
+
+    The exit code is 0 if the command is done, and 1 if it was refused or has failed.
     """
     if here and standby:
         raise click.UsageError("say --here or --standby, not both")
@@ -114,13 +120,17 @@ def activate(here: bool, standby: bool, wait: float, form: str, **given: object)
 @click.command()
 @shared_options
 def deactivate(form: str, **given: object) -> None:
-    """Give the scheduler back to its own service. Run it on the leader, then on the others.
+    """Give the scheduler back to its own service. Run this on the leader first, and then on all
+    other members.
 
-    On the leader, every member first stores that it must not lead. Then hadelect stops there, and
-    the scheduler's own service starts on the same state. On the other machines, this only stops
-    hadelect. It never edits the scheduler's own files, but prints the lines that you must change.
+    On the leader, the command first makes every member store that it must not lead. Then it stops
+    hadelect, and starts the scheduler's own service on the same state. On the other members, the
+    command only stops hadelect.
 
-    Exit code: 0 done, 1 refused or failed, with the reason.
+    The command never edits the scheduler's configuration, but prints the lines that you must
+    change.
+
+    The exit code is 0 if the command is done, and 1 if it was refused or has failed.
     """
     _carry_out(ThisMachine.deactivate, form, given)
 

@@ -59,7 +59,9 @@ GRACE_SECONDS = 2.0  # The member answers at the end of --wait; let its answer a
 ORDER_SECONDS = 60.0  # A leader hands over first, and its scheduler may take its time to stop.
 RELOAD_SECONDS = 20.0  # The member waits 10 s at most for its files, then 8 s for a new lease.
 
-dry_run_option = click.option("--dry-run", is_flag=True, help="Only say whether it would be done.")
+dry_run_option = click.option(
+    "--dry-run", is_flag=True, help="Only check whether this is possible. Change nothing."
+)
 
 
 # --- What all of them share, and `hadelect member` and `state` ---
@@ -83,8 +85,10 @@ def order(command: Callable[..., Coroutine[Any, Any, CommandReply | OrderReply]]
 
 def with_exit_codes(command: Command) -> Command:
     """For --help."""
-    codes = "0 done, 1 refused or not over in time, with the reason, 3 nobody here to ask"
-    command.__doc__ = f"{inspect.getdoc(command)}\n\nExit code: {codes}."
+    command.__doc__ = (
+        f"{inspect.getdoc(command)}\n\nThe exit code is 0 if the command is done, 1 if it was"
+        " refused or has not finished in time, and 3 if no daemon answers on this machine."
+    )
     return command
 
 
@@ -153,27 +157,33 @@ def wait_option(seconds: float) -> Callable[[Command], Command]:
         metavar="SECONDS",
         default=seconds,
         show_default=True,
-        help="How long it may take until the scheduler runs.",
+        help="Wait up to this many seconds until the scheduler runs.",
     )
 
 
 @click.command()
 @click.argument("member", default="")
-@click.option("--to", metavar="MEMBER", default="", help="Whom to.  [default: the next fit one]")
+@click.option(
+    "--to",
+    metavar="MEMBER",
+    default="",
+    help="Move the scheduler to this head node.  [default: the next one that is fit]",
+)
 @dry_run_option
 @wait_option(30.0)
 @reason_option()
 @click.option(
     "--force",
     is_flag=True,
-    help="Although the old scheduler cannot be killed (you vouch for its death), the state is too"
-    " old or deleted, the last changes would be lost, or the primary leads. Needs --reason.",
+    help="Move even if the state is too old or deleted, the last changes would be lost, or the"
+    " primary leads. Also move if the old scheduler cannot be killed: you must then make"
+    " sure that it is dead. This option needs --reason.",
 )
 @click.option(
     "--even-if-not-ready",
     is_flag=True,
-    help="Although the other member cannot take the service address or the state. The scheduler"
-    " may then move back by itself.",
+    help="Move even if the other head node cannot take the service address or the state. The"
+    " scheduler may then move back by itself.",
 )
 @order
 async def handover(  # noqa: PLR0913, PLR0917 - One parameter per option.
@@ -186,7 +196,11 @@ async def handover(  # noqa: PLR0913, PLR0917 - One parameter per option.
     force: bool,
     even_if_not_ready: bool,
 ) -> CommandReply:
-    """Move the leadership and its scheduler to another member, without overlap."""
+    """Move the scheduler to the head node MEMBER, in a planned move.
+
+    The leader stops the scheduler, copies the last changes of the state, and hands over. Then the
+    new leader starts the scheduler.
+    """
     if force and not reason.strip():
         raise click.UsageError("--force needs --reason: it is written down who vouched, and why")
     if member and to:
@@ -300,11 +314,15 @@ def _leader(answers: Answers) -> MemberStatus | None:
 @click.option(
     "--force",
     is_flag=True,
-    help="Even if nobody else could lead, or the last changes of the state would be lost.",
+    help="Drain even if no other head node could lead, or the last changes of the state would"
+    " be lost.",
 )
 @order
 async def drain(source: ConfigSource, member: str, reason: str, force: bool) -> CommandReply:
-    """Keep MEMBER from leading until it is undrained; a leader hands over first."""
+    """Tell the head node MEMBER not to lead until you run `hadelect undrain`.
+
+    If MEMBER is the leader, it hands over first. A drained head node still votes.
+    """
     pool = pool_to_change(source)
     member = await entry_of(pool, member)
     return await send(pool, DrainRequest(member=member, reason=reason, force=force))
@@ -315,7 +333,7 @@ async def drain(source: ConfigSource, member: str, reason: str, force: bool) -> 
 @reason_option()
 @order
 async def undrain(source: ConfigSource, member: str, reason: str) -> CommandReply:
-    """Let MEMBER lead again."""
+    """Let the drained head node MEMBER lead again."""
     pool = pool_to_change(source)
     member = await entry_of(pool, member)
     reply = await send(pool, DrainRequest(member=member, undrain=True, reason=reason))
@@ -328,10 +346,10 @@ async def undrain(source: ConfigSource, member: str, reason: str) -> CommandRepl
 @reason_option()
 @order
 async def retry(source: ConfigSource, member: str, reason: str) -> CommandReply:
-    """Make MEMBER (default: the one on this machine) fit again, once you have repaired why its
-    scheduler failed: its failures and its cooldown are forgotten.
+    """Make the head node MEMBER fit again, after you have repaired the cause of its failures.
 
-    It reads its configuration again first.
+    MEMBER reads its configuration again, forgets the failures of its scheduler, and ends its
+    cooldown. The default is the member on this machine.
     """
     pool = pool_to_change(source)
     return await send(pool, RetryRequest(member=await entry_of(pool, member), reason=reason))
@@ -343,8 +361,11 @@ async def retry(source: ConfigSource, member: str, reason: str) -> CommandReply:
 @reason_option()
 @order
 async def restart(source: ConfigSource, member: str, wait: float, reason: str) -> CommandReply:
-    """Stop the scheduler and start it again on MEMBER, which must be the leader (the default). The
-    leader stays, and this counts as no failure. It starts with what `hadelect reload` has read.
+    """Stop the scheduler, and start it again on the leader.
+
+    The leader stays the same, and the restart is not counted as a failure. If you name MEMBER, the
+    command is refused unless MEMBER is the leader. If you have changed hadelect.conf, run `hadelect
+    reload` first.
     """
     pool = pool_to_change(source)
     member = await entry_of(pool, member)
@@ -362,12 +383,14 @@ async def restart(source: ConfigSource, member: str, wait: float, reason: str) -
 @format_option
 @config_options
 def reload(source: ConfigSource, form: str) -> None:
-    """Make the member on this machine read its configuration again; nothing moves.
+    """Make the member on this machine read its configuration again.
 
-    A file with a mistake is refused as a whole: the old configuration holds.
+    The scheduler does not move. If the file has a mistake, the member refuses the whole file, and
+    goes on with its old configuration. The command says of each change whether it is applied or
+    needs a restart.
 
-    Exit code: 0 all of it holds or waits for a restart, 1 refused (with the reason), 3 no member
-    here to ask.
+    The exit code is 0 if the file was accepted, 1 if it was refused, and 3 if no member answers on
+    this machine.
     """
     pool = loaded(load_for_reload, source.path, source.settings)
     reply = asyncio.run(_reload(pool))

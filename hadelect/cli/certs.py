@@ -23,7 +23,8 @@ from hadelect.cli.options import ConfigSource, ListByDefault, config_options, fo
 from hadelect.cli.output import Exit, Failure, print_line
 from hadelect.cli.pool_option import follow_file
 from hadelect.cli.replication import SOCKET
-from hadelect.cli.status import console, table_of
+from hadelect.cli.status import console
+from hadelect.cli.tables import Table
 from hadelect.cli.targets import check_socket, own_entry_of, pool_of
 from hadelect.config.errors import printable
 from hadelect.config.model import Address, PoolView, TlsSpec
@@ -57,24 +58,31 @@ from hadelect.setup.pool import entry_of
 from hadelect.setup.steps import carry
 
 days_option = click.option(
-    "--days", type=click.IntRange(1, 36_500), default=DAYS, show_default=True, help="How long."
+    "--days",
+    type=click.IntRange(1, 36_500),
+    default=DAYS,
+    show_default=True,
+    help="Make the certificate valid for this many days.",
 )
 key_option = click.option(
-    "--ca-key", metavar="FILE", help="The authority's key.  [default: where `init` has put it]"
+    "--ca-key",
+    metavar="FILE",
+    help="Read the key of the certificate authority from this file.  [default: where `init`"
+    " has put it]",
 )
 old_format_option = click.option(
     "--old-format",
     is_flag=True,
-    help="Write files that release 0.3.0 reads, but that mail may damage."
-    "  [default: if a member says that it runs such a release]",
+    help="Write files that release 0.3.0 can read. Mail may damage such a file.  [default: if"
+    " a member says that it runs such a release]",
 )
 
 
 @click.group(cls=ListByDefault)
 def certs() -> None:
-    """Show, issue and renew certificates. Alone: `list`.
+    """List, issue or renew certificates. The default command is `list`.
 
-    Exit code: 0 done, 1 refused with the reason.
+    The exit code is 0 if the command is done, and 1 if it was refused.
     """
 
 
@@ -173,12 +181,14 @@ ADVICE = {
 @format_option
 @config_options
 def list_(source: ConfigSource, form: str) -> None:
-    """Show when they end: this machine's, the authority's, those issued here, and those in use.
+    """Show when the certificates expire.
 
-    It asks each daemon of the pool which certificate it uses. That of a daemon which does not
-    answer is "unknown".
+    The command lists this machine's certificate, the authority's certificate, and all certificates
+    that were issued here. It also asks each daemon of the pool which certificate it uses. If a
+    daemon does not answer, its certificate is shown as "unknown".
 
-    Exit code: 0, or 1 if this machine's own, the authority's or one in use ends within two weeks.
+    The exit code is 1 if this machine's certificate, the authority's, or one in use expires within
+    two weeks. Otherwise it is 0.
     """
     with site_of(source) as site:
         own = [*_rows("this machine", site.tls.cert), *_rows("authority", site.tls.ca)]
@@ -188,7 +198,7 @@ def list_(source: ConfigSource, form: str) -> None:
     if form == "json":
         click.echo(json.dumps([asdict(row) for row in rows], indent=2))
     else:
-        console().print(table_of([_cells(row) for row in rows]))
+        console().print(Table([_cells(row) for row in rows]))
         for row in in_use:
             if advice := ADVICE.get(row.state):
                 print_line(f"{row.daemon} {advice.format(hadelect=HADELECT)}")
@@ -242,8 +252,16 @@ def _cells(row: Row) -> dict[str, str]:
 
 @certs.command()
 @click.argument("host")
-@click.option("--witness", is_flag=True, help="It votes and never leads.")
-@click.option("--client", is_flag=True, help="It only asks: status, leader, check pool.")
+@click.option(
+    "--witness",
+    is_flag=True,
+    help="HOST will be a witness, which votes but never runs the scheduler.",
+)
+@click.option(
+    "--client",
+    is_flag=True,
+    help="HOST is no member. It only runs commands such as `status`, `leader` and `check pool`.",
+)
 @days_option
 @key_option
 @old_format_option
@@ -258,9 +276,11 @@ def issue(  # noqa: PLR0913 - One parameter per option.
     ca_key: str | None,
     old_format: bool,
 ) -> None:
-    """Write the file for a new or reinstalled member, or a client, to carry to HOST.
+    """Issue a certificate for HOST.
 
-    There, `hadelect init --from FILE` installs its certificate and this machine's hadelect.conf.
+    HOST is a new member, a reinstalled member, or a client. The command writes a file with the
+    certificate and this machine's hadelect.conf. Copy that file to HOST, and run `hadelect init
+    --from FILE` there.
     """
     if witness and client:
         raise click.UsageError("say --witness or --client, not both")
@@ -300,11 +320,14 @@ def _with_newcomer(site: Site, entry: Address, *, is_witness: bool) -> str:
 @old_format_option
 @config_options
 def renew(source: ConfigSource, days: int, ca_key: str | None, old_format: bool) -> None:
-    """Renew all certificates: this machine's at once, the others' as files to carry.
+    """Renew the certificates of all machines.
 
-    It renews those of all machines that hadelect.conf names, that the running members name, or
-    that `hadelect certs issue` has made a file for. On each other machine, `hadelect certs install
-    FILE` takes it. Old and new certificates accept each other, and the scheduler does not move.
+    The command renews the certificate of each machine that is in hadelect.conf, that the running
+    members name, or that `hadelect certs issue` has prepared. This machine uses its new certificate
+    at once. For each other machine, the command writes a file. Copy that file there, and run
+    `hadelect certs install FILE`.
+
+    Machines with old and new certificates accept each other, and the scheduler does not move.
     """
     with site_of(source) as site:
         finish_writing(site.home)
@@ -358,9 +381,10 @@ def _tell_of_others(site: Site, census: Census, others: list[Machine]) -> None:
 @click.argument("file")
 @config_options
 def install(source: ConfigSource, file: str) -> None:
-    """Take the certificate in FILE, from `hadelect certs renew`. The scheduler does not move.
+    """Install a renewed certificate from FILE.
 
-    It tries the certificate first, and keeps the present one if the new one would not work.
+    `hadelect certs renew` writes such a file. The command tries the new certificate first. If it
+    would not work, the present certificate stays. The scheduler does not move.
     """
     try:
         carried = read_carried_file(Path(file))

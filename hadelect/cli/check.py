@@ -76,26 +76,42 @@ class ConfigReport:
 
 
 COMMANDS = {
-    "config": ("hadelect.cli.check", "config_command", "One configuration, before any start."),
-    "pool": ("hadelect.cli.check_pool", "pool_command", "The running pool, what differs in it."),
+    "config": ("hadelect.cli.check", "config_command", "Check this member's configuration."),
+    "pool": ("hadelect.cli.check_pool", "pool_command", "Check the running pool."),
 }
 
 
 @click.group(cls=LazyGroup, table=COMMANDS)
 def check() -> None:
-    """Judge a configuration or the running pool, with the exit codes of a monitoring plug-in."""
+    """Check the configuration or the running pool.
+
+    The first line and the exit code are those of a monitoring plug-in, as for Nagios or Icinga.
+    """
 
 
 @click.command("config")
-@click.option("-p", "--port", type=click.IntRange(1, 65535), help="Port of this member.")
-@click.option("--member", metavar="ENTRY", help="The entry of HAD_LIST that this member is.")
+@click.option(
+    "-p",
+    "--port",
+    type=click.IntRange(1, 65535),
+    help="Check as the member that has this port on this machine.",
+)
+@click.option(
+    "--member",
+    metavar="ENTRY",
+    help="Check as the member that has this entry in HAD_LIST or HAD_WITNESS_LIST.",
+)
 @format_option
 @partial(config_options, any_setting=True)
 def config_command(source: ConfigSource, port: int | None, member: str | None, form: str) -> None:
-    """Check the configuration of this member: every error, which promise holds, and for how long.
+    """Check the configuration of this member. The daemons need not run.
 
-    It says for each error whether a daemon would not start, or would refuse only the harmful act.
-    Exits with 0 if all is well, 1 after warnings, 2 after errors, 3 if a file cannot be read.
+    The command lists every error, and says whether it keeps a daemon from starting, or only makes
+    the daemon refuse one harmful action. It also says how many failures the pool survives, and how
+    long a failover takes.
+
+    The exit code is 0 if all is well, 1 if there are warnings, 2 if there are errors, and 3 if a
+    file cannot be read.
     """
     report = report_for(replace(source, member=member), port)
     end_as_plugin(asdict(report), report.lines(), form)
@@ -147,7 +163,7 @@ def report_of(config: Config) -> ConfigReport:
     bound = round(failover_bound(config), 2)
     summary = (
         f"{config.me.name}{', a witness' if config.witness else ''} of pool {config.pool}, "
-        f"mode {config.arbitration}, {counted(len(config.members), 'member')}; survives "
+        f"mode {config.arbitration}, {_members(config)}; survives "
         f"{_failures(survives(config))}; a silent leader is replaced within {bound:g} s"
     )
     if config.warnings:
@@ -164,6 +180,13 @@ def report_of(config: Config) -> ConfigReport:
         digest=config.digest,
         variables={name: text for name, text in config.values if text},
     )
+
+
+def _members(config: Config) -> str:
+    """Return the number of members in words, such as "3 members, including 1 witness"."""
+    witnesses = len(config.voters) - len(config.members)
+    including = f", including {witnesses} {'witness' if witnesses == 1 else 'witnesses'}"
+    return counted(len(config.voters), "member") + (including if witnesses else "")
 
 
 def with_errors(report: ConfigReport, errors: Sequence[tuple[str, Refusal]]) -> ConfigReport:
@@ -211,7 +234,7 @@ def advice(config: Config) -> tuple[str, ...]:
     if config.arbitration == "none" and voters == 2:
         found.append(
             f"while the network is split, two {config.controllee.name}s may run; a witness, or a"
-            " lock on a file system that both members share, rules that out:"
+            " lock on a file system that both head nodes share, rules that out:"
             " docs/admin/install.md"
         )
     if config.arbitration == "none" and voters >= 3:
@@ -221,10 +244,11 @@ def advice(config: Config) -> tuple[str, ...]:
         )
     if config.arbitration == "majority" and voters % 2 == 0 and voters > 2:
         found.append(
-            f"{voters} voters survive no more failures than {voters - 1}; a witness more would help"
+            f"{voters} members survive no more failures than {voters - 1}; one more witness would"
+            " help"
         )
     if len(config.members) == 1:
-        found.append("a single member survives no failure; add members to HAD_LIST")
+        found.append("a single head node survives no failure; add head nodes to HAD_LIST")
     found += advice_on(config)
     if config.controllee.external is not None:
         found.append(commands.sure_way(config.controllee.name, config.controllee.external))

@@ -54,18 +54,19 @@ class PoolReport:
     type=click.FloatRange(min=0.1),
     default=5.0,
     metavar="SECONDS",
-    help="How long HTCondor's machines may take to answer.  [default: 5]",
+    help="Wait up to this many seconds for HTCondor's machines.  [default: 5]",
 )
 @config_options
 def pool_command(source: ConfigSource, form: str, within: float) -> None:
-    """Check the running pool: every member, what differs, every copy of the replicated state.
+    """Check the running pool: all members, their differences, and all copies of the state.
 
-    Asks all of HAD_LIST, and every replication daemon whether it answers this machine. Where
-    HTCondor is installed, also whether each of its machines is configured for all central managers.
+    The command asks all members and all replication daemons. If HTCondor is installed here, the
+    command also checks that each HTCondor machine is configured for all head nodes.
 
-    Exit code: 0 if all is well, 1 after warnings, 2 if nobody answers, no member leads or more than
-    one, the scheduler is stopped (in a pause, too), or two hold different contents of one version,
-    3 if the configuration is faulty.
+    The exit code is 0 if all is well, 1 if there are warnings, 2 if a fault is critical, and 3 if
+    the configuration has an error. It is critical if no member answers, if there is no leader or
+    more than one, if the scheduler is stopped (even in a pause), or if two copies of the same
+    version differ.
     """
     try:
         report = asyncio.run(_check(pool_of(source), within))

@@ -22,7 +22,8 @@ from hadelect.cli.admin import if_interrupted, send
 from hadelect.cli.client import boottime, send_here
 from hadelect.cli.options import ConfigSource, config_options, format_option
 from hadelect.cli.output import Exit, Failure, PluginStatus, counted, print_line
-from hadelect.cli.status import Text, console, table_of
+from hadelect.cli.status import Text, console
+from hadelect.cli.tables import Table
 from hadelect.cli.targets import pool_to_change
 from hadelect.config.model import PoolView
 from hadelect.core.texts.pool_name import HADELECT
@@ -74,14 +75,14 @@ class CannotBegin(Exception):
 
 
 @click.command()
-@click.option("--yes", is_flag=True, help="Do not ask before it begins.")
+@click.option("--yes", is_flag=True, help="Do not ask before the drill begins.")
 @click.option(
     "--stay",
     type=click.FloatRange(min=0, max=3600),
     default=5.0,
     show_default=True,
     metavar="SECONDS",
-    help="How long the scheduler must stay up on each member.",
+    help="The scheduler must run for this many seconds on each head node.",
 )
 @click.option(
     "--wait",
@@ -89,19 +90,20 @@ class CannotBegin(Exception):
     default=300.0,
     show_default=True,
     metavar="SECONDS",
-    help="How long a move, a start and the first probe may each take.",
+    help="Wait up to this many seconds for each move, each start and each first probe.",
 )
 @format_option
 @config_options
 def drill(source: ConfigSource, yes: bool, stay: float, wait: float, form: str) -> NoReturn:
-    """Prove that every member can run the scheduler.
+    """Test that each head node can run the scheduler.
 
-    It saves a copy of the state, hands the scheduler to each member in turn, waits until it stays
-    up and its probe passes, and returns it. At the first failure it returns it at once. Each move
-    is a planned one, and is never forced.
+    The drill first saves a copy of the state. Then it moves the scheduler to each head node in
+    turn, and at last back to the present leader. A head node passes if the scheduler keeps running
+    there and the probe succeeds. After the first failure, the drill moves the scheduler back at
+    once. Each move is a planned move, and is never forced.
 
-    Exit code: 0 all passed, 1 passed with a warning, 2 a member failed, 3 it could not begin or
-    finish.
+    The exit code is 0 if all head nodes have passed, 1 if they have passed with a warning, 2 if a
+    head node has failed, and 3 if the drill could not begin or finish.
     """
     try:
         if not yes and (sys.stdin is None or not sys.stdin.isatty()):
@@ -137,7 +139,7 @@ async def _healthy(pool: PoolView) -> StatusReply:
             is_told = True
         await asyncio.sleep(RETRY_SECONDS)
     if len(_turns(view)) < 2:
-        raise CannotBegin("the pool has only one member that may lead")
+        raise CannotBegin("the pool has only one head node")
     return view
 
 
@@ -151,7 +153,7 @@ def _confirm(view: StatusReply) -> None:
     name, turns = view.members[0].controllee.name or "the scheduler", _turns(view)
     print_line(f"{name} stops and starts {len(turns)} times: on {', then '.join(turns)}.", err=True)
     print_line(
-        "A mistake in its configuration that all members share would leave it down.", err=True
+        "A mistake in its configuration that all head nodes share would leave it down.", err=True
     )
     if not click.confirm("Begin?", err=True):
         raise CannotBegin("you said no")
@@ -356,10 +358,10 @@ class Drill:
             return report
         if len(self._proved) < len(self._trials):
             report.status = "unknown"
-            report.summary = f"the drill did not finish, but no member failed its trial; {where}"
+            report.summary = f"the drill did not finish, but no head node failed its trial; {where}"
             return report
         report.status = "warning" if report.warnings or not runs else "ok"
-        report.summary = f"{counted(len(self._trials), 'member')} passed; {where}"
+        report.summary = f"{counted(len(self._trials), 'head node')} passed; {where}"
         return report
 
 
@@ -373,7 +375,7 @@ def _print(report: Report, form: str) -> None:
         return
     print_line(f"{report.status.upper()}: {report.summary}")
     if report.members:
-        console().print(table_of([_row(trial) for trial in report.members]))
+        console().print(Table([_row(trial) for trial in report.members]))
     for trial in report.members:
         if trial.because:
             print_line(f"{trial.member}: {trial.because}")

@@ -23,12 +23,17 @@ def daemon_options(command: Command) -> Command:
     for option in (
         click.option("-t", "_terminal", is_flag=True, hidden=True),  # The log's variable decides.
         click.option("-f", "_foreground", is_flag=True, hidden=True),  # Always so here.
-        click.option("--member", metavar="ENTRY", help="This member's HAD_LIST entry, outright."),
+        click.option(
+            "--member",
+            metavar="ENTRY",
+            help="Name this member as HAD_LIST or HAD_WITNESS_LIST does.",
+        ),
         click.option(
             "-p",
             "--port",
             type=click.IntRange(1, 65535),
-            help="This daemon's port in its list; with its own addresses it finds its entry.",
+            help="Name this daemon's port. The daemon then takes the entry that has this port and"
+            " an address of this machine.",
         ),
     ):
         command = option(command)
@@ -39,19 +44,24 @@ def daemon_options(command: Command) -> Command:
 @click.option(
     "--reset-membership",
     is_flag=True,
-    help="Put the voters' list of the file in force on this member, which must not run, and end."
-    " Only while no other member runs, or if all others run with that list. To change the members"
-    " of a pool, use `hadelect member`.",
+    help="Make this member use the list of members in its hadelect.conf, instead of the list"
+    " that the pool has agreed on, and exit. Stop this member first. Use this option only"
+    " while no other member runs, or if all others run with that list. To change the"
+    " members of a pool, use `hadelect member`.",
 )
 @daemon_options
 def had(
     source: ConfigSource, port: int | None, member: str | None, reset_membership: bool, **_: object
 ) -> None:
-    """Run this central manager's HAD in the foreground.
+    """Run this member's HAD in the foreground. HAD elects the leader, and starts the scheduler
+    there.
 
-    SIGTERM stops the scheduler, resigns and ends with 0; SIGHUP reloads the configuration. With
-    --reset-membership it starts nothing, unless systemd runs it.
-    Exit code 78: the configuration, with every error on a line of its own.
+    After SIGTERM, a leader stops the scheduler and hands over, and HAD exits with 0. After SIGHUP,
+    HAD reads its configuration again.
+
+    With --reset-membership, HAD is not started, unless systemd runs the command.
+
+    The exit code is 78 if the configuration has errors. Each error is printed on a line of its own.
     """
     if because := lacks():
         raise Failure(because, Exit.CONFIG)
@@ -71,10 +81,13 @@ def had(
 @click.command()
 @daemon_options
 def replication(source: ConfigSource, port: int | None, member: str | None, **_: object) -> None:
-    """Run this member's replication daemon in the foreground, beside `hadelect had`.
+    """Run this head node's replication daemon in the foreground. It copies the state from the
+    leader to the standbys.
 
-    SIGTERM ends it, SIGHUP reloads the configuration; neither moves the leader. Exit code 78: the
-    configuration, with every error on a line of its own.
+    After SIGTERM, the daemon exits. After SIGHUP, it reads its configuration again. Neither signal
+    moves the scheduler.
+
+    The exit code is 78 if the configuration has errors. Each error is printed on a line of its own.
     """
     become("hadelect.replication", *_arguments(port, replace(source, member=member)))
 

@@ -9,7 +9,7 @@ import json
 import sys
 import time
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Awaitable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from itertools import chain
 from typing import Any
 
@@ -26,9 +26,8 @@ from hadelect.cli.client import (
 )
 from hadelect.cli.moves import Move, move_line, moves_in
 from hadelect.cli.options import TIME_HELP, ConfigSource, Time, config_options, format_option
-from hadelect.cli.output import Exit, Failure, counted, print_line
+from hadelect.cli.output import Exit, Failure, counted, print_line, print_wrapped
 from hadelect.cli.targets import pool_to_ask
-from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
 from hadelect.config.values import address
 from hadelect.core.texts.sentences import position
@@ -48,12 +47,30 @@ Entry = dict[str, Any]
 
 
 @click.command()
-@click.option("--since", type=Time(), default="", help=f"From then on: {TIME_HELP}.")
-@click.option("--until", type=Time(), default="", help="To then, not included.")
-@click.option("--member", metavar="MEMBER", default="", help="Of that one.  [default: of this]")
-@click.option("--pool", "whole", is_flag=True, help="Of all members, merged by time.")
-@click.option("--moves", is_flag=True, help="Of all members: one line for each new leader.")
-@click.option("--follow", is_flag=True, help="Stay, and show what comes; Ctrl-C ends it.")
+@click.option(
+    "--since",
+    type=Time(),
+    default="",
+    help=f"Show only what happened from this time on. Write {TIME_HELP}.",
+)
+@click.option("--until", type=Time(), default="", help="Show only what happened before this time.")
+@click.option(
+    "--member",
+    metavar="MEMBER",
+    default="",
+    help="Show the history of this member.  [default: the member on this machine]",
+)
+@click.option(
+    "--pool", "whole", is_flag=True, help="Show the histories of all members, merged by time."
+)
+@click.option(
+    "--moves",
+    is_flag=True,
+    help="Read the histories of all members, and show one entry for each new leader.",
+)
+@click.option(
+    "--follow", is_flag=True, help="Keep running, and show new entries until you press Ctrl-C."
+)
 @format_option
 @config_options
 def history(  # noqa: PLR0913, PLR0917 - One parameter per option.
@@ -66,10 +83,12 @@ def history(  # noqa: PLR0913, PLR0917 - One parameter per option.
     follow: bool,
     form: str,
 ) -> None:
-    """Show what changed, when and why: role, term, cause, operator, reason.
+    """Show what has changed, when, and why.
 
-    Without --member or --pool: of this machine's member, also while it is down. Times are UTC, by
-    the wall clock of the member that wrote them. Exit code: 0, or 3 if no history could be read.
+    By default, the command shows the history of the member on this machine, even if HAD does not
+    run. Times are in UTC, by the clock of the member that wrote the entry.
+
+    The exit code is 0, or 3 if no history could be read.
     """
     if whole and member:
         raise click.UsageError("--pool is of all members; leave out --member")
@@ -89,18 +108,25 @@ def history(  # noqa: PLR0913, PLR0917 - One parameter per option.
         if moves:
             for move in await _moves(sources, since):
                 if not until or move["time"] < until:
-                    click.echo(json.dumps(move) if form == "json" else printable(move_line(move)))
+                    _print(move, move_line, form)
             return
         if whole:
             _warn(CLOCKS_NOTE)
         async for entry in merged_entries(sources, since, follow=follow):
             if not until or entry["time"] < until:
-                click.echo(json.dumps(entry) if form == "json" else printable(line_of(entry)))
+                _print(entry, line_of, form)
 
     try:
         asyncio.run(read())
     except KeyboardInterrupt:
         sys.exit(Exit.OK)
+
+
+def _print(entry: Entry, in_words: Callable[[Entry], str], form: str) -> None:
+    if form == "json":
+        click.echo(json.dumps(entry))
+    else:
+        print_wrapped(in_words(entry))
 
 
 async def merged_entries(

@@ -42,15 +42,26 @@ class Length(click.ParamType[int]):
 
 
 absent_option = click.option(
-    "--lost", multiple=True, metavar="MEMBER", help="Begin without it: it is off. May be repeated."
+    "--lost",
+    multiple=True,
+    metavar="MEMBER",
+    help="Begin without this member, which is switched off. You can repeat this option.",
 )
 lost_option = click.option(
-    "--lost", metavar="MEMBER", default="", help="It has the scheduler, and is dead."
+    "--lost",
+    metavar="MEMBER",
+    default="",
+    help="Go on without this head node, which had the scheduler and is switched off.",
 )
 
 
 @click.command()
-@click.option("--for", "seconds", type=Length(), help="It ends then by itself: 2h, 30m.")
+@click.option(
+    "--for",
+    "seconds",
+    type=Length(),
+    help="End the pause automatically after this time, such as 2h or 30m.",
+)
 @absent_option
 @dry_run_option
 @reason_option(required=True)
@@ -58,13 +69,15 @@ lost_option = click.option(
 async def pause(
     source: ConfigSource, seconds: int | None, lost: tuple[str, ...], dry_run: bool, reason: str
 ) -> CommandReply:
-    """Leave the scheduler alone: it is not restarted, probed or moved until `hadelect resume`.
+    """Leave the scheduler alone until you run `hadelect resume`.
 
-    For maintenance of the scheduler or the network. The leader keeps it, even if its own HAD
-    restarts. The pause begins only when all members and witnesses have it, but for those of --lost.
+    Use a pause for maintenance of the scheduler or the network. hadelect then does not restart,
+    probe or move the scheduler. The leader stays the same, even if its HAD restarts. The pause
+    begins only when all members have stored it, except those that you name with --lost.
 
-    If the leader's machine dies, nobody takes over until `hadelect resume --lost MEMBER`; with
-    --for, the others also end the pause by themselves after 1.2 times its length.
+    If the leader's machine fails, no other head node takes over until you run `hadelect resume
+    --lost MEMBER`. With --for, the other members also end the pause by themselves, after 1.2 times
+    its length.
     """
     pool = pool_to_change(source)
     request = await _beginning(pool, lost, reason, dry_run=dry_run)
@@ -73,7 +86,12 @@ async def pause(
 
 
 @click.command()
-@click.option("--on", metavar="MEMBER", default="", help="Which one.  [default: the leader]")
+@click.option(
+    "--on",
+    metavar="MEMBER",
+    default="",
+    help="Run the scheduler on this head node.  [default: the leader]",
+)
 @absent_option
 @dry_run_option
 @reason_option(required=True)
@@ -81,12 +99,15 @@ async def pause(
 async def disable(
     source: ConfigSource, on: str, lost: tuple[str, ...], dry_run: bool, reason: str
 ) -> CommandReply:
-    """Run the scheduler on one member, without high availability, until `hadelect enable`.
+    """Run the scheduler on one head node, without failovers, until you run `hadelect enable`.
 
-    That member restarts it whatever happens, after a reboot, too. Nobody else ever starts it.
-    This begins only when all members and witnesses have it, but for those of --lost. With --on it
-    needs no leader: while the file server of the lock is gone, or half of the voters are. Make
-    sure then that the lost ones are switched off.
+    That head node always restarts the scheduler, even after a reboot. No other head node starts the
+    scheduler. This begins only when all members have stored it, except those that you name with
+    --lost.
+
+    With --on, the command also works without a leader, for example while the file server of the
+    lock is down, or half of the members are down. First make sure that the members which you name
+    with --lost are switched off.
     """
     pool = pool_to_change(source)
     request = await _beginning(pool, lost, reason, dry_run=dry_run)
@@ -122,11 +143,11 @@ async def _disable_elsewhere(
 @reason_option()
 @order
 async def resume(source: ConfigSource, lost: str, dry_run: bool, reason: str) -> CommandReply:
-    """End a pause: a scheduler that was stopped starts again, and others may take over.
+    """End a pause. A stopped scheduler starts again, and failovers are possible again.
 
-    If the machine that keeps it is dead, type on another one: hadelect resume --lost MEMBER. Make
-    sure that it is switched off: if it runs, two schedulers run. A pause with --for also ends
-    without that, after 1.2 times its length.
+    If the leader has failed during the pause, first make sure that its machine is switched off.
+    Otherwise two schedulers will run. Then run `hadelect resume --lost MEMBER` on another member. A
+    pause with --for also ends by itself, after 1.2 times its length.
     """
     return await _end(pool_to_change(source), lost, reason, dry_run=dry_run)
 
@@ -137,7 +158,11 @@ async def resume(source: ConfigSource, lost: str, dry_run: bool, reason: str) ->
 @reason_option()
 @order
 async def enable(source: ConfigSource, lost: str, dry_run: bool, reason: str) -> CommandReply:
-    """High availability again: the scheduler goes on where it runs, and others may take over."""
+    """Allow failovers again after `hadelect disable`. The scheduler stays where it runs.
+
+    If the head node with the scheduler has failed, first make sure that it is switched off.
+    Otherwise two schedulers will run. Then run `hadelect enable --lost MEMBER` on another member.
+    """
     return await _end(pool_to_change(source), lost, reason, dry_run=dry_run)
 
 

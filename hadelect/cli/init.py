@@ -52,54 +52,83 @@ class Report:
 
 
 @click.command()
-@click.option("--scheduler", metavar="NAME", help=f"{NAMES}, or '/a/program ARGUMENTS'.")
+@click.option(
+    "--scheduler", metavar="NAME", help=f"Name the scheduler: {NAMES}, or '/a/program ARGUMENTS'."
+)
 @click.option(
     "--members",
     metavar="HOSTS",
-    help="The head nodes, highest priority first: cm1,cm2 or cm1:51450,cm2:51450."
-    "  [default: those in the scheduler's configuration]",
+    help="Name the head nodes, highest priority first, such as cm1,cm2 or cm1:51450,cm2:51450."
+    "  [default: the hosts in the scheduler's configuration]",
 )
-@click.option("--witness", metavar="HOSTS", help="Machines that vote and never lead.")
-@click.option("--address", metavar="IP/PREFIX", help="It moves with the scheduler: 10.0.0.100/24.")
+@click.option(
+    "--witness",
+    metavar="HOSTS",
+    help="Name the witnesses. A witness is a member that votes, but never runs the scheduler.",
+)
+@click.option(
+    "--address",
+    metavar="IP/PREFIX",
+    help="Set the service address, which only the leader has, such as 10.0.0.100/24.",
+)
 @click.option(
     "--state",
     metavar="PATHS",
-    help="The scheduler's files.  [default: those that its configuration names]",
+    help="Name the files or directories of the scheduler's state.  [default: the paths in the"
+    " scheduler's configuration]",
 )
 @click.option(
     "--state-is",
     type=click.Choice(["local", "shared"]),
-    help="A local state is replicated.  [default: by its file system]",
+    help="Say whether the state is on a local disk or on a shared one. hadelect replicates"
+    " only a local state.  [default: judged by the file system]",
 )
-@click.option("--lock-file", metavar="FILE", help="Mode lock, by a file that all members share.")
+@click.option(
+    "--lock-file",
+    metavar="FILE",
+    help="Use mode lock, with this file on a disk that all head nodes share.",
+)
 @click.option(
     "--set",
     "settings",
     multiple=True,
     type=Setting(),
-    help="One more line of hadelect.conf; may be repeated.",
+    help="Add this line to hadelect.conf. You can repeat this option.",
 )
 @click.option(
-    "--from", "carried_path", metavar="FILE", help="What the first machine wrote for this one."
+    "--from",
+    "carried_path",
+    metavar="FILE",
+    help="Set up this member from the file that the first head node has written for it.",
 )
-@click.option("--force", is_flag=True, help="Replace files that have another content.")
-@click.option("--dry-run", is_flag=True, help="Only say what it would write.")
-@click.option("--root", metavar="DIRECTORY", default="/", help="Write below it, to try this out.")
+@click.option("--force", is_flag=True, help="Replace existing files that have another content.")
+@click.option("--dry-run", is_flag=True, help="Only say which files would be written.")
+@click.option(
+    "--root",
+    metavar="DIRECTORY",
+    default="/",
+    help="Write all files below this directory, to try the command out.",
+)
 @format_option
 def init(
     carried_path: str | None, force: bool, dry_run: bool, root: str, form: str, **asked: Any
 ) -> NoReturn:
-    """Set up a member: hadelect.conf, TLS and the systemd drop-ins. It starts nothing.
+    """Set up a member: write hadelect.conf, the certificates and the settings for systemd.
 
-    Run it with options on one head node. That writes one file for each other machine; there, run
-    `hadelect init --from FILE`. It reads the scheduler's own configuration and never changes it.
-    It ends with `hadelect check config` and the next steps. On a terminal it asks for what is
-    missing. It refuses to found a pool if a hadelect of another authority answers at a member.
+    First run the command with its options on one head node. It writes one file for each other
+    member. Copy each file to its member, and run `hadelect init --from FILE` there.
 
-    With --pool-name it sets up one more pool on these machines, and chooses free ports for it. It
-    refuses a port, a path or an address that another pool of this machine is configured to use.
+    The command starts nothing. It reads the scheduler's configuration, but never changes it. On a
+    terminal, it asks for missing options. At the end, it checks the new configuration and prints
+    the next steps. It refuses to create a pool if a member already runs hadelect with certificates
+    from another authority.
 
-    Exit code: 0 done, 1 refused and nothing written, 2 written, but the check has found an error.
+    With --pool-name, the command sets up one more pool on the same machines, and chooses free ports
+    for it. It refuses a port, a path or an address that another pool of this machine is configured
+    to use.
+
+    The exit code is 0 if the command is done, 1 if it was refused and has written nothing, and 2 if
+    the files were written but the check has found an error.
     """
     if carried_path and any(asked.values()):
         raise click.UsageError("--from takes all settings from its file; leave the others out")
@@ -134,7 +163,7 @@ def _conf(request: InitRequest, layout: Layout, report: Report) -> str:
     choice = choose(request)
     report.choices = [
         f"mode {choice.mode}: {choice.mode_because}",
-        f"members: {', '.join(entry.host for entry in request.members)}; they talk by mutual TLS",
+        f"members: {_members_in_words(request)}; they talk by mutual TLS",
         f"state: {choice.state_because}",
     ]
     text = text_of(request, choice)
@@ -142,6 +171,11 @@ def _conf(request: InitRequest, layout: Layout, report: Report) -> str:
     if pool_name.chosen():
         report.choices.append(_ports_in_words(settings_in(text, layout.conf)))
     return text
+
+
+def _members_in_words(request: InitRequest) -> str:
+    hosts = [entry.host for entry in request.members]
+    return ", ".join([*hosts, *(f"{entry.host} (witness)" for entry in request.witnesses)])
 
 
 def _ports_in_words(settings: Settings) -> str:
@@ -183,8 +217,9 @@ def _install(plan: Installation, layout: Layout, report: Report, *, force: bool)
     if lost and not force:
         names = ", ".join(str(file.path) for file in lost)
         raise SetupError(
-            f"these files have another content: {names}; --force replaces them\n"
-            f"to keep that pool and add another one, put `{OPTION} NAME` before `init`"
+            f"these files have another content: {names}\n"
+            f"to keep that pool and add another one, put `{OPTION} NAME` before `init`\n"
+            "if you do not need the old content, --force replaces these files"
         )
     report.files = {str(file.path): change.value for file, change in changes.items()}
     report.changed = any(change is not Change.UNCHANGED for change in changes.values())

@@ -26,14 +26,15 @@ RETRY_SECONDS = 0.2
     type=click.FloatRange(min=0),
     metavar="SECONDS",
     default=0.0,
-    help="Wait so long for a leader.",
+    help="Wait up to this many seconds for a leader.",
 )
 @format_option
 @config_options
 def leader(source: ConfigSource, wait: float, form: str) -> None:
-    """Print the leader's HAD_LIST entry and nothing else.
+    """Print only the leader's entry of HAD_LIST, for scripts.
 
-    Exit code: 0, 1 if there is none (or more than one), 3 if nobody answered; stderr says why.
+    The exit code is 0 if there is one leader, 1 if there is none or more than one, and 3 if no
+    member has answered. The reason is printed on stderr.
     """
     pool = pool_to_ask(source)
     name, code, why = leader_by_http(pool), Exit.OK, ""

@@ -17,18 +17,23 @@ from hadelect.runtime.lock_file import LockDirectory
 
 @click.group()
 def lock() -> None:
-    """The lock of HAD_ARBITRATION = lock."""
+    """Create the lock of a pool in mode lock (HAD_ARBITRATION = lock)."""
 
 
 @lock.command()
-@click.option("--exported", is_flag=True, help="It is a local disk, which the others mount.")
+@click.option(
+    "--exported",
+    is_flag=True,
+    help="Allow a lock on a local disk, because the other head nodes mount this disk.",
+)
 @reason_option()
 @order
 async def create(source: ConfigSource, exported: bool, reason: str) -> CommandReply:
-    """Make the lock at HAD_LOCK_FILE, or let this member use the one that is there.
+    """Create the lock, or use the one that exists.
 
-    For a first start while another member is off, and for a lock that is gone for good. Make sure
-    that the shared file system is mounted here, and that no other member runs a scheduler.
+    The lock is at HAD_LOCK_FILE. You need this command if the pool starts for the first time while
+    another head node is off, or if the lock is gone for good. First make sure that the shared file
+    system is mounted here, and that no other head node runs a scheduler.
     """
     pool = pool_to_change(source)
     await require_no_other_pool(pool)

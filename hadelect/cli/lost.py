@@ -9,9 +9,8 @@ import click
 
 from hadelect.cli.history import Entry, RemoteHistory, merged_entries
 from hadelect.cli.options import TIME_HELP, ConfigSource, Time, config_options, format_option
-from hadelect.cli.output import counted
+from hadelect.cli.output import counted, print_wrapped
 from hadelect.cli.targets import pool_to_ask
-from hadelect.config.errors import printable
 from hadelect.core.texts.log_events import Kind
 from hadelect.runtime.telemetry.milestones import event_of
 
@@ -20,14 +19,21 @@ KINDS = (Kind.IDS_VOID, Kind.JOB_LOST)
 
 
 @click.command()
-@click.option("--since", type=Time(), default="", help=f"From then on: {TIME_HELP}.")
+@click.option(
+    "--since",
+    type=Time(),
+    default="",
+    help=f"Show only what happened from this time on. Write {TIME_HELP}.",
+)
 @format_option
 @config_options
 def lost(source: ConfigSource, since: str, form: str) -> None:
-    """Show which jobs were lost when the scheduler ended unplanned, or its state was restored.
+    """Show which jobs were lost in a failover, in a crash of the scheduler, or in a restore.
 
-    A job whose id is in a void range was lost, also if it is not named. This needs HAD_SCHEDULER.
-    Exit code: 0, or 3 if no member's history could be read.
+    The command shows ranges of void job ids. A job whose id is in such a range was lost, even if
+    the command does not list that job. hadelect records losses only if HAD_SCHEDULER is set.
+
+    The exit code is 0, or 3 if no history could be read.
     """
     pool = pool_to_ask(source)
 
@@ -41,7 +47,7 @@ def lost(source: ConfigSource, since: str, form: str) -> None:
         click.echo(json.dumps({"losses": losses}))
         return
     for line in [line for loss in losses for line in lines_of(loss)] or ["no loss is recorded"]:
-        click.echo(printable(line))
+        print_wrapped(line)
 
 
 def losses_in(entries: Iterable[Entry]) -> list[Loss]:

@@ -12,42 +12,110 @@ from typing import NoReturn
 import click
 
 from hadelect import __version__
-from hadelect.cli.options import LazyGroup
+from hadelect.cli.options import CommandTable, LazyGroup
 from hadelect.cli.output import Exit, close_stdout, print_line
 from hadelect.cli.pool_option import pool_option
 
-# Name -> (module, attribute, what `hadelect --help` says).
-COMMANDS = {
-    "init": ("hadelect.cli.init", "init", "Set up a member: configuration, TLS, units."),
-    "activate": ("hadelect.cli.activate", "activate", "Put the scheduler under hadelect."),
-    "deactivate": ("hadelect.cli.activate", "deactivate", "Give it back to its own service."),
-    "had": ("hadelect.cli.had", "had", "Run this central manager's HAD in the foreground."),
-    "replication": ("hadelect.cli.had", "replication", "Run its replication daemon."),
-    "status": ("hadelect.cli.status", "status", "Show the pool: who leads, who could."),
-    "leader": ("hadelect.cli.leader", "leader", "Print the leader's HAD_LIST entry."),
-    "explain": ("hadelect.cli.status", "explain", "Say why a member is or is not leader."),
-    "history": ("hadelect.cli.history", "history", "Show what changed, when and why."),
-    "lost": ("hadelect.cli.lost", "lost", "Show the jobs that a failover has lost."),
-    "replay": ("hadelect.cli.replay", "replay", "Replay what a flight recorder kept."),
-    "handover": ("hadelect.cli.admin", "handover", "Move the leadership, planned, no overlap."),
-    "drill": ("hadelect.cli.drill", "drill", "Prove that every member can run the scheduler."),
-    "drain": ("hadelect.cli.admin", "drain", "Keep a member from leading."),
-    "undrain": ("hadelect.cli.admin", "undrain", "Let a drained member lead again."),
-    "retry": ("hadelect.cli.admin", "retry", "Forget a member's failures, once repaired."),
-    "restart": ("hadelect.cli.admin", "restart", "Restart the scheduler where it runs."),
-    "pause": ("hadelect.cli.hold", "pause", "Maintenance: leave the scheduler alone."),
-    "resume": ("hadelect.cli.hold", "resume", "End a pause."),
-    "disable": ("hadelect.cli.hold", "disable", "One member runs the scheduler, without HA."),
-    "enable": ("hadelect.cli.hold", "enable", "High availability again."),
-    "member": ("hadelect.cli.membership", "member", "See, add, remove, replace members."),
-    "certs": ("hadelect.cli.certs", "certs", "Show, issue and renew certificates."),
-    "lock": ("hadelect.cli.lock", "lock", "Make the lock of mode lock by hand."),
-    "reload": ("hadelect.cli.admin", "reload", "Read the configuration again, nothing moves."),
-    "state": ("hadelect.cli.replication", "state", "See, restore, accept replicated state."),
-    "check": ("hadelect.cli.check", "check", "Judge a configuration or the running pool."),
-    "monitor": ("hadelect.cli.monitor", "monitor", "Announce failures of the HA itself, for cron."),
-    "demo": ("hadelect.demo.main", "demo", "See failovers on this machine, with a toy scheduler."),
+# `hadelect --help` shows one section for each task. Each command has its module, its name in that
+# module, and one sentence that fits into 63 columns.
+TASKS: dict[str, CommandTable] = {
+    "Look at the pool": {
+        "status": (
+            "hadelect.cli.status",
+            "status",
+            "Show the leader, all members, and what is wrong.",
+        ),
+        "explain": (
+            "hadelect.cli.status",
+            "explain",
+            "Explain why a member is or is not the leader.",
+        ),
+        "leader": ("hadelect.cli.leader", "leader", "Print only the leader's name, for scripts."),
+        "history": ("hadelect.cli.history", "history", "Show what has changed, when, and why."),
+        "lost": ("hadelect.cli.lost", "lost", "Show the jobs that were lost in a failover."),
+    },
+    "Move or restart the scheduler": {
+        "handover": ("hadelect.cli.admin", "handover", "Move the scheduler to another head node."),
+        "restart": ("hadelect.cli.admin", "restart", "Restart the scheduler on the leader."),
+        "drain": ("hadelect.cli.admin", "drain", "Tell a head node not to lead."),
+        "undrain": ("hadelect.cli.admin", "undrain", "Let a drained head node lead again."),
+    },
+    "Stop failovers for maintenance": {
+        "pause": (
+            "hadelect.cli.hold",
+            "pause",
+            "Leave the scheduler alone: do not restart or move it.",
+        ),
+        "resume": ("hadelect.cli.hold", "resume", "End a pause."),
+        "disable": (
+            "hadelect.cli.hold",
+            "disable",
+            "Run the scheduler on one head node, without failovers.",
+        ),
+        "enable": ("hadelect.cli.hold", "enable", "Allow failovers again after `disable`."),
+    },
+    "Repair": {
+        "retry": ("hadelect.cli.admin", "retry", "Make a repaired head node fit again."),
+        "state": (
+            "hadelect.cli.replication",
+            "state",
+            "List or restore versions and saved copies of the state.",
+        ),
+        "replay": (
+            "hadelect.cli.replay",
+            "replay",
+            "Show what a member has received and decided in elections.",
+        ),
+    },
+    "Set up or change the pool": {
+        "init": (
+            "hadelect.cli.init",
+            "init",
+            "Write the configuration and the certificates of a member.",
+        ),
+        "activate": ("hadelect.cli.activate", "activate", "Let hadelect run the scheduler."),
+        "deactivate": (
+            "hadelect.cli.activate",
+            "deactivate",
+            "Give the scheduler back to its own service.",
+        ),
+        "reload": (
+            "hadelect.cli.admin",
+            "reload",
+            "Make this member read its configuration again.",
+        ),
+        "member": ("hadelect.cli.membership", "member", "List, add, remove or replace members."),
+        "certs": ("hadelect.cli.certs", "certs", "List, issue or renew certificates."),
+        "lock": ("hadelect.cli.lock", "lock", "Create the lock of a pool in mode lock."),
+    },
+    "Test and monitor": {
+        "check": ("hadelect.cli.check", "check", "Check the configuration or the running pool."),
+        "drill": ("hadelect.cli.drill", "drill", "Test that each head node can run the scheduler."),
+        "monitor": (
+            "hadelect.cli.monitor",
+            "monitor",
+            "Report failures of the pool by mail. Run it from cron.",
+        ),
+        "demo": (
+            "hadelect.demo.main",
+            "demo",
+            "Watch failovers of a toy scheduler on this machine.",
+        ),
+    },
+    "Run the daemons (systemd usually does this)": {
+        "had": (
+            "hadelect.cli.had",
+            "had",
+            "Run HAD, which elects the leader and starts the scheduler.",
+        ),
+        "replication": (
+            "hadelect.cli.had",
+            "replication",
+            "Run the replication daemon, which copies the state.",
+        ),
+    },
 }
+COMMANDS = {name: entry for commands in TASKS.values() for name, entry in commands.items()}
 
 _DISK_FULL = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO)
 # What Patroni, Pacemaker, Slurm and etcd call it.
@@ -65,16 +133,20 @@ OTHERS_WORDS = {
 @click.group(
     cls=LazyGroup,
     table=COMMANDS,
+    sections=TASKS,
     others_words=OTHERS_WORDS,
     params=[pool_option()],
     context_settings={"help_option_names": ["-h", "--help"]},
 )
 @click.version_option(__version__, prog_name="hadelect", message="%(prog)s %(version)s")
 def cli() -> None:
-    """Exactly one scheduler on a few central managers.
+    """Keep exactly one batch scheduler running on a few head nodes.
 
-    A member runs `hadelect had`; everything else asks members or tells them something. Start with
-    `hadelect demo`.
+    A pool consists of members. A member is a head node, which can run the scheduler, or a witness,
+    which only votes. The members elect one head node as the leader, and only the leader runs the
+    scheduler.
+
+    To try hadelect, run `hadelect demo`. To read about a command, run `hadelect COMMAND --help`.
     """
 
 

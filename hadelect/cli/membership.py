@@ -43,6 +43,8 @@ from hadelect.cli.options import (
     reason_option,
 )
 from hadelect.cli.output import Exit, Failure, print_line
+from hadelect.cli.status import console
+from hadelect.cli.tables import Table
 from hadelect.cli.targets import loaded, meant, pool_of, pool_to_change
 from hadelect.config import values
 from hadelect.config.errors import Refused, printable
@@ -73,19 +75,21 @@ Replies = dict[str, StatusReply]  # By the member that answered.
 
 @click.group()
 def member() -> None:
-    """See and change the members of the pool; the scheduler goes on running."""
+    """List or change the members of the pool. The scheduler goes on running."""
 
 
 # --- See ---
 
 
-@member.command("list", short_help="Show the members, and whose file differs.")
+@member.command("list", short_help="List the members, and compare their files.")
 @format_option
 @config_options
 def list_members(source: ConfigSource, form: str) -> None:
-    """Show the members that the pool agreed on, and whose file says something else.
+    """Show the list of members that the pool has agreed on, and say whose hadelect.conf differs
+    from that list.
 
-    Exit code: 0 all files say the same, 1 one differs or was not seen, 3 no member here to ask.
+    The exit code is 0 if all files agree, 1 if a file differs or its member does not answer, and 3
+    if no member answers on this machine.
     """
     status, replies = asyncio.run(_list(pool_of(source)))
     differences = {
@@ -167,12 +171,16 @@ def _list_dict(agreed: Agreement, rows: list[dict[str, Any]]) -> dict[str, Any]:
 def _print_list(agreed: Agreement, rows: list[dict[str, Any]]) -> None:
     way = ", a change is under way" if agreed.changing else ""
     print_line(f"list {agreed.number}{way}; lease {agreed.now.lease_seconds:g} s")
-    wide = max(len(row["member"]) for row in rows)
-    print_line(f"{'MEMBER':<{wide}}  PRIORITY  VOTES        ITS FILE")
-    for row in rows:
-        priority = "witness" if row["priority"] is None else str(row["priority"])
-        votes = "yes" if row["votes"] else "not yet" if row["reachable"] else "unreachable"
-        print_line(f"{row['member']:<{wide}}  {priority:<8}  {votes:<11}  {row['file']}")
+    console().print(Table([_cells(row) for row in rows]))
+
+
+def _cells(row: dict[str, Any]) -> dict[str, str]:
+    return {
+        "MEMBER": row["member"],
+        "PRIORITY": "witness" if row["priority"] is None else str(row["priority"]),
+        "VOTES": "yes" if row["votes"] else "not yet" if row["reachable"] else "unreachable",
+        "ITS FILE": row["file"],
+    }
 
 
 def _voters(proposal: PoolProposal) -> list[str]:
@@ -240,14 +248,24 @@ def _require_reloaded(source: ConfigSource, pool: PoolView, read: PoolProposal) 
         raise Failure(text, Exit.REFUSED)
 
 
-@member.command(short_help="Add a member that runs already.")
+@member.command(short_help="Add a member on which HAD already runs.")
 @click.argument("new", metavar="MEMBER")
-@click.option("--before", metavar="MEMBER", default="", help="Its place.  [default: the last]")
-@click.option("--witness", is_flag=True, help="It votes and never leads.")
-@click.option("--force", is_flag=True, help="Although it does not answer.")
+@click.option(
+    "--before",
+    metavar="MEMBER",
+    default="",
+    help="Put the new member before this one in the list.  [default: at the end]",
+)
+@click.option(
+    "--witness", is_flag=True, help="Add a witness, which votes but never runs the scheduler."
+)
+@click.option("--force", is_flag=True, help="Add the member even if it does not answer.")
 @change
 def add(agreed: Agreement, new: str, before: str, witness: bool) -> PoolProposal:
-    """Add MEMBER (HOST:PORT), where `hadelect had` runs already with the new HAD_LIST."""
+    """Add MEMBER to the pool. Write MEMBER as HOST:PORT.
+
+    Start HAD on the new member first, with a hadelect.conf that lists the new member.
+    """
     wanted = PoolProposal()
     wanted.CopyFrom(agreed.now)
     side = wanted.witnesses if witness else wanted.members
@@ -255,7 +273,7 @@ def add(agreed: Agreement, new: str, before: str, witness: bool) -> PoolProposal
     if before:
         before = _known(before, agreed.now)
         if before not in side:
-            kind = "witness" if witness else "member that may lead"
+            kind = "witness" if witness else "head node"
             raise Failure(f"--before: {before} is no {kind}", Exit.REFUSED)
         place = list(side).index(before)
     side.insert(place, _new_entry(new, agreed.now))
@@ -271,35 +289,41 @@ def _with_instead(now: PoolProposal, old: str, *new: str) -> PoolProposal:
     return PoolProposal(members=members, witnesses=witnesses, lease_seconds=now.lease_seconds)
 
 
-@member.command(short_help="Remove a member, dead or alive.")
+@member.command(short_help="Remove a member, whether it runs or not.")
 @click.argument("old", metavar="MEMBER")
 @change
 def remove(agreed: Agreement, old: str) -> PoolProposal:
-    """Remove MEMBER, dead or alive; a leader hands over first."""
+    """Remove MEMBER from the pool, whether it runs or not.
+
+    If MEMBER is the leader, it hands over first.
+    """
     return _with_instead(agreed.now, _known(old, agreed.now))
 
 
-@member.command(short_help="Put one member in the place of another.")
+@member.command(short_help="Replace one member with another.")
 @click.argument("old")
 @click.argument("new")
-@click.option("--force", is_flag=True, help="Although NEW does not answer.")
+@click.option("--force", is_flag=True, help="Replace OLD even if NEW does not answer.")
 @change
 def replace(agreed: Agreement, old: str, new: str) -> PoolProposal:
-    """Put NEW (HOST:PORT) in the place of OLD, dead or alive, in one change.
+    """Replace the member OLD with NEW, in one change. Write NEW as HOST:PORT.
 
-    A new machine with the old name needs no command: start it.
+    OLD need not run. If a new machine has the name of the old one, you do not need this command:
+    just start HAD there.
     """
     now = agreed.now
     return _with_instead(now, _known(old, now), _new_entry(new, now))
 
 
-@member.command(short_help="Agree on the lists and the lease of this machine's file.")
+@member.command(short_help="Make the pool use the members and the lease of this file.")
 @functools.partial(change, takes_file=True)
 def apply(agreed: Agreement) -> PoolProposal:
-    """Let the pool take HAD_LIST, HAD_WITNESS_LIST and HAD_LEASE_DURATION of this machine's file.
+    """Make the pool use HAD_LIST, HAD_WITNESS_LIST and HAD_LEASE_DURATION from this machine's
+    hadelect.conf.
 
-    For those who write files by Ansible or Puppet: files everywhere, `hadelect reload` everywhere,
-    then this once. It is refused if the file has changed since the last reload.
+    Use this command if a tool such as Ansible or Puppet writes your files. First write the file on
+    all members. Then run `hadelect reload` on all members. Then run this command once. The command
+    is refused if the file has changed since the last reload.
     """
     return agreed.file
 
@@ -570,9 +594,9 @@ def _survives_in_words(result: Result) -> str:
         silent = " ".join(result.unreachable)
         return f"{result.survives_now} now (no answer from {silent}); when all run: {most}"
     if _survives(members, witnesses + 1) > most:
-        return f"{most}; with one more member or witness: {most + 1}"
+        return f"{most}; with one more head node or witness: {most + 1}"
     if _survives(members + 1, witnesses) > most:
-        return f"{most}; with one more member: {most + 1}"
+        return f"{most}; with one more head node: {most + 1}"
     return str(most)
 
 
@@ -580,7 +604,12 @@ def _survives_in_words(result: Result) -> str:
 
 
 @member.command(short_help="Go on without members that are gone for good.")
-@click.option("--lost", multiple=True, metavar="MEMBER", help="Gone for good; may be repeated.")
+@click.option(
+    "--lost",
+    multiple=True,
+    metavar="MEMBER",
+    help="Name a member that is gone for good. You can repeat this option.",
+)
 @dry_run_option
 @reason_option(required=True)
 @format_option
@@ -589,9 +618,11 @@ def _survives_in_words(result: Result) -> str:
 def force(
     source: ConfigSource, lost: tuple[str, ...], dry_run: bool, reason: str, form: str
 ) -> NoReturn:
-    """Go on without members that are gone for good, when no majority is left. The last resort.
+    """Go on without members that are gone for good. Use this only as the last resort, when no
+    majority is left.
 
-    If one of them still runs, two pools run, each with a scheduler: switch them off first.
+    Switch these members off first. If one of them still runs, there will be two pools, each with a
+    scheduler.
     """
     pool = pool_to_change(source)
     status = asyncio.run(_status(pool))

@@ -72,18 +72,24 @@ class Report:
 
 
 @click.command()
-@click.option("--since", type=Time(), default="", help=f"Only report, from then on: {TIME_HELP}.")
-@click.option("--test", is_flag=True, help="Send a test announcement, and do nothing else.")
+@click.option(
+    "--since",
+    type=Time(),
+    default="",
+    help="Only print the failures from this time on, and send or store nothing. Write"
+    f" {TIME_HELP}.",
+)
+@click.option("--test", is_flag=True, help="Send a test message, and do nothing else.")
 @format_option
 @config_options
 def monitor(source: ConfigSource, since: str, test: bool, form: str) -> None:
-    """Find failures of the high availability itself, and announce each once. For cron.
+    """Find failures of the pool, and report each failure once. Run this from cron.
 
-    Reads the histories of all members since the last run. Mail goes to HAD_MONITOR_MAIL_TO, or
-    HAD_MONITOR_COMMAND gets the text. With --since nothing is announced or remembered.
+    The command reads what all members have written to their histories since its last run. It sends
+    a mail to HAD_MONITOR_MAIL_TO, or passes the text to HAD_MONITOR_COMMAND.
 
-    Exit code: 0 nothing failed since the last run, 1 warning, 2 critical, 3 unknown: the
-    configuration is faulty, or nobody could be told.
+    The exit code is 0 if nothing has failed since the last run, 1 for a warning, and 2 for a
+    critical failure. It is 3 if the configuration has an error, or the message could not be sent.
     """
     try:
         pool, spec = pool_of(source), loaded(load_monitor, source.path, source.settings)

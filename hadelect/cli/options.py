@@ -8,7 +8,7 @@ import difflib
 import functools
 import importlib
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -54,8 +54,8 @@ def config_options(command: Command, *, any_setting: bool = False) -> Command:
     @click.option(
         "--config",
         metavar="FILE",
-        help="Configuration  [default: $HADELECT_CONFIG, else /etc/hadelect/hadelect.conf, or that"
-        " of --pool-name]",
+        help="Read the configuration from this file.  [default: $HADELECT_CONFIG, else"
+        " /etc/hadelect/hadelect.conf, or the file of --pool-name]",
     )
     @click.option(
         "--set",
@@ -63,7 +63,8 @@ def config_options(command: Command, *, any_setting: bool = False) -> Command:
         multiple=True,
         type=str if any_setting else Setting(),
         metavar=Setting.name,
-        help="One variable, stronger than file and environment; may be repeated.",
+        help="Set one variable for this command. It overrides the file and the environment. You"
+        " can repeat this option.",
     )
     @functools.wraps(command)
     def run(*, config: str | None, settings: tuple[str, ...], **given: object) -> Any:
@@ -81,14 +82,19 @@ def format_option(command: Command) -> Command:
         type=click.Choice(["table", "json"]),
         default="table",
         show_default=True,
-        help="For people or for programs.",
+        help="Print text for people, or JSON for programs.",
     )(command)
 
 
 def reason_option(*, required: bool = False) -> Callable[[Command], Command]:
     """--reason, on every command that changes something."""
     given = {"required": True} if required else {"default": ""}
-    return click.option("--reason", type=Reason(), help="Kept in the history.", **given)
+    return click.option(
+        "--reason",
+        type=Reason(),
+        help="Say why you do this. The history stores your reason.",
+        **given,
+    )
 
 
 # --- Types of arguments ---
@@ -137,7 +143,7 @@ class Time(click.ParamType[str]):
         return stamp(found)
 
 
-TIME_HELP = "10m (ago), 2026-01-31, 2026-01-31T17:05 or 17:05; UTC"
+TIME_HELP = "10m (ago), 2026-01-31, 2026-01-31T17:05 or 17:05, in UTC"
 UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800}
 
 
@@ -178,7 +184,8 @@ class ListByDefault(click.Group):
         return super().parse_args(ctx, args)
 
 
-Table = Mapping[str, tuple[str, str, str]]  # Name -> (module, attribute, what it does).
+# For the name of each command: its module, its name in that module, and its line in `--help`.
+CommandTable = Mapping[str, tuple[str, str, str]]
 
 
 class LazyGroup(click.Group):
@@ -190,13 +197,15 @@ class LazyGroup(click.Group):
     def __init__(
         self,
         *args: Any,
-        table: Table,
+        table: CommandTable,
+        sections: Mapping[str, Iterable[str]] | None = None,
         others_words: Mapping[str, str] | None = None,
         **kwargs: Any,
     ) -> None:
         super().__init__(*args, **kwargs)
         self._others_words = others_words or {}
         self._table = table
+        self._sections = sections or {"Commands": table}
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return list(self._table)
@@ -221,5 +230,7 @@ class LazyGroup(click.Group):
             raise click.exceptions.Exit(Exit.BROKEN_PIPE) from None
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        with formatter.section("Commands"):
-            formatter.write_dl([(name, about) for name, (_, _, about) in self._table.items()])
+        width = max(map(len, self._table))
+        for title, names in self._sections.items():
+            with formatter.section(title):
+                formatter.write_dl([(name.ljust(width), self._table[name][2]) for name in names])

@@ -7,8 +7,10 @@
 
 import json
 import os
+import re
+import shutil
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from enum import IntEnum
 from typing import IO, Any, NoReturn
 
@@ -82,6 +84,47 @@ def end_as_plugin(report: Mapping[str, object], lines: Iterable[str], form: str)
 def print_line(text: str, *, err: bool = False) -> None:
     """Print exactly one line, even if the text has several."""
     click.echo(_printable(text), err=err)
+
+
+def print_wrapped(text: str) -> None:
+    """Print one entry of a list. On a terminal, a long entry continues on indented lines.
+
+    In a pipe, the entry stays one line, so that grep finds all of it.
+    """
+    text = _printable(text)
+    if sys.stdout is None or not sys.stdout.isatty():
+        click.echo(text)
+        return
+    first = len(text) - len(text.lstrip(" "))
+    width = shutil.get_terminal_size().columns
+    for indent, begin, end in line_spans(text, width, first, first + 2):
+        click.echo(" " * indent + text[begin:end])
+
+
+_FIELD = re.compile(r"[^ ]+(?: [^ ]+)*")  # Two blanks separate the fields of a line.
+_WORD = re.compile(r"[^ ]*\d (?:ms|s|min|h)\b[^ ]*|[^ ]+")  # A number stays with its unit.
+
+
+def line_spans(
+    text: str, width: int, first_indent: int, later_indent: int
+) -> Iterator[tuple[int, int, int]]:
+    """Divide `text` into lines of this width. Yield the indent, begin and end of each line.
+
+    A line ends between two fields if possible, and otherwise between two words. A word is never
+    divided: a long path gets less indent, or a line that is wider than `width`.
+    """
+    spans: list[tuple[int, int]] = []
+    for field in _FIELD.finditer(text):
+        for word in _WORD.finditer(text, *field.span()):
+            needed = field.end() if word.start() == field.start() else word.end()
+            indent = first_indent if len(spans) == 1 else later_indent
+            if spans and indent + needed - spans[-1][0] <= width:
+                spans[-1] = (spans[-1][0], word.end())
+            else:
+                spans.append(word.span())
+    for number, (begin, end) in enumerate(spans):
+        indent = later_indent if number else first_indent
+        yield max(0, min(indent, width - (end - begin))), begin, end
 
 
 def counted(number: int, what: str) -> str:

@@ -24,7 +24,8 @@ def pool_option() -> click.Option:
         expose_value=False,
         callback=_on_option,
         shell_complete=_complete,
-        help=f"One of several pools on this machine.  [default: ${VARIABLE}, else none]",
+        help=f"Choose one of several pools on this machine.  [default: ${VARIABLE}, else the pool"
+        " without a name]",
     )
 
 

@@ -39,11 +39,19 @@ AMBIGUOUS_VERSION = "0.1.0"
 
 @click.command()
 @click.argument("files", nargs=-1, type=click.Path(path_type=Path), metavar="[FILE…]")
-@click.option("--from", "start", type=Time(), default="", help=f"Show from then on: {TIME_HELP}.")
-@click.option("--until", type=Time(), default="", help="Show to then, not included.")
-@click.option("--verbose", is_flag=True, help="Show every event and everything that was decided.")
 @click.option(
-    "--strict", is_flag=True, help="What another release decided must be decided the same, too."
+    "--from",
+    "start",
+    type=Time(),
+    default="",
+    help=f"Show only what happened from this time on. Write {TIME_HELP}.",
+)
+@click.option("--until", type=Time(), default="", help="Show only what happened before this time.")
+@click.option("--verbose", is_flag=True, help="Show every event and every decision.")
+@click.option(
+    "--strict",
+    is_flag=True,
+    help="Stop at the first different decision, even if another release has written the file.",
 )
 @format_option
 @config_options
@@ -56,13 +64,17 @@ def replay(  # noqa: PLR0913, PLR0917 - One parameter per option.
     strict: bool,
     form: str,
 ) -> None:
-    """Replay flight records (files, or directories of them) through the real core.
+    """Show what a member has received and decided in elections.
 
-    Without FILE: those of the member on this machine, HAD_STATE_DIR/flight.
+    Each member records these events in the directory HAD_STATE_DIR/flight. FILE is such a
+    directory, or a file from it. Without FILE, the command reads the records of the member on this
+    machine.
 
-    Shows the decisions in words; those of another release as they were recorded, where this one
-    would decide otherwise. Exit code: 0 all is shown, 1 this release decides otherwise than it did
-    itself, or with --strict than any did (the first difference is shown), 66 a file cannot be read.
+    The command computes each decision again, and compares it with the recorded one. If another
+    release has written the file and decided differently, the rest is shown as it was recorded.
+
+    The exit code is 0 if everything was shown, 1 if the command has stopped at a different
+    decision, and 66 if a file cannot be read.
     """
     printer = ReplayPrinter(start, until, verbose=verbose, as_json=form == "json")
     own = () if files else (pool_of(source).state_dir / DIRECTORY,)

@@ -8,7 +8,7 @@ import asyncio
 import json
 import signal
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -34,7 +34,8 @@ from hadelect.cli.options import (
     reason_option,
 )
 from hadelect.cli.output import Exit, Failure, age, print_line
-from hadelect.cli.status import Text, console, table_of
+from hadelect.cli.status import Text, console
+from hadelect.cli.tables import Row, Table
 from hadelect.cli.targets import check_socket, pool_of, pool_to_change, require_same_pool
 from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
@@ -52,20 +53,29 @@ RESTORE_SECONDS = 3600.0  # The leader limits each of its steps.
 
 @click.group(cls=ListByDefault)
 def state() -> None:
-    """See the replicated state of this member, and decide about it. Alone: `list`.
+    """List or restore the versions and the saved copies of the state. The default command is
+    `list`.
 
-    Exit code: 0 done, 1 refused with the reason, 3 no replication daemon runs here.
+    The exit code is 0 if the command is done, 1 if it was refused, and 3 if no replication daemon
+    runs on this machine.
     """
 
 
 @state.command("list")
-@click.option("--watch", is_flag=True, help="Stay, show what changes and how transfers go on.")
+@click.option(
+    "--watch",
+    is_flag=True,
+    help="Keep running, and show every change and the progress of each transfer.",
+)
 @format_option
 @config_options
 def list_(source: ConfigSource, watch: bool, form: str) -> None:
-    """Show the versions kept here, who has which, and the saved copies.
+    """List the versions and the saved copies on this head node.
 
-    Exit code: 0, or 1 if no scheduler could start on this copy, or 3 if no daemon runs here.
+    The command also shows which version each other head node has.
+
+    The exit code is 0 if this head node's copy has no problem, 1 if no scheduler could start on
+    this copy, and 3 if no replication daemon runs on this machine.
     """
     if watch:
         try:
@@ -82,29 +92,43 @@ def list_(source: ConfigSource, watch: bool, form: str) -> None:
 @format_option
 @config_options
 def show(source: ConfigSource, version: str, form: str) -> None:
-    """Show what is in VERSION (TERM.SEQUENCE): names, kinds, modes, owners, sizes."""
+    """List the files in VERSION.
+
+    Write VERSION as `hadelect state list` shows it, such as 64.42. The command prints the kind,
+    mode, owner, size and name of each file.
+    """
     entries = asyncio.run(_entries(source, version))
     if form == "json":
         click.echo(json.dumps([entry_dict(entry) for entry in entries], indent=2))
     else:
-        console().print(table_of([_entry_row(entry) for entry in entries]))
+        console().print(Table([_entry_row(entry) for entry in entries]))
 
 
 @state.command()
 @click.argument("name", default="")
-@click.option("--from", "member", metavar="MEMBER", default="", help="Take this member's copy.")
+@click.option(
+    "--from",
+    "member",
+    metavar="MEMBER",
+    default="",
+    help="Restore the copy that this head node has.",
+)
 @click.option("--yes", is_flag=True, help="Do not ask before the scheduler is stopped.")
-@click.option("--cancel", is_flag=True, help="Give up a restore that is not finished.")
+@click.option("--cancel", is_flag=True, help="Cancel a restore that is not finished.")
 @reason_option(required=True)
 @order
 async def restore(  # noqa: PLR0913, PLR0917 - One parameter per option.
     source: ConfigSource, name: str, member: str, yes: bool, cancel: bool, reason: str
 ) -> CommandReply | pb.OrderReply:
-    """Make NAME the state again: a saved copy, or a kept version. Type it on any member.
+    """Make a saved copy or an older version the state again.
 
-    The leader fetches and verifies the copy, stops the scheduler, restores, and starts the
-    scheduler again. In a pause, the scheduler stays stopped until `hadelect resume`. What the copy
-    replaces is saved. If the restore fails, no scheduler starts until you repeat or cancel it.
+    NAME is a saved copy or a version from `hadelect state list`. You can run the command on any
+    member.
+
+    The leader fetches and verifies the copy, stops the scheduler, replaces the state, and starts
+    the scheduler again. The files that are replaced become a saved copy. In a pause, the scheduler
+    stays stopped until you run `hadelect resume`. If the restore fails, no scheduler starts until
+    you repeat or cancel the restore.
     """
     if bool(name) == cancel:
         raise click.UsageError("name a saved copy or a version, or say --cancel without a name")
@@ -184,10 +208,11 @@ async def _restore_here(source: ConfigSource, request: RestoreStateRequest) -> p
 @reason_option(required=True)
 @order
 async def adopt(source: ConfigSource, reason: str) -> pb.OrderReply:
-    """Make the files of this member the newest state.
+    """Make the files on this head node the newest state.
 
-    For a restored backup, a move to another disk, and a pool's first start. What they replace is
-    saved. The scheduler must not run.
+    Use this command for the first start of a pool, after you have put a backup in place, or after
+    you have moved the state to another disk. The scheduler must not run. The state that these files
+    replace becomes a saved copy.
     """
     await _daemon_has_started(source)
     return await _send(source, pb.AdoptRequest(reason=reason))
@@ -208,14 +233,30 @@ ACCEPTANCES = {
 
 
 @state.command()
-@click.option("--accept-loss", is_flag=True, help="Give up changes that are out of reach.")
-@click.option("--accept-empty-state", is_flag=True, help="Start on nothing.")
-@click.option("--accept-unsaved", is_flag=True, help="Replace files that there is no room to save.")
-@click.option("--accept-directory", is_flag=True, help="The state has moved to another disk.")
+@click.option(
+    "--accept-loss",
+    is_flag=True,
+    help="Accept the loss of changes that are out of reach.",
+)
+@click.option(
+    "--accept-empty-state", is_flag=True, help="Let the scheduler start with an empty state."
+)
+@click.option(
+    "--accept-unsaved",
+    is_flag=True,
+    help="Replace files although there is no room for a saved copy of them.",
+)
+@click.option(
+    "--accept-directory", is_flag=True, help="Confirm that the state has moved to another disk."
+)
 @reason_option(required=True)
 @order
 async def accept(source: ConfigSource, reason: str, **flags: bool) -> pb.OrderReply:
-    """Consent, once and on this member, to what `hadelect status` asks about."""
+    """Agree to a risk that `hadelect status` asks about.
+
+    Give exactly one of the --accept options. Your consent is valid only once, and only on this head
+    node.
+    """
     given = [ACCEPTANCES[name] for name, is_given in flags.items() if is_given]
     if len(given) != 1:
         names = ", ".join(f"--{name.replace('_', '-')}" for name in ACCEPTANCES)
@@ -228,7 +269,11 @@ async def accept(source: ConfigSource, reason: str, **flags: bool) -> pb.OrderRe
 @reason_option()
 @order
 async def forget(source: ConfigSource, aside: str, reason: str) -> pb.OrderReply:
-    """Delete the saved copy NAME; `hadelect state list` names it. There is no way back."""
+    """Delete the saved copy NAME, and end its alarm.
+
+    `hadelect state list` shows the names. Look at the saved copy first, because you cannot undo
+    this command.
+    """
     return await _send(source, pb.ForgetRequest(aside=aside, reason=reason))
 
 
@@ -367,29 +412,36 @@ def state_table(reply: pb.StateReply) -> RenderableType:
     parts += [Text(f"warning: {text}", style="yellow") for text in warnings]
     if reply.HasField("progress"):
         parts.append(Text(_progress_text(reply.progress)))
-    tables = (
-        [_peer_row(peer) for peer in reply.peers],
-        [_version_row(kept) for kept in reply.versions],
-        [_aside_row(aside) for aside in reply.asides],
-    )
-    return Group(*parts, *(table_of(rows) for rows in tables if rows))
+    tables: dict[str, Sequence[Row]] = {
+        "other head nodes:": [_peer_row(peer, reply.leader) for peer in reply.peers],
+        "versions that are stored here:": [_version_row(kept) for kept in reply.versions],
+        "saved copies that are stored here:": [_aside_row(aside) for aside in reply.asides],
+    }
+    for title, rows in tables.items():
+        parts += [Text(), Text(title), Table(rows)] if rows else []
+    return Group(*parts)
 
 
 def _headline(reply: pb.StateReply) -> str:
-    version = _version(reply.replica)
-    text = f"{reply.member} holds version {version}"
-    if version == "-":
-        text = f"{reply.member} has none"
-    ready = "ready" if reply.replica.ready else "not ready"
+    """Return the first line of `state list`: this member's version, its lag, and the leader.
+
+    The line leaves out `Replica.ready`, which is false on a healthy standby whenever a newer
+    version is on its way. `status` judges a copy only by its problem and its lag.
+    """
+    has_copy = reply.replica.HasField("version")
+    text = f"{reply.member} has no copy"
+    if has_copy:
+        text = f"{reply.member} holds version {_version(reply.replica)}"
     if reply.leads:
         return f"{text}, leads term {reply.term}"
-    behind = _behind(reply.replica) if reply.replica.lag_ms else "current"
-    return f"{text}, {ready}, {behind}; leader: {reply.leader or 'none'}"
+    lag = f", {_lag(reply.replica)}" if has_copy else ""
+    return f"{text}{lag}; leader: {reply.leader or 'none'}"
 
 
-def _behind(replica: pb.Replica) -> str:
+def _lag(replica: pb.Replica) -> str:
+    """Return the lag of a copy in words. As in `status`, a lag below one second is not shown."""
     seconds = replica.lag_ms / 1000
-    return lag_in_words(seconds, age(seconds))
+    return lag_in_words(seconds, age(seconds)) if seconds >= 1 else "current"
 
 
 def _progress_text(progress: pb.Progress) -> str:
@@ -408,13 +460,14 @@ def _version(replica: pb.Replica) -> str:
     return f"{replica.version.term}.{replica.version.sequence}"
 
 
-def _peer_row(peer: pb.PeerState) -> dict[str, str | Text]:
+def _peer_row(peer: pb.PeerState, leader: str) -> dict[str, str | Text]:
     version = _version(peer.replica)
     known = version != "-" and peer.reachable
+    lag = "leader" if peer.member == leader else _lag(peer.replica)
     return {
         "MEMBER": peer.member,
         "VERSION": version,
-        "LAG": _behind(peer.replica) if known else "-",
+        "LAG": lag if known else "-",
         "CONNECTED": Text(peer.trouble or "yes", style="red" if peer.trouble else ""),
     }
 

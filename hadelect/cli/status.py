@@ -3,7 +3,7 @@
 import asyncio
 import json
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
@@ -12,10 +12,8 @@ import click
 import rich.text
 from rich.console import Console, ConsoleOptions, Group, RenderableType, RenderResult
 from rich.live import Live
-from rich.measure import Measurement
 from rich.style import Style
 from rich.styled import Styled
-from rich.table import Table
 
 from hadelect.cli.client import (
     Answers,
@@ -32,6 +30,7 @@ from hadelect.cli.client import (
 )
 from hadelect.cli.options import ConfigSource, config_options, format_option
 from hadelect.cli.output import Exit, Failure, age, counted
+from hadelect.cli.tables import Table
 from hadelect.cli.targets import own_entry_of, pool_to_ask
 from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
@@ -60,15 +59,20 @@ _OF_EVERY_STANDBY = {t.value for t in (Topic.LEADER_LIVES, Topic.PROMISED, Topic
 
 
 @click.command()
-@click.option("--watch", is_flag=True, help="Stay, and show every change; Ctrl-C ends it.")
+@click.option(
+    "--watch", is_flag=True, help="Keep running, and show every change until you press Ctrl-C."
+)
 @format_option
 @config_options
 def status(source: ConfigSource, watch: bool, form: str) -> None:
-    """Show the pool: who leads, who could, and what is wrong.
+    """Show the leader, all members, and what is wrong with the pool.
 
-    Asks the member on this machine; if none answers, all of HAD_LIST at once. Exit code: 0 one
-    leader with a running scheduler, 1 degraded (it says how), 2 no leader or more than one,
-    3 nobody answered.
+    The command asks the member on this machine. If that member does not answer or knows no leader,
+    the command asks all members. The column COPY shows the version of each head node's copy of the
+    state, and its lag.
+
+    The exit code is 0 if all is well, 1 if the pool is degraded, 2 if there is no leader or more
+    than one, and 3 if no member has answered.
     """
     pool = pool_to_ask(source)
     if watch:
@@ -162,10 +166,12 @@ def picture(newest: Answers | None, silent_since: float | None, now: float) -> R
 @format_option
 @config_options
 def explain(source: ConfigSource, member: str, form: str) -> None:
-    """Say why MEMBER is or is not leader, what holds a failover back, what would have to happen.
+    """Explain why MEMBER is or is not the leader, and what would have to happen for a failover.
 
-    Without MEMBER: the member on this machine. The first line says what it does; a ! marks
-    what is in the way. Exit code: 0 explained, 3 nobody answered.
+    Without MEMBER, the command explains the member on this machine. The first line says what the
+    member does. A ! marks each obstacle.
+
+    The exit code is 0, or 3 if no member has answered.
     """
     reply = asyncio.run(_explain(pool_to_ask(source), member))
     if form == "json":
@@ -236,7 +242,6 @@ def _explanation(reply: ExplainReply) -> RenderableType:
 # Everything shown is in the view; nothing here asks, waits or decides. To fit 80 columns, what
 # all rows share is noted once below the table: the version, and if need be the domain of the names.
 
-_NUMBERS = ("PRIO", "TERM", "HEARD", "SIZE", "ENTRIES", "BEHIND", "UID", "GID")  # To the right.
 _DISPENSABLE = ("PRIO", "TERM", "DRAINED")  # The order of rows and the other lines say as much.
 PIPE_WIDTH = 100_000  # A pipe has no width; lines are not folded, so that grep finds them whole.
 
@@ -326,14 +331,15 @@ class Members:
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         ending = _common_ending([row.member for row in self.view.members])
-        layouts = [("", 2, ()), ("", 1, ()), (ending, 1, ()), (ending, 1, _DISPENSABLE)]
-        tables = [_members(self.view, self.me, *layout) for layout in layouts]
-        fitting = (t for t in tables if _width(console, options, t) <= options.max_width)
-        yield next(fitting, tables[-1])
-
-
-def _width(console: Console, options: ConsoleOptions, table: Table) -> int:
-    return Measurement.get(console, options.update(width=1000), table).maximum
+        for hidden, without in (("", ()), (ending, ()), (ending, _DISPENSABLE)):
+            table = _members(self.view, self.me, hidden, without)
+            if table.fits(options.max_width):
+                break
+        yield table
+        if release := _common_release(self.view):
+            yield Text(release)
+        if hidden:
+            yield Text(f"all names end in {hidden}")
 
 
 def _common_ending(names: list[str]) -> str:
@@ -345,38 +351,32 @@ def _common_ending(names: list[str]) -> str:
     return endings.pop()
 
 
-def _members(view: StatusReply, me: str, hidden: str, gap: int, without: Sequence[str]) -> Table:
+def _members(view: StatusReply, me: str, hidden: str, without: Sequence[str]) -> Table:
     versions = {row.version for row in view.members if row.version}
     rows = [_cells(row, view, me, hidden) for row in view.members]
     for row in rows:
         for column in without:
             del row[column]
         if not any(each.HasField("replica") for each in view.members):
-            del row["STATE"]
+            del row["COPY"]
         if len(versions) < 2:
             del row["VERSION"]
-    table = table_of(rows, gap)
-    notes = [f"{_reached(view)} run hadelect {versions.pop()}"] if len(versions) == 1 else []
-    if hidden:
-        notes.append(f"all names end in {hidden}")
-    table.caption, table.caption_justify = Text("; ".join(notes)) if notes else None, "left"
-    return table
+    return Table(rows)
 
 
-def table_of(rows: Sequence[Mapping[str, str | Text]], gap: int = 2) -> Table:
-    """The keys of the rows, which are the same, are its head."""
-    table = Table(box=None, pad_edge=False, padding=(0, gap, 0, 0), header_style="bold")
-    for name in rows[0] if rows else ():
-        table.add_column(name, justify="right" if name in _NUMBERS else "left", overflow="fold")
-    for row in rows:
-        table.add_row(*(cell if isinstance(cell, Text) else Text(cell) for cell in row.values()))
-    return table
+def _common_release(view: StatusReply) -> str:
+    """Return a sentence that names the release which all members run, or "" if they differ.
 
-
-def _reached(view: StatusReply) -> str:
-    """The members whose version is known now; those away may have been upgraded since."""
-    reached, listed = sum(row.reachable for row in view.members), len(view.members)
-    return "all members" if reached == listed else f"the {reached} of {listed} members reached"
+    The sentence leaves out the unreachable members, because they may have been upgraded since.
+    """
+    versions = {row.version for row in view.members if row.version}
+    reached = sum(row.reachable for row in view.members)
+    if len(versions) != 1 or not reached:
+        return ""
+    who = (
+        "the only reachable member runs" if reached == 1 else f"the {reached} reachable members run"
+    )
+    return f"{'all members run' if reached == len(view.members) else who} hadelect {versions.pop()}"
 
 
 def _cells(row: MemberStatus, view: StatusReply, me: str, hidden: str) -> dict[str, str | Text]:
@@ -395,7 +395,7 @@ def _cells(row: MemberStatus, view: StatusReply, me: str, hidden: str) -> dict[s
         ),
         "TERM": str(row.term or "-"),
         "SCHEDULER": _controllee(row),
-        "STATE": _state(row),
+        "COPY": _copy(row),
         "FIT": "-" if is_held_back(view, row) else _fit(row),
         "DRAINED": drained if known else "-",
         "HEARD": _heard(row, me),
@@ -419,7 +419,7 @@ def _controllee(row: MemberStatus) -> Text:
     return Text(text, style=colour)
 
 
-def _state(row: MemberStatus) -> Text:
+def _copy(row: MemberStatus) -> Text:
     """The version of its copy of the replicated state, and how old the copy may be. Of a member
     that is away, nobody knows what it has now.
     """

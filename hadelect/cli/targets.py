@@ -215,7 +215,7 @@ def _problem(path: Path, error: OSError) -> SocketProblem:
     }
     return SocketProblem(
         f"no member runs here: {reasons.get(error.errno, f'{path}: {error.strerror}')}",
-        f"commands are given on a central manager: start `{HADELECT} had` there, or name its"
+        f"commands are given on a member: start `{HADELECT} had` there, or name its"
         " configuration with --config or --set HAD_STATE_DIR=…",
         Exit.NO_ANSWER,
     )

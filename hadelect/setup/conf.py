@@ -97,13 +97,13 @@ def _sharing(request: InitRequest) -> tuple[bool, str]:
     else:
         doubt = request.scheduler.shared_because and f", but {request.scheduler.shared_because}"
         raise SetupError(
-            f"the state is on {named}{doubt}: do all members see the same files there?"
+            f"the state is on {named}{doubt}: do all head nodes see the same files there?"
             " Say --state-is shared, or --state-is local"
         )
     paths = " ".join(map(str, request.state))
     if is_shared:
         return True, f"{paths} is shared ({why}), so nothing is replicated"
-    return False, f"{paths} is on each member's own disk ({why}), so it is replicated"
+    return False, f"{paths} is on each head node's own disk ({why}), so it is replicated"
 
 
 def _lock_beside(state: Path) -> Path:
@@ -180,9 +180,9 @@ def _state_lines(request: InitRequest, choice: Choice) -> str:
     if not request.state:
         return ""
     if choice.is_shared:
-        return f"# The scheduler's state, which all members mount.\n{state}\n"
+        return f"# The scheduler's state, which all head nodes mount.\n{state}\n"
     return f"""\
-# The scheduler's state, of which each member has a copy.
+# The scheduler's state, of which each head node has a copy.
 {state}
 HAD_USE_REPLICATION = true
 REPLICATION_LIST = {replication_list(request.members)}

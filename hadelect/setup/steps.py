@@ -46,8 +46,8 @@ def _restart() -> Step:
 
 def _end_replication() -> Step:
     return Step(
-        "Nothing is replicated any more. Copy the last leader's state to where all members will"
-        " read it. Then, on every member:",
+        "Nothing is replicated any more. Copy the last leader's state to where all head nodes"
+        " will read it. Then, on every head node:",
         (f"systemctl disable {REPLICATION_UNIT}",),
     )
 
@@ -99,7 +99,7 @@ def of_running(me: Address, pool: Pool, running: Running, *, is_changed: bool) -
         steps += [] if me in pool.witnesses else [_adoption(me, pool)]
     elif is_switched:
         steps += [*_mounts(pool), _end_replication()]
-    text = "Only when all of them have stopped and have their new files, on every member:"
+    text = "Only when all of them have stopped and have their new files, on every head node:"
     steps += [Step(text, _start(pool))]
     steps += [_start_witness()] if pool.witnesses else []
     steps += [_restart()] if is_changed and running.here not in running.conflicting else []
@@ -140,7 +140,7 @@ def _mounts(pool: Pool) -> list[Step]:
 
 
 def _adoption(me: Address, pool: Pool) -> Step:
-    where = "On the member where the scheduler ran last, if it ever ran,"
+    where = "On the head node where the scheduler ran last, if it ever ran,"
     if find_foreign(pool.controllee, pool.state, supervisor=0)[1]:
         where = f"On {me.host}, where the scheduler runs now,"
     adopt = (f"{START} {REPLICATION_UNIT}", f"{HADELECT} state adopt --reason migration")

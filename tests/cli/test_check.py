@@ -34,6 +34,11 @@ def run(*arguments: str) -> tuple[int, str]:
     ("sets", "code", "first"),
     [
         ([], 0, "OK: 127.0.0.1:5001 of pool hadelect, mode none, 3 members; survives 2 failures"),
+        (
+            ["--set", "HAD_ARBITRATION=majority", "--set", "HAD_WITNESS_LIST=127.0.0.1:5004"],
+            0,
+            "OK: 127.0.0.1:5001 of pool hadelect, mode majority, 4 members, including 1 witness;",
+        ),
         (["--set", "HAD_LEASE_DURATON=3"], 1, "WARNING: 1 warning; 127.0.0.1:5001 of pool"),
         (["--set", "FOO"], 2, "CRITICAL: 1 error; hadelect"),
         (["--set", "NEGOTIATOR=/no", "--set", "HAD_POOL=$(X"], 2, "CRITICAL: 2 errors; hadelect"),
@@ -175,10 +180,10 @@ def test_slurmctld_belongs_into_the_background(good: Path, tmp_path: Path) -> No
 @pytest.mark.parametrize(
     ("sets", "said"),
     [
-        (["HAD_LIST=127.0.0.1:5001"], "a single member survives no failure"),
+        (["HAD_LIST=127.0.0.1:5001"], "a single head node survives no failure"),
         (
             ["HAD_ARBITRATION=majority", "HAD_WITNESS_LIST=127.0.0.1:5004"],
-            "4 voters survive no more failures than 3",
+            "4 members survive no more failures than 3",
         ),
         (["HAD_LIST=127.0.0.1:5001 198.51.100.2:5002", "HAD_ALLOW_INSECURE=1"], "TCP and UDP"),
     ],

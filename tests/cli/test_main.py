@@ -1,8 +1,11 @@
 """The command itself: quick, and never a traceback."""
 
+import re
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
+import click
 import pytest
 from click.testing import CliRunner
 
@@ -18,6 +21,29 @@ def test_help_names_every_command() -> None:
     for name, (_, _, about) in COMMANDS.items():
         assert f"  {name}" in answer.stdout
         assert about in answer.stdout
+
+
+def test_help_groups_the_commands_by_task() -> None:
+    text = CliRunner().invoke(cli, ["--help"], terminal_width=78).output
+    sections = re.findall(r"^(?!Options)(\w.*):\n((?:  .*\n)+)", text, re.MULTILINE)
+    names = {title: [line.split()[0] for line in lines.splitlines()] for title, lines in sections}
+    assert names["Stop failovers for maintenance"] == ["pause", "resume", "disable", "enable"]
+    assert [name for section in names.values() for name in section] == list(COMMANDS)
+
+
+def all_commands(context: click.Context) -> Iterator[click.Context]:
+    yield context
+    group = context.command
+    for name in group.list_commands(context) if isinstance(group, click.Group) else ():
+        yield from all_commands(click.Context(group.get_command(context, name), context, name))
+
+
+def test_every_help_has_the_words_of_the_manual_and_is_not_cut() -> None:
+    """At 80 columns, no summary is shortened, and no word or option is divided."""
+    flaw = re.compile(r"central manager|voter|controllee|leadership|\w\.\.\.$|\w-$", re.MULTILINE)
+    top = click.Context(cli, info_name="hadelect", terminal_width=78)
+    found = {one.command_path: flaw.findall(one.get_help()) for one in all_commands(top)}
+    assert {path: flaws for path, flaws in found.items() if flaws} == {}
 
 
 def test_version() -> None:

@@ -107,12 +107,10 @@ def test_list(agreed: Agreed, hadelect: Terminal) -> None:
     assert answer.code == 0, answer.out
     assert answer.out.splitlines() == [
         "list 4; lease 3 s",
-        "MEMBER           PRIORITY  VOTES        ITS FILE".replace(
-            "MEMBER          ", f"{'MEMBER':<{len(one)}} "
-        ),
-        f"{one}  2         yes          the same",
-        f"{two}  1         yes          the same",
-        f"{three}  witness   yes          the same",
+        f"{'MEMBER':<{len(one)}}  PRIORITY  VOTES  ITS FILE",
+        f"{one}  2         yes    the same",
+        f"{two}  1         yes    the same",
+        f"{three}  witness   yes    the same",
     ]
     told = hadelect("member list", "--format", "json").json
     rows = told.pop("members")

@@ -53,7 +53,7 @@ def test_room_enough() -> None:
 
 
 def test_addresses_are_never_shortened() -> None:
-    """Entries that differ in their endings are shown whole, folded if need be."""
+    """Entries that differ in their endings are shown whole."""
     lines = drawn(worst(["10.0.0.1:51450", "10.0.0.2:51450", "10.0.0.3:51450"]), 80)
     assert any(line.startswith("10.0.0.3:51450") for line in lines)
 
@@ -69,7 +69,9 @@ def test_whose_version_is_known() -> None:
     """The version is noted only for members that are reached: others may have been upgraded."""
     away = row("c:3", 0, role="UNREACHABLE", reachable=False)
     reply = view("a:1", [leading("a:1", 2), row("b:2", 1), away])
-    assert "the 2 of 3 members reached run hadelect 0.1.0" in drawn(reply, 100)
+    assert "the 2 reachable members run hadelect 0.1.0" in drawn(reply, 100)
+    reply.members[1].reachable = False
+    assert "the only reachable member runs hadelect 0.1.0" in drawn(reply, 100)
 
 
 def test_restarts_are_shown() -> None:
@@ -95,6 +97,7 @@ def test_copies_of_the_state_are_shown() -> None:
     reply.members[2].replica.CopyFrom(ReplicaStatus(lag_seconds=360, problem="x"))
     lines = drawn(reply, 100)
     one, two, three = (next(x for x in lines if x.startswith(f"cm{i} ")) for i in (1, 2, 3))
+    assert "COPY" in next(line for line in lines if line.startswith("MEMBER")).split()
     assert " 65.42 " in two
     assert three.split()[7:9] == ["none", "NO"]
     assert one.split()[5] == "-"

@@ -74,7 +74,7 @@ def test_with_a_primary_and_a_witness(build: Build, tmp_path: Path) -> None:
     lab.start()
     until(lambda: lab.calm() is lab[0], STARTS, lab.story)
     earlier = len(places(lab))
-    assert "OK: 3 members passed" in typed(lab[3], *DRILL)
+    assert "OK: 3 head nodes passed" in typed(lab[3], *DRILL)
     assert places(lab)[earlier:] == [lab[1].name, lab[2].name, lab[0].name]
     with tarfile.open(lab[0].home / "state/drill.tar") as archive:
         assert archive.extractfile(str(tmp_path / "jobs")).read() == b"1\n"

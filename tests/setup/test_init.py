@@ -92,6 +92,20 @@ def test_only_force_replaces(machine: Machine):
     assert read_carried_file(machine.etc / "carry/10.77.0.2.json").conf == machine.conf.read_text()
 
 
+def test_the_harmless_way_is_named_before_force(machine: Machine):
+    machine.init(*PROGRAM, *MEMBERS)
+    said = machine.init(*PROGRAM, *MEMBERS, *WITNESS, code=1).stderr
+    assert said.index("--pool-name NAME") < said.index("--force")
+
+
+def test_a_witness_is_a_member(machine: Machine, tmp_path: Path):
+    state = ("--state", tmp_path / "state", "--state-is", "local")
+    printed = machine.init(*PROGRAM, *MEMBERS, *WITNESS, *state).stdout
+    assert "members: 127.0.0.1, 10.77.0.2, 10.77.0.3 (witness);" in printed
+    assert "3 members, including 1 witness; survives 1 failure" in printed
+    assert "is on each head node's own disk" in printed
+
+
 def test_the_authority_is_never_replaced(machine: Machine):
     """Its key was put into a safe, or this is not the first machine."""
     machine.init(*PROGRAM, *MEMBERS)

@@ -141,6 +141,7 @@ async def test_replication_is_not_switched_by_a_restart(head: Head, tmp_path: Pa
     assert ROLLING not in printed
     printed = await head.init("--force", *state, *WITNESS)
     assert ("state adopt" if is_on else "disable hadelect-replication") in printed
+    assert "new files, on every head node:" in printed, "a witness has no replication daemon"
 
 
 @pytest.mark.full
