@@ -165,7 +165,7 @@ def _print(report: Report, form: str) -> None:
 
 
 @contextlib.contextmanager
-def _uninterrupted(*, forgets: bool = False) -> Iterator[None]:
+def _uninterrupted(*, drops_signals: bool = False) -> Iterator[None]:
     """Put Ctrl-C and SIGTERM off until the block has ended, so that nothing is left half done."""
     caught: list[int] = []
     numbers = (signal.SIGINT, signal.SIGTERM)
@@ -175,7 +175,7 @@ def _uninterrupted(*, forgets: bool = False) -> Iterator[None]:
     finally:
         for number, handler in zip(numbers, handlers, strict=True):
             signal.signal(number, handler)
-    if caught and not forgets:
+    if caught and not drops_signals:
         signal.raise_signal(caught[0])
 
 
@@ -309,7 +309,7 @@ class ThisMachine:
             self._do("wait until the scheduler serves", lambda: self._wait_until_served(wait))
         except (SetupError, Failure, KeyboardInterrupt) as error:
             because = str(error) or "it was interrupted"
-            with _uninterrupted(forgets=True):
+            with _uninterrupted(drops_signals=True):
                 now = self._go_back(survey)
             raise SetupError(f"the cut-over has failed: {because}\n{now}") from error
         self._set(self._me, Activation())

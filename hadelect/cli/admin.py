@@ -67,7 +67,7 @@ dry_run_option = click.option(
 # --- What all of them share, and `hadelect member` and `state` ---
 
 
-def goes_on() -> str:
+def may_still_be_done() -> str:
     return f"the pool may still carry it out; see `{HADELECT} status`"
 
 
@@ -96,7 +96,7 @@ async def send(pool: PoolView, request: Any, seconds: float = ORDER_SECONDS) -> 
     """Give the local member an order: a DrainRequest, say. Raises Failure."""
     request.operator = operator()
     is_dry = getattr(request, "dry_run", False)
-    with if_interrupted("nothing was done" if is_dry else goes_on()):
+    with if_interrupted("nothing was done" if is_dry else may_still_be_done()):
         reply: CommandReply = await send_here(pool, request, seconds + GRACE_SECONDS)
     return reply
 

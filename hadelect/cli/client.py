@@ -26,7 +26,7 @@ import grpc.aio
 from hadelect.cli.output import Exit, Failure, print_line
 from hadelect.cli.targets import (
     check_socket,
-    meant,
+    entry_named,
     on_this_machine,
     other_members,
     require_member,
@@ -153,14 +153,14 @@ async def entry_of(pool: PoolView, given: str) -> str:
     if not given:
         return ""
     try:
-        return meant(pool.members + pool.witnesses, given)
+        return entry_named(pool.members + pool.witnesses, given)
     except Failure:
         status = await _status_here(pool)
         if not status.HasField("agreed"):
             raise
         now = status.agreed.now
         names = (*now.members, *now.witnesses)
-        return meant(tuple(map(address, names)), given, "no member of this pool")
+        return entry_named(tuple(map(address, names)), given, "no member of this pool")
 
 
 async def warn_of_hold(pool: PoolView) -> None:

@@ -75,7 +75,7 @@ def had(
     # As PID 1 of a container, it would lose signals that it does not handle yet: the supervisor
     # unblocks them.
     signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT))
-    become("hadelect.supervisor", "--", *arguments)
+    exec_module("hadelect.supervisor", "--", *arguments)
 
 
 @click.command()
@@ -89,14 +89,14 @@ def replication(source: ConfigSource, port: int | None, member: str | None, **_:
 
     The exit code is 78 if the configuration has errors. Each error is printed on a line of its own.
     """
-    become("hadelect.replication", *_arguments(port, replace(source, member=member)))
+    exec_module("hadelect.replication", *_arguments(port, replace(source, member=member)))
 
 
 def _arguments(port: int | None, source: ConfigSource) -> tuple[str, ...]:
     return (*(("-p", str(port)) if port is not None else ()), *source.arguments)
 
 
-def become(module: str, *arguments: str) -> NoReturn:
+def exec_module(module: str, *arguments: str) -> NoReturn:
     """Replace this process by another program with the same pid. Raises Failure."""
     # -P: `python -m` would put the working directory first on the path, and any file there that is
     # named like a module of the library would run as root.

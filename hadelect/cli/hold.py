@@ -80,7 +80,7 @@ async def pause(
     its length.
     """
     pool = pool_to_change(source)
-    request = await _beginning(pool, lost, reason, dry_run=dry_run)
+    request = await _begin_request(pool, lost, reason, dry_run=dry_run)
     request.untouched, request.seconds = True, seconds or 0
     return await _hold(pool, request)
 
@@ -110,7 +110,7 @@ async def disable(
     with --lost are switched off.
     """
     pool = pool_to_change(source)
-    request = await _beginning(pool, lost, reason, dry_run=dry_run)
+    request = await _begin_request(pool, lost, reason, dry_run=dry_run)
     request.holder = await entry_of(pool, on)
     status = await _status(pool)
     if request.holder and status.leader not in ("", request.holder):
@@ -125,7 +125,7 @@ async def _disable_elsewhere(
     to, trial = request.holder, HoldRequest()
     trial.CopyFrom(request)
     trial.dry_run = True
-    if request.dry_run or not _too_old(status):
+    if request.dry_run or not _old_releases(status):
         possible = await _hold(pool, trial)
         if not possible.ok:
             return possible
@@ -166,7 +166,7 @@ async def enable(source: ConfigSource, lost: str, dry_run: bool, reason: str) ->
     return await _end(pool_to_change(source), lost, reason, dry_run=dry_run)
 
 
-async def _beginning(
+async def _begin_request(
     pool: PoolView, lost: tuple[str, ...], reason: str, *, dry_run: bool
 ) -> HoldRequest:
     absent = [await entry_of(pool, name) for name in lost]
@@ -179,7 +179,7 @@ async def _end(pool: PoolView, lost: str, reason: str, *, dry_run: bool) -> Comm
 
 
 async def _hold(pool: PoolView, request: HoldRequest) -> CommandReply:
-    if (request.dry_run or request.absent) and (old := _too_old(await _status(pool))):
+    if (request.dry_run or request.absent) and (old := _old_releases(await _status(pool))):
         return CommandReply(ok=False, text=f"{old}: upgrade it first")
     reply = await send(pool, request)
     reply.paused = ""  # The answer says it.
@@ -192,7 +192,7 @@ async def _status(pool: PoolView) -> StatusReply:
     return status
 
 
-def _too_old(status: StatusReply) -> str:
+def _old_releases(status: StatusReply) -> str:
     """The members that know neither --dry-run nor --lost here, in words."""
     old = [row for row in status.members if row.version.startswith(WITHOUT_DRY_RUN)]
     return ", ".join(f"{row.member} runs hadelect {row.version}" for row in old if row.reachable)

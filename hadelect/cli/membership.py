@@ -10,7 +10,7 @@ import asyncio
 import functools
 import json
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Any, NoReturn
 
@@ -45,7 +45,7 @@ from hadelect.cli.options import (
 from hadelect.cli.output import Exit, Failure, print_line
 from hadelect.cli.status import console
 from hadelect.cli.tables import Table
-from hadelect.cli.targets import loaded, meant, pool_of, pool_to_change
+from hadelect.cli.targets import entry_named, loaded, pool_of, pool_to_change
 from hadelect.config import values
 from hadelect.config.errors import Refused, printable
 from hadelect.config.load import load_lease
@@ -96,7 +96,7 @@ def list_members(source: ConfigSource, form: str) -> None:
         name: file_difference(reply.agreed.file, status.agreed.now)
         for name, reply in replies.items()
     }
-    rows = [_row(each, differences.get(each.member)) for each in status.members]
+    rows = [_row(each, differences) for each in status.members]
     if form == "json":
         click.echo(json.dumps(_list_dict(status.agreed, rows), indent=2))
     else:
@@ -147,14 +147,14 @@ async def _ask_voters(pool: PoolView, lists: PoolProposal) -> Replies:
     return {reply.answered_by: reply for reply in replies if reply.HasField("agreed")}
 
 
-def _row(each: MemberStatus, difference: str | None) -> dict[str, Any]:
+def _row(each: MemberStatus, differences: Mapping[str, str]) -> dict[str, Any]:
     """`difference`: of its file from the agreed list; None = that member does not answer."""
     return {
         "member": each.member,
         "priority": each.priority if each.HasField("priority") else None,
         "votes": each.reachable and not each.mute,
         "reachable": each.reachable,
-        "file": "not seen" if difference is None else difference or "the same",
+        "file": differences.get(each.member, "not seen") or "the same",
     }
 
 
@@ -476,7 +476,7 @@ def _address(name: str) -> Address:
 
 def _known(given: str, now: PoolProposal) -> str:
     """The member that a user means: as it stands in the list, or its host. Raises Failure."""
-    return meant(tuple(map(_address, _voters(now))), given, "no member")
+    return entry_named(tuple(map(_address, _voters(now))), given, "no member")
 
 
 # --- What a change means, and what is left to do ---

@@ -119,8 +119,8 @@ def _test(pool: PoolView, spec: MonitorSpec) -> Report:
 
 
 def _look_back(pool: PoolView, spec: MonitorSpec, since: float) -> Report:
-    look = asyncio.run(_look(pool, spec, Memory(since)))
-    return _report(since, look.memory.known, look, ())
+    outcome = asyncio.run(_read_and_judge(pool, spec, Memory(since)))
+    return _report(since, outcome.memory.known, outcome, ())
 
 
 def _run(pool: PoolView, spec: MonitorSpec) -> Report:
@@ -144,23 +144,23 @@ def _run_alone(pool: PoolView, spec: MonitorSpec) -> Report:
         before = remembering.in_order(remembering.load(spec.state) or before, now)
     except remembering.Damaged as error:
         problems.append(str(error))
-    look = asyncio.run(_look(pool, spec, before))
-    memory = look.memory
+    outcome = asyncio.run(_read_and_judge(pool, spec, before))
+    memory = outcome.memory
     shown = [known for known in memory.known if known.news or known.failure.end is None]
     news = [known for known in shown if known.news][:MOST_AT_ONCE]
     try:
         if news:
-            announce(spec, _announcement(pool, news, look.present))
+            announce(spec, _announcement(pool, news, outcome.present))
             memory = replace(memory, known=remembering.mark_announced(memory.known, news))
     except NotSent as error:
         problems.append(f"nobody was told, the next run tries again: {error}")
     listed = [entry.name for entry in pool.members + pool.witnesses]
     try:
-        remembering.save(spec.state, remembering.pruned(memory, listed, look.present.now))
+        remembering.save(spec.state, remembering.pruned(memory, listed, outcome.present.now))
     except OSError as error:
         why = f"{spec.state} cannot be written: {error.strerror}"
         problems.append(f"{why}; the next run announces the same again")
-    return _report(before.looked_at or before.since, shown, look, problems)
+    return _report(before.looked_at or before.since, shown, outcome, problems)
 
 
 # --- What the members say ---
@@ -202,13 +202,13 @@ class Reader(RemoteHistory):
 
 
 @dataclass(frozen=True, slots=True)
-class Survey:
+class Outcome:
     memory: Memory  # With all that is known by now.
     present: Present
     notes: tuple[str, ...]
 
 
-async def _look(pool: PoolView, spec: MonitorSpec, memory: Memory) -> Survey:
+async def _read_and_judge(pool: PoolView, spec: MonitorSpec, memory: Memory) -> Outcome:
     """Read what is new, and judge all that is known."""
     readers = [Reader(pool, entry.name, memory) for entry in pool.members + pool.witnesses]
     since = stamp_at(memory.since)
@@ -228,7 +228,7 @@ async def _look(pool: PoolView, spec: MonitorSpec, memory: Memory) -> Survey:
     )
     lines = [text for one in readers for text in one.new_warnings() if text != one.trouble]
     lines += hold_warning(merge_answers(answers))  # On stderr, cron would mail it at every run.
-    return Survey(memory, present, tuple(lines))
+    return Outcome(memory, present, tuple(lines))
 
 
 def _judged(
@@ -392,9 +392,11 @@ def _send(
 # --- In words ---
 
 
-def _report(since: float, shown: Iterable[Known], look: Survey, problems: Iterable[str]) -> Report:
-    ordered, present = _worst_first(shown), look.present
-    worst = _word(ordered[0]) if ordered else ""
+def _report(
+    since: float, shown: Iterable[Known], outcome: Outcome, problems: Iterable[str]
+) -> Report:
+    ordered, present = _worst_first(shown), outcome.present
+    worst = _severity(ordered[0]) if ordered else ""
     status = worst if worst in {"critical", "warning"} else "warning" if present.missing else "ok"
     begin = stamp_at(since)
     summary = f"nothing failed since {begin}"
@@ -411,15 +413,19 @@ def _report(since: float, shown: Iterable[Known], look: Survey, problems: Iterab
         since=begin,
         failures=tuple(_as_json(one) for one in ordered),
         unread=present.missing,
-        notes=look.notes,
+        notes=outcome.notes,
         problems=problems,
-        lines=(*map(_line, ordered), *_unread(present), *(f"note: {text}" for text in look.notes)),
+        lines=(
+            *map(_line, ordered),
+            *_unread(present),
+            *(f"note: {text}" for text in outcome.notes),
+        ),
     )
 
 
 def _announcement(pool: PoolView, news: Iterable[Known], present: Present) -> Announcement:
     ordered = _worst_first(news)
-    word = _word(ordered[0])
+    word = _severity(ordered[0])
     begin = min(one.failure.begin for one in ordered)
     lines = (
         *map(_line, ordered),
@@ -433,7 +439,7 @@ def _announcement(pool: PoolView, news: Iterable[Known], present: Present) -> An
     return Announcement(pool.pool, status, f"{word}: {_summary(ordered)}", lines)
 
 
-def _word(one: Known) -> str:
+def _severity(one: Known) -> str:
     """`over`: it was announced while it lasted."""
     if one.told and one.failure.end is not None:
         return "over"
@@ -443,7 +449,7 @@ def _word(one: Known) -> str:
 def _worst_first(shown: Iterable[Known]) -> list[Known]:
     return sorted(
         shown,
-        key=lambda one: (_word(one) == "over", not one.failure.critical, one.failure.begin),
+        key=lambda one: (_severity(one) == "over", not one.failure.critical, one.failure.begin),
     )
 
 
@@ -457,7 +463,7 @@ def _line(one: Known) -> str:
     when = f"since {_clock(begin)}"
     if end is not None:
         when = _clock(begin) + (f" to {_clock(end)}" if end - begin >= 1 else "")
-    return f"{_word(one)}: {when}: {one.failure.text}"
+    return f"{_severity(one)}: {when}: {one.failure.text}"
 
 
 def _unread(present: Present) -> list[str]:

@@ -95,7 +95,7 @@ def _expanded(given: Path) -> list[Path]:
 def _replay(files: list[Path], printer: "ReplayPrinter", new_player: Callable[[], Replay]) -> Exit:
     player, before = new_player(), Path()
     for path in files:
-        if not follows(path, before):
+        if not is_next_file(path, before):
             player = new_player()
         flight, before = Flight(path), path
         try:
@@ -122,7 +122,7 @@ def _replay(files: list[Path], printer: "ReplayPrinter", new_player: Callable[[]
     return Exit.OK
 
 
-def follows(path: Path, before: Path) -> bool:
+def is_next_file(path: Path, before: Path) -> bool:
     """Whether it is the next file of the same recorder: then their states must fit together."""
     numbers = [name.partition(".")[0] for name in (path.name, before.name)]
     if path.parent != before.parent or not all(number.isdecimal() for number in numbers):

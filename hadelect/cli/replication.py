@@ -24,7 +24,7 @@ from rich.progress import (
     TransferSpeedColumn,
 )
 
-from hadelect.cli.admin import goes_on, if_interrupted, operator, order, send
+from hadelect.cli.admin import if_interrupted, may_still_be_done, operator, order, send
 from hadelect.cli.client import call, channel_here, entry_of, warn_of_hold
 from hadelect.cli.options import (
     ConfigSource,
@@ -317,7 +317,7 @@ async def _daemon_has_started(source: ConfigSource) -> None:
 async def _send(source: ConfigSource, request: Any) -> pb.OrderReply:
     request.operator = operator()
     async with daemon_of(source) as daemon:
-        with if_interrupted(goes_on()):
+        with if_interrupted(may_still_be_done()):
             reply: pb.OrderReply = await call(daemon, request, COMMAND_SECONDS)
     return reply
 

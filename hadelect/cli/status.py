@@ -127,7 +127,7 @@ async def _redraw(pool: PoolView, screen: Console) -> None:
     silent_since: float | None = None
 
     def draw() -> RenderableType:
-        return picture(newest, silent_since, boottime())
+        return watch_screen(newest, silent_since, boottime())
 
     with Live(get_renderable=draw, console=screen, refresh_per_second=REFRESHES) as live:
         async for answers in subscribe(pool):
@@ -138,7 +138,7 @@ async def _redraw(pool: PoolView, screen: Console) -> None:
             live.refresh()
 
 
-def picture(newest: Answers | None, silent_since: float | None, now: float) -> RenderableType:
+def watch_screen(newest: Answers | None, silent_since: float | None, now: float) -> RenderableType:
     """The table, and below it how old it is."""
     if newest is None:
         text = "asking …" if silent_since is None else "nobody has answered yet"
@@ -286,7 +286,7 @@ def pool_table(view: StatusReply, health: Health, *, local: bool = True) -> Rend
     colour = _COLOURS[health.code]
     parts: list[RenderableType] = [Text(line, style=colour) for line in _headlines(view, health)]
     parts += [Text(), Members(view, view.answered_by if local else "")]
-    if proved := _proved(view):
+    if proved := _last_drills(view):
         parts.append(Text(proved))
     if view.service_address:
         parts.append(Text(f"service address: {view.service_address}, on the leader"))
@@ -296,7 +296,7 @@ def pool_table(view: StatusReply, health: Health, *, local: bool = True) -> Rend
     return Group(*parts, Text(), *problems) if problems else Group(*parts)
 
 
-def _proved(view: StatusReply) -> str:
+def _last_drills(view: StatusReply) -> str:
     """When the members last passed a drill; "" if nobody answers."""
     days: dict[str, list[str]] = {}
     for row in view.members:

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from hadelect.cli.client import NoAnswer, ask_here, ask_member, credentials_of
 from hadelect.cli.output import Exit, Failure
-from hadelect.cli.targets import check_socket, meant
+from hadelect.cli.targets import check_socket, entry_named
 from hadelect.config.model import RECORD_FILE, Address, Config, PoolView
 from hadelect.config.values import address
 from hadelect.core.vocabulary import Arbitration
@@ -41,7 +41,7 @@ def take_survey(pool: PoolView, config: Config, own: OwnScheduler, lost: Sequenc
         stored.stage if has_run else None,
         replicates=own.pool.replicates,
         needs_majority=config.arbitration == Arbitration.MAJORITY.value,
-        lost=frozenset(meant((config.me, *entries), name) for name in lost),
+        lost=frozenset(entry_named((config.me, *entries), name) for name in lost),
     )
 
 

@@ -109,7 +109,7 @@ def own_entry_of(pool: PoolView) -> str:
         return ""
 
 
-def meant(entries: tuple[Address, ...], given: str, unknown: str = "not in HAD_LIST") -> str:
+def entry_named(entries: tuple[Address, ...], given: str, unknown: str = "not in HAD_LIST") -> str:
     """The entry itself, or its host if only one entry has it. Raises Failure (1)."""
     wanted = given.strip().removeprefix("<").removesuffix(">").lower()
     found = [entry for entry in entries if entry.name.lower() == wanted]

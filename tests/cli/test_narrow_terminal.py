@@ -64,11 +64,9 @@ def state_show() -> None:
 
 
 def member_list() -> None:
-    rows = [
-        membership._row(row(ONE, 1), ""),
-        membership._row(row(TWO, 0), f"lacks {LOGIN}, HAD_LEASE_DURATION = 5"),
-        membership._row(row(LOGIN, None, reachable=False), None),
-    ]
+    differences = {ONE: "", TWO: f"lacks {LOGIN}, HAD_LEASE_DURATION = 5"}
+    members = (row(ONE, 1), row(TWO, 0), row(LOGIN, None, reachable=False))
+    rows = [membership._row(one, differences) for one in members]
     membership._print_list(Agreement(number=4), rows)
 
 

@@ -10,7 +10,7 @@ import pytest
 from rich.console import Console
 
 from hadelect.cli.client import Answers
-from hadelect.cli.status import picture
+from hadelect.cli.status import watch_screen
 from hadelect.config.load import load_pool
 from hadelect.config.model import PoolView
 from tests.cli.stand_in_members import Pool, healthy
@@ -100,7 +100,7 @@ def test_a_member_without_room_for_watchers(pool: Pool) -> None:
 def drawn(newest: Answers | None, silent_since: float | None, now: float) -> str:
     console = Console(width=100, no_color=True)
     with console.capture() as captured:
-        console.print(picture(newest, silent_since, now))
+        console.print(watch_screen(newest, silent_since, now))
     return captured.get()
 
 

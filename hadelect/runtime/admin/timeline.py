@@ -98,7 +98,7 @@ def timeline_dict(
     if leader and not any(span.member == leader and span.end >= now for span in spans):
         since = max((span.end for span in spans if span.end < now), default=-inf)
         spans.append(Span(leader, 0, since, now))  # Nothing is known of its beginning.
-    changes = [one for one in entries if _matters(one[1])]
+    changes = [one for one in entries if _is_shown(one[1])]
     return {
         "from": stamp_at(now - DAY),
         "until": stamp_at(now),
@@ -129,7 +129,7 @@ def _of_the_day(
                 yield at - one.ahead, entry, source
 
 
-def _matters(entry: Entry) -> bool:
+def _is_shown(entry: Entry) -> bool:
     """Operators' orders, and what leaders wrote while they led."""
     is_notable = entry.get("operator") or entry["role"] == Role.LEADER.value
     return entry.get("was") is None and bool(is_notable) and event_of(entry)[0] not in ROUTINE
