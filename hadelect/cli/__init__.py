@@ -1,1 +1,1 @@
-"""The command line. Only this package and hadelect.demo import click and rich."""
+"""This package is the command line. Only this package and hadelect.demo import click and rich."""

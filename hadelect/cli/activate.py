@@ -1,4 +1,7 @@
-"""`hadelect activate` and `hadelect deactivate`. setup/cutover.py decides what they do."""
+"""This file carries out `hadelect activate` and `hadelect deactivate`.
+
+setup/cutover.py decides what these commands do on each member.
+"""
 
 import asyncio
 import contextlib
@@ -40,18 +43,21 @@ from hadelect.setup.own_scheduler import POLL_SECONDS, OwnScheduler
 
 @dataclass(slots=True)
 class Report:
-    """The fields are keys of the JSON."""
+    """A Report is the result of `activate` or `deactivate`.
+
+    Its fields are the keys of the JSON output.
+    """
 
     dry_run: bool
     ok: bool = True
     changed: bool = False
-    stage: str = ""  # A value of Stage: that of this member afterwards.
+    stage: str = ""  # `stage` is the value of the Stage that this member has afterwards.
     text: str = ""
     steps: list[Step] = field(default_factory=list)
 
 
 def _require_none(changes: Sequence[Step]) -> None:
-    """Raises SetupError."""
+    """Raise SetupError with these steps, if the scheduler's own configuration needs any changes."""
     if changes:
         first = "the scheduler's own configuration must be changed first."
         raise SetupError("\n".join([first, *_in_lines(changes)]))
@@ -136,7 +142,11 @@ def deactivate(form: str, **given: object) -> None:
 
 
 def _carry_out(work: Callable[["ThisMachine"], None], form: str, given: dict[str, object]) -> None:
-    """A connection that breaks must not leave the cluster without a scheduler."""
+    """Call `work` for this machine, print its report, and exit.
+
+    SIGHUP is ignored meanwhile, so that a broken ssh connection does not leave the cluster without
+    a scheduler. SIGTERM acts like Ctrl-C.
+    """
     hangup = signal.signal(signal.SIGHUP, signal.SIG_IGN)
     terminate = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
@@ -166,7 +176,10 @@ def _print(report: Report, form: str) -> None:
 
 @contextlib.contextmanager
 def _uninterrupted(*, drops_signals: bool = False) -> Iterator[None]:
-    """Put Ctrl-C and SIGTERM off until the block has ended, so that nothing is left half done."""
+    """Delay Ctrl-C and SIGTERM until the block has ended, so that nothing is left half done.
+
+    With `drops_signals`, a signal that arrives during the block is ignored.
+    """
     caught: list[int] = []
     numbers = (signal.SIGINT, signal.SIGTERM)
     handlers = [signal.signal(one, lambda number, _: caught.append(number)) for one in numbers]
@@ -180,12 +193,16 @@ def _uninterrupted(*, drops_signals: bool = False) -> Iterator[None]:
 
 
 def _say(text: str) -> None:
+    """Print a line of progress on stderr."""
     with contextlib.suppress(OSError):  # The terminal may be gone.
         print_line(text, err=True)
 
 
 class ThisMachine:
-    """Every method raises SetupError. In a dry run, each act is only named."""
+    """ThisMachine activates or deactivates hadelect on the machine where the command runs.
+
+    Every method may raise SetupError. In a dry run, each action is printed instead of done.
+    """
 
     def __init__(self, source: ConfigSource, lost: Sequence[str], unit: str, dry_run: bool) -> None:
         self._source, self._lost = source, lost
@@ -202,7 +219,9 @@ class ThisMachine:
 
     @contextlib.contextmanager
     def alone(self) -> Iterator[None]:
-        """Refuse to run beside another such command of this pool."""
+        """Lock out any other `activate` or `deactivate` of this pool on this machine during the
+        block.
+        """
         path = Path(f"/run/hadelect{SUFFIX}-activate.lock")
         with contextlib.ExitStack() as held:
             try:
@@ -265,10 +284,12 @@ class ThisMachine:
         self._start_hadelect()
 
     def _take_over(self, survey: Survey, stage: Stage) -> None:
-        """Take this machine from the scheduler's own service, and store that stage."""
+        """Stop and disable the scheduler's own service on this machine, and store `stage` for this
+        member.
+        """
         me, own = survey.me, self._own
         if me.runs_own_scheduler:
-            with _uninterrupted():  # A scheduler that is ending cannot be put back.
+            with _uninterrupted():  # The stop of a scheduler cannot be undone halfway.
                 self._run(own.stop())
                 self._do("wait until the scheduler has ended", own.wait_for_end)
         if me.runs_own_scheduler or me.stage in {None, Stage.DEACTIVATED}:
@@ -299,6 +320,10 @@ class ThisMachine:
             raise SetupError("\n".join([str(error), *causes])) from error
 
     def _cut_over(self, survey: Survey, wait: float) -> None:
+        """Move the running scheduler from its own service to hadelect, and wait until it answers.
+
+        If that fails, undo the cut-over and raise SetupError.
+        """
         try:
             if survey.stored is Stage.CUTTING_OVER and not survey.me.runs_own_scheduler:
                 self._start_hadelect()
@@ -322,6 +347,10 @@ class ThisMachine:
         ]
 
     def _start_on_own_files(self) -> None:
+        """Start hadelect.
+
+        If the state is replicated, make this machine's files the state of the pool.
+        """
         own, state_dir = self._own, self._config.state_dir
         if not (own.pool.replicates and own.state_changed()):
             self._start_hadelect()
@@ -361,7 +390,11 @@ class ThisMachine:
                 raise SetupError(f"{reply.text}; `journalctl -u {HAD_UNIT}` says more")
 
     def _go_back(self, survey: Survey) -> str:
-        """Undo a cut-over, and return what runs now. All other head nodes still wait."""
+        """Undo a failed cut-over, and return a text that says which scheduler runs now.
+
+        No other head node can have started a scheduler, because all of them still wait for the
+        cut-over.
+        """
         try:
             self._stop_hadelect()
             self._store(Activation(Stage.WAITING))
@@ -382,7 +415,10 @@ class ThisMachine:
         return "\n".join(lines)
 
     def _release(self, survey: Survey | None) -> None:
-        """Let the head nodes that wait take over from now on. `status` names one that is missed."""
+        """Activate the head nodes that wait for the cut-over, so that they may take over.
+
+        If one of them cannot be activated, print a warning. Do nothing if `survey` is None.
+        """
         for one in survey.heads if survey else ():
             if one.stage is Stage.WAITING:
                 try:
@@ -416,7 +452,11 @@ class ThisMachine:
         ]
 
     def _deactivate_all(self, survey: Survey) -> None:
-        """This member comes last, so its own stage proves that all others have stored theirs."""
+        """Make each member that answers store that it is deactivated.
+
+        Try to undo that if one member fails. This member comes last. So if this member is
+        deactivated, all those others are, too.
+        """
         answering = [one for one in (*survey.others, survey.me) if one.stage is not None]
         with contextlib.ExitStack() as undo:
             for one in answering:
@@ -430,7 +470,10 @@ class ThisMachine:
             self._set(member, wanted)
 
     def _leave(self, survey: Survey) -> None:
-        """The scheduler's own start stays disabled, because its state may be on another machine."""
+        """Stop hadelect on this member, without starting the scheduler's own service.
+
+        That service stays disabled, because the newest state may be on another machine.
+        """
         self._stop_hadelect()
         voters = (survey.me, *survey.others)
         if survey.stored is Stage.ACTIVE and survey.sent_elsewhere:
@@ -456,7 +499,7 @@ class ThisMachine:
             self._run(commands)
             self._do("wait until the scheduler runs", own.wait_for_start)
 
-    # --- What both use ---
+    # --- What both commands use ---
 
     def _survey(self) -> Survey:
         return take_survey(self._pool, self._config, self._own, self._lost)
@@ -475,13 +518,14 @@ class ThisMachine:
                     self._own.run([command])
 
     def _do(self, what: str, act: Callable[[], None]) -> None:
+        """Print `what` as progress unless it is empty, and call `act` unless this is a dry run."""
         if what:
             _say(f"would {what}" if self.report.dry_run else f"+ {what}")
         if not self.report.dry_run:
             act()
 
     def _store(self, wanted: Activation) -> None:
-        """Write the stage while no daemon runs here."""
+        """Write this member's stage of activation directly to disk. HAD must not run here."""
         try:
             if not self.report.dry_run:
                 self._config.state_dir.mkdir(mode=0o755, parents=True, exist_ok=True)
@@ -490,6 +534,9 @@ class ThisMachine:
             raise SetupError(f"{self._config.state_dir}: {error.strerror}") from error
 
     def _set(self, member: str, wanted: Activation) -> None:
+        """Make this member store a stage of activation, through the running HAD, and print that
+        step.
+        """
         self.report.changed = True
         stage = wanted.stage.value.replace("_", " ")
         self._do(f"store on {member} that it is {stage}", lambda: self._order(member, wanted))

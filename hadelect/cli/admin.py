@@ -1,7 +1,8 @@
-"""Commands that change the pool: `hadelect handover`, `drain`, `undrain`, `retry`, `restart`,
-`reload`; and what all such commands share.
+"""These are the commands `handover`, `drain`, `undrain`, `retry`, `restart` and `reload`, and what
+all commands that change the pool share.
 
-Each is sent to the local member, which passes it on to the leader or to the member that it is for.
+Each command is sent to the member on this machine. That member passes the command on to the leader,
+or to the member that the command is for.
 """
 
 import asyncio
@@ -54,8 +55,9 @@ from hadelect.pb.replication_pb2 import OrderReply
 from hadelect.runtime.admin.health import RUNNING, leaders
 
 RETRY_SECONDS = 0.1
-STAYS_SECONDS = 2.0  # So long a scheduler must run before its start counts: a mistake ends it soon.
-GRACE_SECONDS = 2.0  # The member answers at the end of --wait; let its answer arrive.
+# A start has succeeded when the scheduler has run for this long. After a mistake, it exits sooner.
+STAYS_SECONDS = 2.0
+GRACE_SECONDS = 2.0  # The member answers at the end of --wait. Its answer needs time to arrive.
 ORDER_SECONDS = 60.0  # A leader hands over first, and its scheduler may take its time to stop.
 RELOAD_SECONDS = 20.0  # The member waits 10 s at most for its files, then 8 s for a new lease.
 
@@ -64,15 +66,19 @@ dry_run_option = click.option(
 )
 
 
-# --- What all of them share, and `hadelect member` and `state` ---
+# --- What these commands share with `hadelect member` and `hadelect state` ---
 
 
 def may_still_be_done() -> str:
+    """Return the message for a command that was interrupted after it had been sent to the pool."""
     return f"the pool may still carry it out; see `{HADELECT} status`"
 
 
 def order(command: Callable[..., Coroutine[Any, Any, CommandReply | OrderReply]]) -> Command:
-    """Adds --format, --config and --set. Prints the reply of `command`, and exits by it."""
+    """Turn a coroutine that returns a reply into a command with --format, --config and --set.
+
+    The command prints the reply, and exits with 0 if the reply is ok, and otherwise with 1.
+    """
 
     @format_option
     @config_options
@@ -84,7 +90,7 @@ def order(command: Callable[..., Coroutine[Any, Any, CommandReply | OrderReply]]
 
 
 def with_exit_codes(command: Command) -> Command:
-    """For --help."""
+    """Append the usual exit codes to this command's help text."""
     command.__doc__ = (
         f"{inspect.getdoc(command)}\n\nThe exit code is 0 if the command is done, 1 if it was"
         " refused or has not finished in time, and 3 if no daemon answers on this machine."
@@ -93,7 +99,10 @@ def with_exit_codes(command: Command) -> Command:
 
 
 async def send(pool: PoolView, request: Any, seconds: float = ORDER_SECONDS) -> CommandReply:
-    """Give the local member an order: a DrainRequest, say. Raises Failure."""
+    """Send a request, such as a DrainRequest, to the member on this machine, and return the reply.
+
+    The request gets the name of the operator. Raises Failure if the call fails or is interrupted.
+    """
     request.operator = operator()
     is_dry = getattr(request, "dry_run", False)
     with if_interrupted("nothing was done" if is_dry else may_still_be_done()):
@@ -103,8 +112,10 @@ async def send(pool: PoolView, request: Any, seconds: float = ORDER_SECONDS) -> 
 
 @contextlib.contextmanager
 def if_interrupted(text: str) -> Iterator[None]:
-    """Ctrl-C within this block ends the command with a line that says what goes on. Of two such
-    blocks the outer one speaks: it knows more.
+    """Turn Ctrl-C within this block into a Failure (130) whose message contains `text`.
+
+    `text` says what the pool may still do. If such blocks are nested, the text of the outer block
+    is shown.
     """
     try:
         yield
@@ -115,7 +126,7 @@ def if_interrupted(text: str) -> Iterator[None]:
 
 
 def operator() -> str:
-    """Who gives the command, for the history: the person behind sudo, else the login."""
+    """Return the name of the user who gives the command: $SUDO_USER, or else the login name."""
     if name := os.environ.get("SUDO_USER"):
         return name
     try:
@@ -125,9 +136,10 @@ def operator() -> str:
 
 
 def print_reply(reply: CommandReply | OrderReply, form: str, **more: object) -> Exit:
-    """Print what was done, or the reason of a refusal on stderr; there, also that it is paused.
+    """Print a member's reply to a command, and return the exit code.
 
-    `more`: further keys of the JSON.
+    A refusal, and the note that the pool is paused, go to stderr. `more` gives further keys for the
+    JSON output.
     """
     late = False
     if isinstance(reply, CommandReply):
@@ -146,8 +158,8 @@ def print_reply(reply: CommandReply | OrderReply, form: str, **more: object) -> 
 
 # --- hadelect handover ---
 #
-# "moved" means that the scheduler runs on the new leader and stays up, not that a member
-# agreed to lead.
+# The command succeeds only when the scheduler keeps running on the new leader. It is not enough
+# that a member has agreed to lead.
 
 
 def wait_option(seconds: float) -> Callable[[Command], Command]:
@@ -213,7 +225,10 @@ async def handover(  # noqa: PLR0913, PLR0917 - One parameter per option.
 
 
 async def move(pool: PoolView, request: HandoverRequest) -> CommandReply:
-    """Hand over, and wait until the scheduler runs on the new leader. Raises Failure."""
+    """Order a handover, and wait until the scheduler runs on the new leader.
+
+    Raises Failure if a call fails.
+    """
     until = boottime() + request.wait_seconds
     before = _leader(await ask(pool))
     reply = await send(pool, request, request.wait_seconds)
@@ -231,14 +246,18 @@ async def move_then(
     act: Callable[[], Awaitable[CommandReply]],
     what: str,
 ) -> CommandReply:
-    """Hand over, then `act`, which does `what`: "remove cm1". Raises Failure."""
+    """Order a handover. If it succeeds, call `act` and return its reply.
+
+    `what` names the action of `act` in messages, for example "remove cm1". Raises Failure if a call
+    fails.
+    """
     with if_interrupted(f"the scheduler may move to {request.to}, but this did not {what}"):
         reply = await move(pool, request)
     if not reply.ok:
         reply.text += f"; this did not {what}"
     elif request.dry_run:
         reply.text += f", then {what}"
-    elif not (reply := await act()).ok:  # Half done, not refused.
+    elif not (reply := await act()).ok:  # The handover is done, so this is no refusal.
         reply.text, reply.late = f"the scheduler has moved to {request.to}, but {reply.text}", True
     return reply
 
@@ -246,9 +265,10 @@ async def move_then(
 async def _wait_until_moved(
     pool: PoolView, reply: CommandReply, before: MemberStatus, until: float
 ) -> CommandReply:
-    """Wait until the new leader runs its scheduler.
+    """Wait until the new leader runs its scheduler, and return the reply to show.
 
-    That is another member than the leader `before`, unless the reply names the old one.
+    The new leader must be another member than `before`, unless `reply` names that member. `until`
+    is the deadline on CLOCK_BOOTTIME.
     """
     while True:
         now = _leader(await ask(pool))
@@ -264,9 +284,10 @@ async def _wait_until_moved(
 
 
 async def _stays_up(pool: PoolView, started: MemberStatus, reply: CommandReply) -> CommandReply:
-    """Return `reply` if the scheduler of `started` runs in a moment, else what became of it.
+    """Watch the scheduler that the member `started` runs for STAYS_SECONDS.
 
-    The member that we ask may not have heard of the start yet, so only its last answer counts.
+    Return `reply` if that scheduler still runs then, and otherwise a reply that reports its exit.
+    Only the last status decides, because the member that is asked may learn of the start late.
     """
     until, now = boottime() + STAYS_SECONDS, started
     while _same_run(now, started) and boottime() < until:
@@ -277,7 +298,10 @@ async def _stays_up(pool: PoolView, started: MemberStatus, reply: CommandReply) 
 
 
 def _ended_again(member: str, now: MemberStatus) -> CommandReply:
-    """`now`: the present leader."""
+    """Return the reply for a scheduler that has exited soon after its start on `member`.
+
+    `now` is the present leader.
+    """
     name = now.controllee.name or "its scheduler"
     text = (
         f"{member} has started {name}, but it ended again at once:"
@@ -287,11 +311,18 @@ def _ended_again(member: str, now: MemberStatus) -> CommandReply:
 
 
 def _same_run(now: MemberStatus, started: MemberStatus) -> bool:
-    """The pid does not tell: one that becomes a daemon changes it."""
+    """Return whether two statuses of a leader show the same run of the scheduler.
+
+    The pid cannot decide this, because it changes when a scheduler forks to become a daemon.
+    """
     return now.controllee.restarts == started.controllee.restarts and now.member == started.member
 
 
 def _too_late(now: MemberStatus | None) -> CommandReply:
+    """Return the reply for a handover that has not finished in time.
+
+    `now` is the new leader, if there is one.
+    """
     if now is None:
         text = f"agreed, but nobody has taken over yet; see `{HADELECT} status`"
         return CommandReply(ok=False, text=text, late=True)

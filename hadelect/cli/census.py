@@ -1,4 +1,4 @@
-"""Finds all machines that need a certificate, for `hadelect certs`.
+"""This file finds all machines that need a certificate, for `hadelect certs`.
 
 No single source knows them all. hadelect.conf may be older than the list that the members have
 agreed on, and a machine that `certs issue` has prepared may be in neither of the two.
@@ -28,16 +28,19 @@ from hadelect.setup.in_use import SECONDS, certificates_in_use
 from hadelect.setup.layout import Layout
 from hadelect.setup.pool import entry_of
 
-OLD_RELEASES = ("0.1.", "0.2.", "0.3.")  # They cannot read today's files to carry.
+OLD_RELEASES = ("0.1.", "0.2.", "0.3.")  # These cannot read the present format of carried files.
 
 
 @dataclass(slots=True)
 class Machine:
+    """A Machine is a host that needs a certificate: a member, a future member, or a client."""
+
     host: str
-    is_in_file: bool = False  # This machine's hadelect.conf names it.
-    voters: list[Address] = field(default_factory=list)  # Its entries in the file or the pool.
+    is_in_file: bool = False  # The local hadelect.conf names this host.
+    # `voters` has this host's entries in hadelect.conf and in the list that the pool has agreed on.
+    voters: list[Address] = field(default_factory=list)
     replication: list[Address] = field(default_factory=list)
-    issued: Certificate | None = None  # The last one that was issued for it here.
+    issued: Certificate | None = None  # This certificate was the last one issued here for the host.
 
     @property
     def is_client(self) -> bool:
@@ -45,16 +48,23 @@ class Machine:
 
     @property
     def names(self) -> list[str]:
-        """Return what its next certificate must name. Replication may use another name."""
+        """Return the host names for this machine's next certificate.
+
+        Its replication daemon may use another name.
+        """
         earlier = names_of(self.issued) if self.issued and not self.is_in_file else []
         return [self.host, *(daemon.host for daemon in self.replication), *earlier]
 
 
 class Census:
-    """The machines of one pool, and the certificates that their daemons show."""
+    """A Census knows all machines of one pool, and the certificates that their daemons use."""
 
     def __init__(self, pool: PoolView, layout: Layout) -> None:
-        """This asks the members, which takes some seconds if one is off. Raises SetupError."""
+        """Read the configuration and the issued certificates, and ask all daemons.
+
+        This takes some seconds if a member is off. Raises SetupError if a stored certificate cannot
+        be read.
+        """
         self._pool = pool
         self._machines: dict[str, Machine] = {}
         self._shown: dict[Address, Certificate | None] = {}
@@ -64,7 +74,7 @@ class Census:
         self._read_reply(asyncio.run(ask_here(pool, StatusRequest(), SECONDS)))
         while new := [one for one in self._daemons() if one not in self._shown]:
             self._shown |= certificates_in_use(new)
-            with contextlib.suppress(Failure):  # Who may not read the key cannot ask for a status.
+            with contextlib.suppress(Failure):  # This user may not be allowed to read the key.
                 for reply in asyncio.run(self._statuses(new)):
                     self._read_reply(reply)
 
@@ -85,7 +95,9 @@ class Census:
         return self._machines.get(plain_name(host))
 
     def in_use(self, machine: Machine) -> dict[Address, Certificate | None]:
-        """Return what each daemon of this machine has shown; None = it has not answered."""
+        """Return the certificate that each daemon of this machine has presented, or None if it has
+        not answered.
+        """
         return {one: self._shown[one] for one in (*self._hads_of(machine), *machine.replication)}
 
     def _machine(self, host: str) -> Machine:
@@ -120,7 +132,11 @@ class Census:
                 _add(self._machine(entry.host).replication, daemon)
 
     def _hads_of(self, machine: Machine) -> list[Address]:
-        """A machine that only `certs issue` knows is asked at the pool's usual port."""
+        """Return the addresses at which HAD may listen on this machine.
+
+        A machine that is in no list of members gets the port of the first head node. A client has
+        no address.
+        """
         if machine.voters or machine.is_client or not self._pool.members:
             return machine.voters
         return [entry_of(machine.host, self._pool.members[0].port)]
@@ -130,7 +146,10 @@ class Census:
             yield from (*self._hads_of(machine), *machine.replication)
 
     async def _statuses(self, daemons: list[Address]) -> list[object]:
-        """Ask those HADs among the daemons that have shown a certificate. Raises Failure."""
+        """Ask the HADs among these daemons for their status, if they have presented a certificate.
+
+        Raises Failure if this machine's own certificate or key cannot be read.
+        """
         credentials = credentials_of(self._pool.tls)
         hads = {one for machine in self.machines for one in self._hads_of(machine)}
         asked = [one for one in daemons if one in hads and self._shown[one]]

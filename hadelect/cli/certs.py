@@ -1,4 +1,4 @@
-"""`hadelect certs`: the certificates of a pool whose authority is on this machine."""
+"""`hadelect certs` lists, issues, renews and installs the TLS certificates of a pool."""
 
 import asyncio
 import contextlib
@@ -88,13 +88,18 @@ def certs() -> None:
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """The pool of this machine's configuration."""
+    """A Site is the pool as this machine's configuration describes it, with the paths of its TLS
+    files.
+    """
 
     pool: PoolView
     tls: TlsSpec
     layout: Layout
 
     def authority(self, key_file: str | None) -> Authority:
+        """Load the pool's certificate authority, with the key from `key_file` or from the usual
+        place. Raises SetupError.
+        """
         path = Path(key_file) if key_file else self.layout.authority_key
         key = content_of(path)
         if key is None:
@@ -102,14 +107,16 @@ class Site:
                 f"the authority's key is not here ({path}): run this where the first"
                 f" `{HADELECT} init` ran, or name the key with --ca-key"
             )
-        certificates_at(self.tls.ca)  # This error has the name of the file.
+        certificates_at(self.tls.ca)  # This call raises an error that names the file.
         try:
             return Authority.of(content_of(self.tls.ca) or b"", key)
         except SetupError as error:
             raise SetupError(f"{path}: {error}") from error
 
     def require_key_of_its_own(self, key_file: str | None) -> None:
-        """Refuse to replace a file that holds the authority's key. Raises SetupError."""
+        """Raise SetupError if the authority's key is in a file that a renewal of this machine's
+        certificate would replace.
+        """
         path = Path(key_file) if key_file else self.layout.authority_key
         if path.resolve() in {self.tls.cert.resolve(), self.tls.key.resolve()}:
             raise SetupError(
@@ -126,19 +133,26 @@ class Site:
 
     @property
     def home(self) -> Path:
-        """Return the directory for the switch of `write_all`."""
+        """Return the directory for the temporary links with which `write_all` replaces several
+        files at once.
+        """
         usual = self.layout.conf.parent
         return usual if os.access(usual, os.W_OK) else self.tls.key.parent
 
     def hosts_of(self, entry: Address) -> list[str]:
-        """Its replication daemon may have another name."""
+        """Return the host names of this member: that of its HAD, and that of its replication daemon
+        if it has one.
+        """
         pairs = zip(self.pool.members, self.pool.replication, strict=False)
         return [entry.host, *(daemon.host for member, daemon in pairs if member == entry)]
 
 
 @contextlib.contextmanager
 def site_of(source: ConfigSource) -> Iterator[Site]:
-    """A SetupError in the block becomes a Failure."""
+    """Read the configuration, and yield its Site. A SetupError in the block becomes a Failure (1).
+
+    Raises Failure if the configuration has errors, or has no TLS.
+    """
     pool = pool_of(source)
     if pool.tls is None:
         text = "this configuration has no TLS: set HAD_TLS_CERT, HAD_TLS_KEY and HAD_TLS_CA"
@@ -155,15 +169,18 @@ def site_of(source: ConfigSource) -> Iterator[Site]:
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """The fields are keys of the JSON. Only a row of the kind IN_USE can have null in it."""
+    """A Row describes one certificate in `certs list`. Its fields are the keys of the JSON output.
+
+    `ends` and `days_left` are None only for a daemon that has not answered.
+    """
 
     kind: str
     names: list[str]
     ends: str | None
     days_left: int | None
     file: str
-    daemon: str = ""  # HOST:PORT, where the certificate was asked for.
-    state: str = ""  # One of the keys of ADVICE, or CURRENT.
+    daemon: str = ""  # For a certificate in use, this is the HOST:PORT of the daemon.
+    state: str = ""  # For a certificate in use, this is CURRENT or a key of ADVICE.
 
 
 IN_USE, CURRENT = "in use", "current"
@@ -228,6 +245,9 @@ def _rows_in_use(site: Site) -> Iterator[Row]:
 
 
 def _state_of(cert: Certificate, machine: Machine, site: Site) -> str:
+    """Return whether the certificate that a daemon uses is CURRENT, or else the key in ADVICE that
+    says why not.
+    """
     own = certificates_at(site.tls.cert)
     if not is_signed_by(cert, [*certificates_at(site.tls.ca), *own[1:]]):
         return FOREIGN
@@ -303,6 +323,9 @@ def issue(  # noqa: PLR0913 - One parameter per option.
 
 
 def _with_newcomer(site: Site, entry: Address, *, is_witness: bool) -> str:
+    """Return the text of this machine's hadelect.conf, with added lines that make `entry` a
+    member.
+    """
     pool = site.pool
     name, listed = (
         ("HAD_WITNESS_LIST", pool.witnesses) if is_witness else ("HAD_LIST", pool.members)
@@ -346,12 +369,16 @@ def renew(source: ConfigSource, days: int, ca_key: str | None, old_format: bool)
         _install(site, files)
         try:
             _reload(site)
-        finally:  # The files of the others are written, whatever the member here says.
+        finally:  # The files for the other machines exist, even if the reload has failed.
             _tell_of_others(site, census, others)
 
 
 def _renewal(site: Site, machine: Machine, identity: Identity) -> CarriedFile:
-    """A file that still waits for a new machine keeps its purpose, so that `init` can take it."""
+    """Return the file that carries a renewed certificate to this machine.
+
+    If the file of a new member has not been carried there yet, only its certificate is replaced, so
+    that `init` still accepts the file.
+    """
     carried = CarriedFile(machine.host, Purpose.MEMBER, site.conf, identity)
     if machine.is_client:
         return replace(carried, purpose=Purpose.CLIENT)
@@ -404,9 +431,9 @@ def install(source: ConfigSource, file: str) -> None:
 
 
 def _hosts_served(site: Site, carried: CarriedFile, file: str) -> list[str]:
-    """Return the names that others expect of this machine; a client has none.
+    """Return the host names that this machine's new certificate must contain. A client needs none.
 
-    Raises SetupError if the file is for another machine.
+    Raises SetupError if the carried file is for another machine.
     """
     present, new = certificate_if_any(site.tls.cert), certificates_in(carried.identity.cert)[0]
     voters = site.pool.members + site.pool.witnesses
@@ -427,7 +454,9 @@ def _hosts_served(site: Site, carried: CarriedFile, file: str) -> list[str]:
 
 
 def _require_same_trust(site: Site, identity: Identity, file: str) -> None:
-    """Refuse a file whose authorities would cut this machine off. Raises SetupError."""
+    """Raise SetupError if the authorities in a carried file would keep this machine from talking to
+    other members.
+    """
     trusted, new_authorities = set(certificates_at(site.tls.ca)), set(certificates_in(identity.ca))
     if trusted.isdisjoint(new_authorities):
         raise SetupError(f"{file} is of another authority, which the other members would refuse")
@@ -442,21 +471,27 @@ def _require_same_trust(site: Site, identity: Identity, file: str) -> None:
 
 
 def _write(site: Site, files: list[File]) -> None:
-    """Raises SetupError."""
+    """Write all these files or none, and print any warnings. Raises SetupError."""
     for warning in write_all(files, site.home):
         print_line(f"hadelect: {warning}", err=True)
 
 
 def _install(site: Site, files: list[File]) -> None:
-    """Write files among which is this machine's certificate. Raises SetupError, Failure."""
+    """Write these files, which include this machine's new certificate, and print when it expires.
+
+    Raises SetupError if that fails, and Failure if the HAD on this machine belongs to another pool.
+    """
     asyncio.run(require_no_other_pool(site.pool))
     _write(site, files)
     print_line(f"wrote {site.tls.cert}; it ends {_rows('', site.tls.cert)[0].ends}")
 
 
 def _reload(site: Site) -> None:
-    """Let the daemons that run here read the files. Raises Failure."""
-    with contextlib.suppress(OSError):  # None runs.
+    """Make the daemons on this machine load the new certificate.
+
+    Raises Failure if HAD refuses to reload.
+    """
+    with contextlib.suppress(OSError):  # No replication daemon runs here.
         os.kill(_listener(site.pool.state_dir / SOCKET), signal.SIGHUP)
     if check_socket(site.pool.control_socket) is not None:
         print_line("no member runs here; one that starts will use it")
@@ -472,7 +507,7 @@ def _reload(site: Site) -> None:
 
 
 def _listener(path: Path) -> int:
-    """The pid of the process behind this socket. Raises OSError."""
+    """Return the pid of the process that listens on this Unix socket. Raises OSError."""
     with socket.socket(socket.AF_UNIX) as link:
         link.settimeout(1)
         link.connect(str(path))

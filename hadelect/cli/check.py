@@ -1,7 +1,8 @@
-"""`hadelect check`, and `check config`: judge a configuration before anything is started.
+"""`hadelect check config` checks a configuration before any daemon is started. The group `check` is
+here, too.
 
-The first line and the exit code follow the convention of monitoring plug-ins:
-0 ok, 1 warning, 2 critical, 3 unknown (a file cannot be read).
+The first line and the exit code are those of a monitoring plug-in: 0 is ok, 1 is a warning, 2 is
+critical, and 3 is unknown, which means that a file cannot be read.
 """
 
 from collections.abc import Iterator, Sequence
@@ -29,20 +30,23 @@ from hadelect.supervisor.linux import lacks
 
 @dataclass(frozen=True, slots=True)
 class Effect:
-    """What the daemons do about one error."""
+    """An Effect says what the daemons refuse to do because of one error in the configuration."""
 
-    refuses: str  # A Refusal in lower case, such as "had_start".
+    refuses: str  # This is the name of a Refusal in lower case, such as "had_start".
     text: str
 
 
 @dataclass(frozen=True, slots=True)
 class ConfigReport:
-    """What `--format json` shows; numbers are null where nothing could be loaded."""
+    """A ConfigReport is the result of `check config`. Its fields are the keys of the JSON output.
+
+    The fields from `member` on are None if an error keeps HAD from starting.
+    """
 
     status: str
     summary: str
     errors: tuple[str, ...] = ()
-    effects: tuple[Effect, ...] = ()  # One for each error, in the same order.
+    effects: tuple[Effect, ...] = ()  # `effects[n]` belongs to `errors[n]`.
     warnings: tuple[str, ...] = ()
     advice: tuple[str, ...] = ()
     member: str | None = None
@@ -50,10 +54,13 @@ class ConfigReport:
     survives_failures: int | None = None
     failover_bound_seconds: float | None = None
     digest: str | None = None
-    variables: dict[str, str] | None = None  # In force; to compare two members.
+    variables: dict[str, str] | None = None  # With these values, users can compare two members.
 
     def findings(self) -> list[str]:
-        """Return errors and warnings. If all errors have one effect, only the summary names it."""
+        """Return one line for each error and warning.
+
+        If the errors have different effects, a line after each error names its effect.
+        """
         found = []
         for text, effect in zip(self.errors, self.effects, strict=True):
             found.append(f"error: {text}")
@@ -120,21 +127,25 @@ def config_command(source: ConfigSource, port: int | None, member: str | None, f
 def report_for(
     source: ConfigSource, port: int | None = None, checks: Sequence[Check] = CHECKS
 ) -> ConfigReport:
+    """Load the configuration, run these checks, and return the report.
+
+    Errors become part of the report.
+    """
     try:
         if because := lacks():
             raise ConfigError([because])
         return checked(load_for_check(source, port), checks)
     except ConfigError as error:
         return report_of_error(error)
-    except OSError as error:  # Not a file of the configuration, but a place that it names.
+    except OSError as error:  # A path that the configuration names cannot be read.
         return report_of_error(ConfigError([f"{error}; check that disk"], unreadable=True))
 
 
 def load_for_check(source: ConfigSource, port: int | None) -> Subject:
-    """Load the configuration. Raises ConfigError.
+    """Load the configuration that is to be checked. Raises ConfigError.
 
-    A file may be checked on any machine: if the only mistake is that no entry belongs to this
-    machine, it is judged for the first member.
+    A file may be checked on any machine. If the only error is that no entry belongs to this
+    machine, the file is loaded as for the first head node.
     """
     try:
         return Subject(load(source.path, source.settings, port=port, member=source.member))
@@ -148,11 +159,11 @@ def load_for_check(source: ConfigSource, port: int | None) -> Subject:
 
 
 def checked(subject: Subject, checks: Sequence[Check] = CHECKS) -> ConfigReport:
-    """Run these checks. Raises OSError."""
+    """Run these checks on a loaded configuration, and return the report. Raises OSError."""
     found = [(str(one.error), one.refusal) for one in findings(subject, checks)]
     errors = [(printable(text), refusal) for text, refusal in found if refusal is not None]
     warnings = (*subject.config.warnings, *(text for text, refusal in found if refusal is None))
-    if any(refusal is Refusal.HAD_START for _, refusal in errors):  # Then nothing is promised.
+    if any(refusal is Refusal.HAD_START for _, refusal in errors):  # Show no promise then.
         return with_errors(ConfigReport("", "", warnings=tuple(map(in_full, warnings))), errors)
     report = report_of(changed(subject.config, warnings=warnings))
     report = replace(report, advice=(*report.advice, *shared_names(subject)))
@@ -190,7 +201,10 @@ def _members(config: Config) -> str:
 
 
 def with_errors(report: ConfigReport, errors: Sequence[tuple[str, Refusal]]) -> ConfigReport:
-    """Add these errors. The summary names the gravest of their effects."""
+    """Return this report with these errors added.
+
+    Its summary then names the gravest effect of the errors.
+    """
     refusals = [refusal for _, refusal in errors]
     gravest = min(refusals, key=list(Refusal).index)
     return replace(
@@ -209,10 +223,11 @@ def report_of_error(error: ConfigError) -> ConfigReport:
 
 
 def shared_names(subject: Subject) -> Iterator[str]:
-    """Yield advice for each voter whose name may belong to several machines.
+    """Yield advice for each member whose host name resolves to several addresses, which may be
+    several machines.
 
-    One machine often has an address of each family. It may also give its own name a loopback
-    address or a link-local one.
+    An IPv4 address beside an IPv6 address gives no advice, and neither does a loopback or
+    link-local address, because one machine often has these.
     """
     for name in dict.fromkeys(entry.host for entry in subject.config.voters):
         found = ips_of(subject.addresses.get(name, ()))
@@ -228,7 +243,10 @@ def shared_names(subject: Subject) -> Iterator[str]:
 
 
 def advice(config: Config) -> tuple[str, ...]:
-    """What is allowed but could be better; it does not change the exit code."""
+    """Return advice on settings that are allowed but could be better.
+
+    Advice does not change the exit code.
+    """
     found = list(place_advice(config))
     voters = len(config.voters)
     if config.arbitration == "none" and voters == 2:

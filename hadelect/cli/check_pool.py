@@ -1,10 +1,10 @@
-"""`hadelect check pool`: judge the running pool for a monitoring system.
+"""`hadelect check pool` checks the running pool for a monitoring system.
 
-1. All members are asked at once, each for itself; the answer comes within two seconds. Where
-   HTCondor's tools are installed, its machines are asked meanwhile, for at most `--within`.
-2. The first line and the exit code follow the convention of monitoring plug-ins: 0 ok,
-   1 warning, 2 critical (no answer, no leader, two of them, no scheduler, two contents of one
-   version of the state), 3 unknown (the configuration is faulty).
+1. All members are asked at once, and each reports about itself. Their answers come within two
+   seconds. If HTCondor's tools are installed, HTCondor's machines are asked at the same time, for
+   at most --within seconds.
+2. The first line and the exit code are those of a monitoring plug-in: 0 is ok, 1 is a warning, 2 is
+   critical, and 3 is unknown, which means that the configuration has an error.
 """
 
 import asyncio
@@ -25,19 +25,19 @@ from hadelect.runtime.admin.health import Verdict, judge_pool, leaders, other_wa
 from hadelect.schedulers.interface import Findings
 from hadelect.schedulers.table import check_machines
 
-NOTABLE_LAG = 1.0  # Seconds that a copy is behind.
+NOTABLE_LAG = 1.0  # A lag of this many seconds or more is shown.
 
 
 @dataclass(frozen=True, slots=True)
 class PoolReport:
-    """What `--format json` shows."""
+    """A PoolReport is the result of `check pool`. Its fields are the keys of the JSON output."""
 
     status: str
     summary: str
     critical: tuple[str, ...]
     warnings: tuple[str, ...]
-    state: tuple[str, ...]  # Of each member that replicates: its copy, in words.
-    htcondor: tuple[str, ...] = ()  # What was asked of HTCondor's machines.
+    state: tuple[str, ...]  # `state` describes each head node's copy in words.
+    htcondor: tuple[str, ...] = ()  # These lines say what HTCondor's machines were asked.
 
     def lines(self) -> list[str]:
         found = [f"critical: {text}" for text in self.critical]
@@ -108,13 +108,16 @@ def report_of(
 
 
 def other_hosts(pool: PoolView) -> Iterator[str]:
+    """Yield a warning if REPLICATION_LIST does not name the same hosts as HAD_LIST, in the same
+    order.
+    """
     daemons = [entry.host for entry in pool.replication]
     if daemons and daemons != [entry.host for entry in pool.members]:
         yield "REPLICATION_LIST has not the hosts of HAD_LIST, in their order"
 
 
 def versions(rows: list[MemberStatus]) -> Iterator[str]:
-    """Different releases: they should differ only while an upgrade is under way."""
+    """If these members run different releases of hadelect, yield one warning for each release."""
     found = sorted({row.version for row in rows if row.version})
     for version in found if len(found) > 1 else ():
         who = ", ".join(row.member for row in rows if row.version == version)
@@ -122,7 +125,9 @@ def versions(rows: list[MemberStatus]) -> Iterator[str]:
 
 
 def conflicts(rows: list[MemberStatus]) -> Iterator[str]:
-    """Two contents of one version: one of them is forged or damaged."""
+    """Yield an error for each two members whose copies have the same version, but different
+    contents.
+    """
     holders = [row for row in rows if row.HasField("replica") and row.replica.version]
     for one, other in combinations(holders, 2):
         same = one.replica.version == other.replica.version
@@ -131,14 +136,16 @@ def conflicts(rows: list[MemberStatus]) -> Iterator[str]:
 
 
 def missing_copies(rows: list[MemberStatus]) -> Iterator[str]:
-    """Members that keep no copy. (A member itself reports what is wrong with its copy.)"""
+    """Yield a warning for each of these head nodes on which replication is switched off."""
     for row in rows:
         if not row.HasField("replica"):
             yield f"{row.member} replicates no state: HAD_USE_REPLICATION is not true there"
 
 
 def copy_text(row: MemberStatus) -> str:
-    """`cm2:51450 holds 7.42, 12 s behind`."""
+    """Describe a member's copy of the state in words, such as "cm2:51450 holds 7.42, 12 s
+    behind".
+    """
     behind = row.replica.lag_seconds if row.replica.version else 0
     late = f", {lag_in_words(behind, age(behind))}" if behind >= NOTABLE_LAG else ""
     problem = f"; {row.replica.problem}" if row.replica.problem else ""
@@ -146,7 +153,10 @@ def copy_text(row: MemberStatus) -> str:
 
 
 async def missing_daemons(pool: PoolView) -> list[str]:
-    """Replication daemons that do not answer this machine. None knows the question."""
+    """Return a warning for each replication daemon that does not answer this machine.
+
+    A replication daemon does not know the request that is sent, so its refusal proves that it runs.
+    """
     credentials = credentials_of(pool.tls)
     calls = (ask_member(one, credentials, StatusRequest()) for one in pool.replication)
     return [

@@ -1,16 +1,17 @@
-"""Talks gRPC to members: asks for the status, follows it, gives commands.
+"""This file talks to the members by gRPC: it asks for the status, watches it, and sends commands.
 
-1. All members are asked at once, with one time limit; a member that is down delays no answer.
-2. A member that does not answer is a value with the reason (`NoAnswer`), not an exception.
-3. Commands go through the local Unix socket only, where owner and group decide who may give
-   them; the local member passes them on to the leader.
-4. The local member is asked for its status first, so no command reaches another pool.
+1. All members are asked at once, with one time limit. So a member that is down delays no other
+   answer.
+2. If a member does not answer, the result is a `NoAnswer` with the reason, not an exception.
+3. Commands go only through the local Unix socket, whose owner and group decide who may give them.
+   The local member passes a command on to the leader.
+4. The local member is always asked for its status first, so that no command reaches another pool.
 """
 
 import os
 
-os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # Its log is not for the user's terminal …
-os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")  # … and nothing forks here.
+os.environ.setdefault("GRPC_VERBOSITY", "NONE")  # gRPC's log is not for the user's terminal.
+os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")  # gRPC is not used after a fork.
 
 import asyncio
 import time
@@ -52,32 +53,35 @@ from hadelect.runtime.admin.health import (
 from hadelect.runtime.threads import in_a_daemon_thread
 
 LOCAL_SECONDS = 0.3  # A healthy local member answers in milliseconds.
-POOL_SECONDS = 1.0  # Together with the above and Python's start: an answer within 2 s.
+POOL_SECONDS = 1.0  # With LOCAL_SECONDS and the start of Python, an answer takes at most 2 s.
 SILENT = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
-WATCH_SECONDS = 1.0  # How often a member that is watched must prove that it is still there.
+WATCH_SECONDS = 1.0  # A watched member is asked again after this time, even without a change.
 
 
 @dataclass(frozen=True, slots=True)
 class NoAnswer:
-    """A member that did not answer, and why."""
+    """A NoAnswer names a member that did not answer, and says why."""
 
     member: str
     why: str
-    silent: bool = True  # Else a server refused the call.
+    silent: bool = True  # `silent` is false if a server has answered, but refused the call.
 
 
 @dataclass(frozen=True, slots=True)
 class Answers:
-    """What members answered at one time. `local`: only the local member, for the whole pool."""
+    """Answers holds the statuses that the members have sent at one time, and names the members that
+    sent none.
+    """
 
     pool: PoolView
     replies: tuple[StatusReply, ...]
     missing: tuple[NoAnswer, ...]
-    local: bool
-    at: float  # Seconds of CLOCK_BOOTTIME.
+    local: bool  # `local` means that only the member on this machine was asked, for the whole pool.
+    at: float  # The answers were complete at this time of CLOCK_BOOTTIME.
 
 
 def boottime() -> float:
+    """Return the seconds of CLOCK_BOOTTIME, which never jumps and also counts a suspend."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
@@ -85,10 +89,14 @@ def boottime() -> float:
 
 
 async def ask(pool: PoolView) -> Answers:
-    """Ask the local member. If it does not answer soon, ask all members, too; the first answer,
-    its own or theirs, counts. If it hears no leader, ask all members whether they do.
+    """Ask for the status of the pool. Usually only the member on this machine is asked.
 
-    Raises Failure (78) if the certificate is unreadable and no member answers by HTTP either.
+    If that member does not answer soon, all members are asked too, and the first result is
+    returned. If that member knows no leader, the answers of all members are returned if one of them
+    knows a leader.
+
+    Raises Failure (78) if this machine's certificate cannot be read, and no member answers by HTTP
+    either.
     """
     local = asyncio.create_task(_ask_local(pool))
     await asyncio.wait((local,), timeout=LOCAL_SECONDS)
@@ -96,7 +104,7 @@ async def ask(pool: PoolView) -> Answers:
         return await _first_answer(pool, local)
     if local.result().replies[0].leader or not pool.members:
         return local.result()
-    with suppress(Failure):  # We may not ask them.
+    with suppress(Failure):  # This user may not be allowed to read the certificate.
         everybody = await ask_all(pool)
         if any(reply.leader for reply in everybody.replies):
             return everybody
@@ -109,7 +117,11 @@ async def _ask_local(pool: PoolView) -> Answers:
 
 
 async def _first_answer(pool: PoolView, local: asyncio.Task[Answers]) -> Answers:
-    """Who may not read the certificate of this machine asks by HTTP."""
+    """Ask all members while the request `local` goes on, and return the first result that has a
+    reply.
+
+    If this user may not read this machine's certificate, the members are asked by HTTP.
+    """
     refusal = None
     try:
         credentials_of(pool.tls)
@@ -128,7 +140,7 @@ async def _first_answer(pool: PoolView, local: asyncio.Task[Answers]) -> Answers
 
 
 async def ask_all(pool: PoolView, seconds: float | None = None) -> Answers:
-    """Ask every member and witness at once, each on a connection of its own."""
+    """Ask all members for their status at once, each on a connection of its own."""
     credentials = credentials_of(pool.tls)
     voters = pool.members + pool.witnesses
     calls = (ask_member(one, credentials, StatusRequest(), seconds) for one in voters)
@@ -145,10 +157,11 @@ def _answers(
 
 
 async def entry_of(pool: PoolView, given: str) -> str:
-    """The member that a user means: one of the file, or one that the pool has agreed on since; ""
-    if the user named none.
+    """Return the full name of the member that the user means with `given`, or "" if `given` is
+    empty.
 
-    Raises Failure (1) naming the members.
+    The member is looked up in the file, and then in the list that the pool has agreed on. Raises
+    Failure (1) unless exactly one member matches.
     """
     if not given:
         return ""
@@ -164,26 +177,33 @@ async def entry_of(pool: PoolView, given: str) -> str:
 
 
 async def warn_of_hold(pool: PoolView) -> None:
-    """One line on stderr if the member on this machine says that the pool is paused or disabled."""
+    """Print a warning on stderr if the member on this machine says that the pool is paused or
+    disabled.
+    """
     for text in hold_warning(await _status_here(pool)):
         print_line(f"hadelect: {text}", err=True)
 
 
 async def warn_if_unfit(pool: PoolView, member: str = "") -> None:
-    """One line on stderr if `member` (default: the one on this machine) still cannot lead."""
+    """Print a warning on stderr if `member` is unfit. The default is the member on this machine."""
     view = await _status_here(pool)
     for text in still_unfit(view, member or view.answered_by):
         print_line(f"hadelect: {text}", err=True)
 
 
 async def _status_here(pool: PoolView) -> StatusReply:
-    """Empty if no member answers soon."""
+    """Return the status from the member on this machine, or an empty status if it does not answer
+    soon.
+    """
     found = await ask_here(pool, StatusRequest(), LOCAL_SECONDS)
     return found if isinstance(found, StatusReply) else StatusReply()
 
 
 async def ask_by_http(pool: PoolView) -> Answers:
-    """/status.json answers everybody: ask the member on this machine, then all others."""
+    """Ask for the status by HTTP, which needs no certificate.
+
+    All members are asked only if the member on this machine does not answer.
+    """
     if pool.http_address is None:
         return _answers(pool, ())
     here, port = on_this_machine(pool.http_address)
@@ -199,7 +219,11 @@ async def ask_by_http(pool: PoolView) -> Answers:
 async def _fetch_status(
     member: str, where: tuple[str, int], names: list[str]
 ) -> StatusReply | NoAnswer:
-    """`names`: the members of this pool; empty = not known."""
+    """Fetch one member's status by HTTP from the host and port `where`.
+
+    Return NoAnswer if that fails, or if the answer comes from none of `names`. If `names` is empty,
+    any member is accepted.
+    """
     from google.protobuf.json_format import ParseDict, ParseError  # noqa: PLC0415 - rarely needed
 
     try:
@@ -223,9 +247,11 @@ async def _fetch_status(
 
 
 def merge_answers(answers: Answers) -> StatusReply:
-    """One view: each member's own row about itself, or what others know if it did not answer.
+    """Merge the answers of several members into one status of the pool.
 
-    The local member's answer is its view unchanged. Without any answer all rows are UNREACHABLE.
+    Each member's row comes from that member itself, or from the others if it did not answer. If
+    only the local member was asked, its answer is returned unchanged. Without any answer, all rows
+    are UNREACHABLE.
     """
     if answers.local:
         return answers.replies[0]
@@ -238,8 +264,10 @@ def merge_answers(answers: Answers) -> StatusReply:
 
 
 def _names(answers: Answers) -> list[str]:
-    """In the order of the agreed list, before there is one in that of HAD_LIST; then those that are
-    only in some member's list in force.
+    """Return the names of all members, in the order of the rows of the status.
+
+    That is the order of the newest agreed list, or of the file if there is no such list. Members
+    that only some other answer names come last.
     """
     listed = [entry.name for entry in answers.pool.members + answers.pool.witnesses]
     agreed = [reply.agreed for reply in answers.replies if reply.HasField("agreed")]
@@ -254,11 +282,11 @@ def _own_row(reply: StatusReply) -> MemberStatus:
     for row in reply.members:
         if row.member == reply.answered_by:
             return row
-    return MemberStatus(member=reply.answered_by, role=UNREACHABLE)  # The answer is nonsense.
+    return MemberStatus(member=reply.answered_by, role=UNREACHABLE)  # The reply lacks its own row.
 
 
 def _row_by_others(name: str, answers: Answers) -> MemberStatus:
-    """The newest that others know of a member that did not answer us."""
+    """Return the newest row that the other members have for a member that did not answer us."""
     rows = [row for reply in answers.replies for row in reply.members if row.member == name]
     rows.sort(key=lambda row: (not row.reachable, _silence(row)))
     newest = rows[0] if rows else _unknown(name, answers)
@@ -275,7 +303,10 @@ def _silence(row: MemberStatus) -> float:
 
 
 def _unknown(name: str, answers: Answers) -> MemberStatus:
-    """A row from HAD_LIST alone; priorities are counted as HTCondor does."""
+    """Return a row for a member that no answer mentions, from the file alone.
+
+    The last head node has priority 0.
+    """
     members = [entry.name for entry in answers.pool.members]
     if name not in members:
         return MemberStatus(member=name, witness=True)
@@ -284,7 +315,7 @@ def _unknown(name: str, answers: Answers) -> MemberStatus:
 
 def _compose(answers: Answers, rows: list[MemberStatus]) -> StatusReply:
     newest = max((row for row in rows if row.role == LEADER), key=lambda r: r.term, default=None)
-    # The leader knows most; without it, take the most senior member that answered.
+    # The leader knows most. Without a leader, use the answer of the first member in the list.
     order = [newest.member] if newest else []
     order += [row.member for row in rows]
     replies = sorted(
@@ -325,7 +356,7 @@ def _warnings(
     tags = {one.text: one for reply in order for one in tags_of(reply)}
     is_led = any(row.role == LEADER for row in rows)
     for text, members in sources.items():
-        # "here" in a warning is one machine: name it unless all members say the same.
+        # A warning may say "here", so name its source, unless all members give the same warning.
         shown = text if len(members) == len(order) else f"{text} (told by {', '.join(members)})"
         if (tag := tags.get(text)) is None:
             yield shown
@@ -344,8 +375,10 @@ def _warnings(
 
 
 async def subscribe(pool: PoolView) -> AsyncGenerator[Answers, None]:
-    """Endless; an answer after every change that the local member reports, and at least every
-    2.5 s, even if only to say that no member answers.
+    """Yield the answers about the status again and again, for ever.
+
+    New answers come after each change that the local member reports, and at least every 2.5 s, even
+    if no member answers.
     """
     changed = asyncio.Event()
     watching = asyncio.create_task(_watch_local(pool.control_socket, changed))
@@ -361,7 +394,10 @@ async def subscribe(pool: PoolView) -> AsyncGenerator[Answers, None]:
 
 
 async def _watch_local(socket: Path, changed: asyncio.Event) -> None:
-    """A member that is away, or has no room for watchers, is tried again."""
+    """Set `changed` whenever the local member reports a change. Run for ever.
+
+    If the member is down or refuses another watcher, try again after WATCH_SECONDS.
+    """
     while True:
         with suppress(grpc.aio.AioRpcError):
             async with local_channel(socket) as channel:
@@ -374,7 +410,10 @@ async def _watch_local(socket: Path, changed: asyncio.Event) -> None:
 
 
 async def ask_here(pool: PoolView, request: Any, seconds: float | None = None) -> Any:
-    """Return what the member on this machine answers, or NoAnswer if it is of another pool."""
+    """Send a request to the member on this machine, and return its reply.
+
+    Return NoAnswer if the member does not answer, or belongs to another pool.
+    """
     socket, seconds = pool.control_socket, seconds or POOL_SECONDS
     if problem := check_socket(socket):
         return NoAnswer(str(socket), problem.text)
@@ -391,9 +430,10 @@ async def ask_here(pool: PoolView, request: Any, seconds: float | None = None) -
 
 
 async def require_no_other_pool(pool: PoolView) -> None:
-    """Raise Failure (1) if a member of another pool answers on our socket.
+    """Raise Failure (1) if a member of another pool answers on the control socket of this pool.
 
-    This is for commands that use the files in HAD_STATE_DIR, and that work while no member runs.
+    Commands need this check if they use the files in HAD_STATE_DIR directly, and also work while no
+    member runs.
     """
     socket = pool.control_socket
     if check_socket(socket) is None:
@@ -412,7 +452,7 @@ async def ask_member(
     request: Any,
     seconds: float | None = None,
 ) -> Any:
-    """What this member answers on its HAD_LIST port, or NoAnswer."""
+    """Send a request to a member over the network, and return its reply or NoAnswer."""
     channel = _channel(entry, credentials)
     return await _answer(entry.name, channel, request, seconds or POOL_SECONDS)
 
@@ -429,7 +469,10 @@ async def _answer(who: str, channel: grpc.aio.Channel, request: Any, seconds: fl
 
 
 async def send_here(pool: PoolView, request: Any, seconds: float) -> Any:
-    """The reply of the member on this machine to a command. Raises Failure."""
+    """Send a command to the member on this machine, and return its reply.
+
+    Raises Failure if no member runs here, if it belongs to another pool, or if the call fails.
+    """
     socket = pool.control_socket
     require_member(socket)
     async with channel_here(socket, f"the member behind {socket}") as channel:
@@ -442,15 +485,20 @@ async def send_here(pool: PoolView, request: Any, seconds: float) -> Any:
 
 
 async def call(stub: object, request: Any, seconds: float) -> Any:
-    """A request is named for its method: a StatusRequest goes to Status."""
+    """Call the gRPC method that belongs to this request, and return the reply.
+
+    A StatusRequest goes to Status.
+    """
     method = getattr(stub, type(request).__name__.removesuffix("Request"))
     return await method(request, timeout=seconds)
 
 
 @asynccontextmanager
 async def channel_here(socket: Path, who: str) -> AsyncIterator[grpc.aio.Channel]:
-    """To a server on this machine, `who`. A call that fails becomes a Failure: 1 if it was refused
-    or is not finished in time, 3 if the server went away.
+    """Open a gRPC channel to a daemon on this machine. `who` names that daemon in messages.
+
+    A call that fails within the block becomes a Failure. Its exit code is 1 if the call was refused
+    or has not finished in time, and 3 if the daemon has gone away.
     """
     try:
         async with local_channel(socket) as channel:
@@ -470,13 +518,13 @@ _OPTIONS = (
     ("grpc.enable_http_proxy", 0),  # Members are never behind http_proxy.
     ("grpc.use_local_subchannel_pool", 1),
     ("grpc.initial_reconnect_backoff_ms", 100),
-    ("grpc.min_reconnect_backoff_ms", 2000),  # The limit of a connection attempt: ours is lower.
+    ("grpc.min_reconnect_backoff_ms", 2000),  # This also limits one attempt to connect.
     ("grpc.max_reconnect_backoff_ms", 2000),
 )
 
 
 def local_channel(socket: Path) -> grpc.aio.Channel:
-    # A path is no valid authority, and some servers refuse it: send "localhost".
+    # A path is no valid HTTP/2 authority, and some servers refuse it. So send "localhost".
     options = (*_OPTIONS, ("grpc.default_authority", "localhost"))
     return grpc.aio.insecure_channel(f"unix:{socket}", options=options)
 
@@ -490,7 +538,10 @@ def _channel(address: Address, credentials: grpc.ChannelCredentials | None) -> g
 
 
 def credentials_of(tls: TlsSpec | None) -> grpc.ChannelCredentials | None:
-    """Raises Failure (78) if a file cannot be read."""
+    """Return the gRPC credentials from this machine's TLS files, or None without TLS.
+
+    Raises Failure (78) if a file cannot be read.
+    """
     if tls is None:
         return None
     try:
@@ -505,7 +556,7 @@ def credentials_of(tls: TlsSpec | None) -> grpc.ChannelCredentials | None:
 
 
 def reason_of(error: grpc.aio.AioRpcError) -> str:
-    """Why a call failed, in words that an administrator knows."""
+    """Return why a gRPC call has failed, in words that an administrator knows."""
     details = (error.details() or "").lower()
     if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
         return "no answer in time"
@@ -521,7 +572,7 @@ def reason_of(error: grpc.aio.AioRpcError) -> str:
     return printable(error.details() or "") or error.code().name.lower().replace("_", " ")
 
 
-# Parts of gRPC's messages, in lower case; the most specific first.
+# Each pair has a part of a gRPC message in lower case, and our words for it. The first match wins.
 _REASONS = (
     ("connection refused", "connection refused: nothing runs there"),
     ("no route to host", "no route to host"),

@@ -1,9 +1,10 @@
-"""`hadelect drill`: each member runs the scheduler in turn, and the first leader last.
+"""`hadelect drill` moves the scheduler to each head node in turn, and at last back to the first
+leader.
 
-The members' side is in runtime/admin/drill.py. It brings the scheduler back if this command dies.
+The members' part is in runtime/admin/drill.py. It moves the scheduler back if this command dies.
 
-A member fails only by a fault of its own. If anything else ends its trial, such as a colleague's
-`pause` or a leader that cannot hand over, the drill ends without a verdict on that member.
+A head node fails only by a fault of its own. If anything else ends its trial, such as a colleague's
+`pause` or a leader that cannot hand over, the drill ends without a verdict on that head node.
 """
 
 import asyncio
@@ -36,20 +37,23 @@ from hadelect.pb.control_pb2 import (
 )
 from hadelect.runtime.admin.health import RUNNING, Verdict, is_held_back, judge_pool
 
-LEASE_SECONDS = 8.0  # So long after this command's death the members end the drill.
+LEASE_SECONDS = 8.0  # The members end the drill this long after the death of this command.
 RENEW_SECONDS = 1.0
 ANSWER_SECONDS = 10.0
 SAVE_SECONDS = 600.0
 RETURN_SECONDS = 90.0
 RETRY_SECONDS = 0.2
-SETTLE_SECONDS = 10.0  # After a move, the members may need so long to allow the next one.
-START_SECONDS = 60.0  # Until all members of a new pool are ready.
+SETTLE_SECONDS = 10.0  # After a move, the members may need this long to allow the next one.
+START_SECONDS = 60.0  # The members of a new pool may need this long to become ready.
 PASSED, FAILED, NOT_TRIED = "passed", "failed", "not tried"
 
 
 @dataclass(slots=True)
 class Trial:
-    """One member. The fields are keys of the JSON."""
+    """A Trial is the result of the drill for one head node.
+
+    Its fields are keys of the JSON output.
+    """
 
     member: str
     verdict: str = NOT_TRIED
@@ -60,7 +64,7 @@ class Trial:
 
 @dataclass(slots=True)
 class Report:
-    """The fields are keys of the JSON."""
+    """A Report is the result of a whole drill. Its fields are the keys of the JSON output."""
 
     status: str
     summary: str
@@ -71,7 +75,10 @@ class Report:
 
 
 class CannotBegin(Exception):
-    """Nothing has moved. The text says why."""
+    """CannotBegin is raised if the drill is refused before the scheduler has moved.
+
+    Its text says why.
+    """
 
 
 @click.command()
@@ -127,7 +134,11 @@ async def _status(pool: PoolView) -> StatusReply:
 
 
 async def _healthy(pool: PoolView) -> StatusReply:
-    """It waits a moment: the pool may just have been started. Raises CannotBegin, Failure."""
+    """Wait briefly until the pool is healthy, and return its status.
+
+    The pool may just have started. Raises CannotBegin if the pool stays degraded or has only one
+    head node, and Failure if no member answers here.
+    """
     began, is_told = boottime(), False
     while (health := judge_pool(view := await _status(pool))).code is not Verdict.OK:
         faults = "; ".join(health.faults or (health.line,))
@@ -144,12 +155,19 @@ async def _healthy(pool: PoolView) -> StatusReply:
 
 
 def _turns(view: StatusReply) -> list[str]:
+    """Return the head nodes in the order in which the drill tries them.
+
+    The present leader is last.
+    """
     members = [row.member for row in view.members if not row.witness]
     return sorted(members, key=lambda name: name == view.leader)
 
 
 def _confirm(view: StatusReply) -> None:
-    """Raises CannotBegin."""
+    """Say what the drill will do, and ask whether to begin.
+
+    Raises CannotBegin if the user says no.
+    """
     name, turns = view.members[0].controllee.name or "the scheduler", _turns(view)
     print_line(f"{name} stops and starts {len(turns)} times: on {', then '.join(turns)}.", err=True)
     print_line(
@@ -160,6 +178,8 @@ def _confirm(view: StatusReply) -> None:
 
 
 class Drill:
+    """A Drill runs one drill: it tells the members each step, and collects the verdicts."""
+
     def __init__(self, pool: PoolView, view: StatusReply, stay: float, wait: float) -> None:
         self._pool, self._stay, self._wait = pool, stay, wait
         self._id = secrets.token_hex(8)
@@ -171,7 +191,7 @@ class Drill:
         self._report = Report("ok", "", members=self._trials)
 
     async def run(self) -> Report:
-        """Raises CannotBegin, Failure."""
+        """Run the drill, and return its report. Raises CannotBegin, or Failure after Ctrl-C."""
         back = f"the scheduler returns to {self._home} by itself; see `{HADELECT} status`"
         with if_interrupted(back):
             try:
@@ -199,7 +219,11 @@ class Drill:
         return await self._send(request, seconds + ANSWER_SECONDS)
 
     async def _send(self, request: DrillRequest | HandoverRequest, seconds: float) -> CommandReply:
-        """The member on this machine may go away; then the end of the request is not known."""
+        """Send a request through the member on this machine, and return the reply.
+
+        If that member goes away, return a failed reply with `late` set, because the outcome is not
+        known.
+        """
         try:
             return await send(self._pool, request, seconds)
         except Failure as failure:
@@ -208,13 +232,21 @@ class Drill:
             return CommandReply(ok=False, text=failure.message, late=True)
 
     async def _on_all(self, step: DrillRequest.Step, seconds: float = 0) -> list[str]:
-        """Returns what went wrong."""
+        """Send this step of the drill to all members at once.
+
+        Return one message for each member that has failed.
+        """
         replies = await asyncio.gather(*(self._step(name, step, seconds) for name in self._voters))
         named = zip(self._voters, replies, strict=True)
         return [f"{name}: {reply.text}" for name, reply in named if not reply.ok]
 
     @contextlib.asynccontextmanager
     async def _lease(self) -> AsyncIterator[None]:
+        """Make all members take part in the drill during the block.
+
+        Raises CannotBegin if one refuses. The request is renewed every second, so the members end
+        the drill by themselves if this command dies.
+        """
         if refusals := await self._on_all(DrillRequest.JOIN, LEASE_SECONDS):
             raise CannotBegin(refusals[0])
         renewals = [asyncio.create_task(self._renew(name)) for name in self._voters]
@@ -224,7 +256,7 @@ class Drill:
             for task in renewals:
                 task.cancel()
             await asyncio.wait(renewals)
-            if (drill := asyncio.current_task()) and drill.cancelling():  # Ctrl-C: end it soon.
+            if (drill := asyncio.current_task()) and drill.cancelling():  # The user pressed Ctrl-C.
                 await self._on_all(DrillRequest.JOIN, RENEW_SECONDS)
 
     async def _renew(self, member: str) -> None:
@@ -238,7 +270,11 @@ class Drill:
     # --- The drill ---
 
     async def _prepare(self) -> None:
-        """A scheduler whose probe does not pass now may not start again. Raises CannotBegin."""
+        """Check that the scheduler is well on the present leader, and save a copy of its state.
+
+        Raises CannotBegin otherwise, because a scheduler whose probe fails now might not start
+        again.
+        """
         reply = await self._step(self._home, DrillRequest.IS_WELL, self._wait)
         if reply.ok:
             reply = await self._step(self._home, DrillRequest.SAVE, SAVE_SECONDS)
@@ -267,7 +303,11 @@ class Drill:
             leader = trial.member
 
     async def _try(self, trial: Trial, began: float, moved: CommandReply) -> None:
-        """Judge a member after the handover that began at that time and gave that reply."""
+        """Check that the scheduler starts, is well and keeps running on this head node, and store
+        the verdict in `trial`.
+
+        `began` is the time at which the handover began, and `moved` is its reply.
+        """
         name = trial.member
         reply = await self._step(name, DrillRequest.RUNS, self._wait)
         if not (reply.ok or moved.ok):
@@ -284,7 +324,10 @@ class Drill:
             self._end(trial, reply.text, has_failed=await self._is_to_blame(name, reply))
 
     def _end(self, trial: Trial, because: str, *, has_failed: bool) -> None:
-        """Note why the drill ends at this member."""
+        """Store in `trial` why the drill ends at this head node.
+
+        With `has_failed`, the head node has failed its trial.
+        """
         name = trial.member
         trial.because, trial.remedy = because, f"see `{HADELECT} status`, then drill again"
         if has_failed:
@@ -295,7 +338,9 @@ class Drill:
             )
 
     async def _cannot_lead(self, name: str) -> bool:
-        """After a refused handover, return whether that member has a fault that explains it."""
+        """Return whether this head node is unreachable, unfit or not ready, which would explain a
+        refused handover to it.
+        """
         try:
             view = await _status(self._pool)
         except Failure:
@@ -308,19 +353,29 @@ class Drill:
         return False
 
     async def _is_to_blame(self, name: str, reply: CommandReply) -> bool:
-        """Return whether that member caused this reply. A silent one did, unless we are cut off."""
+        """Return whether this failed reply is the fault of the head node `name`.
+
+        A head node that does not answer is to blame, unless no other member answers either. Then
+        this machine is cut off.
+        """
         if await self._answers(name):
             return not reply.late
         others = [one for one in self._voters if one not in {name, self._here}] or [self._here]
         return name == self._here or any(await asyncio.gather(*map(self._answers, others)))
 
     async def _answers(self, name: str) -> bool:
-        """A member for which the drill is over accepts only LEAVE."""
+        """Return whether this member answers a request of the drill.
+
+        A member for which the drill is over refuses JOIN, so LEAVE is tried, too.
+        """
         joined = await self._step(name, DrillRequest.JOIN, LEASE_SECONDS)
         return joined.ok or (await self._step(name, DrillRequest.LEAVE)).ok
 
     async def _hand_over(self, to: str) -> tuple[float, CommandReply]:
-        """Retry a refused handover for a while. Return the last attempt's start and reply."""
+        """Order a handover to this head node, and repeat a refused one for SETTLE_SECONDS.
+
+        Return the start time of the last attempt, and its reply.
+        """
         until = boottime() + SETTLE_SECONDS
         while True:
             began = boottime()
@@ -331,12 +386,19 @@ class Drill:
             await asyncio.sleep(RETRY_SECONDS)
 
     async def _return(self, to: str) -> None:
-        """The member that failed may be handing over by itself at this moment."""
+        """Move the scheduler to the head node `to` after a failed trial, and wait until it runs
+        there.
+
+        The handover is repeated if necessary, because the failed head node may be handing over by
+        itself.
+        """
         _progress(f"the scheduler returns to {to}")
         until = boottime() + min(self._wait, RETURN_SECONDS)
         while not (await self._step(to, DrillRequest.RUNS, self._wait)).ok:
             if boottime() > until:
-                self._voters.remove(self._home)  # Its lease runs out, and then it tries by itself.
+                # The first leader gets no LEAVE. So its part in the drill expires, and then it
+                # tries by itself to take the scheduler back.
+                self._voters.remove(self._home)
                 return
             request = HandoverRequest(to=to, reason="a drill has failed", wait_seconds=self._wait)
             if not (await self._send(request, self._wait)).ok:

@@ -1,7 +1,7 @@
-"""`hadelect had` and `hadelect replication`: become the supervisor and the replication daemon.
+"""`hadelect had` and `hadelect replication` start the supervisor and the replication daemon.
 
-This process does not stay. The memory that click and its imports take is gone with the exec:
-the process that keeps "never two" is the standard library and nothing else.
+Each command replaces its own process by exec, which frees the memory of click and its imports. So
+the supervisor, which guarantees that no second scheduler runs, loads only the standard library.
 """
 
 import os
@@ -19,10 +19,13 @@ from hadelect.supervisor.linux import lacks
 
 
 def daemon_options(command: Command) -> Command:
-    """As condor_had and condor_replication have them; these know -f and -t, too."""
+    """Add the options of a daemon to a command.
+
+    As in condor_had, -f and -t are accepted, but they have no effect.
+    """
     for option in (
-        click.option("-t", "_terminal", is_flag=True, hidden=True),  # The log's variable decides.
-        click.option("-f", "_foreground", is_flag=True, hidden=True),  # Always so here.
+        click.option("-t", "_terminal", is_flag=True, hidden=True),  # A variable chooses the log.
+        click.option("-f", "_foreground", is_flag=True, hidden=True),  # Daemons never fork.
         click.option(
             "--member",
             metavar="ENTRY",
@@ -72,8 +75,8 @@ def had(
         if not os.environ.get("NOTIFY_SOCKET"):
             print_next_steps(arguments)
             return
-    # As PID 1 of a container, it would lose signals that it does not handle yet: the supervisor
-    # unblocks them.
+    # As PID 1 of a container, this process would lose signals for which it has no handler yet. So
+    # they are blocked until the supervisor unblocks them.
     signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT))
     exec_module("hadelect.supervisor", "--", *arguments)
 
@@ -97,11 +100,14 @@ def _arguments(port: int | None, source: ConfigSource) -> tuple[str, ...]:
 
 
 def exec_module(module: str, *arguments: str) -> NoReturn:
-    """Replace this process by another program with the same pid. Raises Failure."""
+    """Replace this process by `python -m MODULE ARGUMENTS`, which keeps the pid.
+
+    Raises Failure if exec fails.
+    """
     # -P: `python -m` would put the working directory first on the path, and any file there that is
     # named like a module of the library would run as root.
     argv = [sys.executable, "-P", "-m", module, *arguments]
-    if sys.stdout:  # It may be closed.
+    if sys.stdout:  # stdout may be closed.
         sys.stdout.flush()
     # A reload must not end a process that is only starting: SIGHUP stays ignored after the exec.
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
@@ -115,12 +121,17 @@ def exec_module(module: str, *arguments: str) -> NoReturn:
 
 # --- hadelect had --reset-membership ---
 #
-# This process does it once, while no HAD runs on the state directory. The daemon does not know
-# the option: when it is started again after a crash, it keeps the list that it had.
+# This process resets the list once, while no HAD uses HAD_STATE_DIR. The option is not passed on to
+# the daemon, so a restart of the daemon after a crash does not reset the list again.
 
 
 def reset(source: ConfigSource, port: int | None) -> None:
-    """Raises Failure: 78 if somebody must correct something first, 75 if it may succeed later."""
+    """Make this member use the list of members in its file instead of the agreed list, and print
+    both lists.
+
+    Raises Failure with 78 if somebody must correct an error first, or with 75 if a later attempt
+    may succeed.
+    """
     from hadelect.config.errors import ConfigError  # noqa: PLC0415 - no start needs it
     from hadelect.config.load import load  # noqa: PLC0415 - no start needs it
     from hadelect.runtime import membership  # noqa: PLC0415 - no start needs it
@@ -133,7 +144,7 @@ def reset(source: ConfigSource, port: int | None) -> None:
         code = Exit.TEMPORARY if error.passing else Exit.CONFIG
         raise Failure("\n".join(error.lines), code) from error
     except StoreError as error:
-        from hadelect.runtime.startup_checks import is_passing  # noqa: PLC0415 - with gRPC
+        from hadelect.runtime.startup_checks import is_passing  # noqa: PLC0415 - It loads gRPC.
 
         raise Failure(str(error), Exit.TEMPORARY if is_passing(error) else Exit.CONFIG) from error
     for warning in warnings:
@@ -147,7 +158,10 @@ def reset(source: ConfigSource, port: int | None) -> None:
 
 
 def print_next_steps(arguments: tuple[str, ...]) -> None:
-    """`arguments`: those that this `hadelect had` was given."""
+    """Print what to do after --reset-membership.
+
+    `arguments` are the options with which to start HAD.
+    """
     from hadelect.config.commands import SYSTEMD_RUNS  # noqa: PLC0415 - no start needs it
     from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT  # noqa: PLC0415 - no start needs it
 

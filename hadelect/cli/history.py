@@ -1,7 +1,9 @@
-"""`hadelect history`: the changes that a member, or all members, recorded, with cause and reason.
+"""`hadelect history` shows the changes that one member or all members have recorded, with their
+reasons.
 
-A history is read from its file if possible, because the daemon may be down; else it is asked for.
-Each member stamps its lines with its own wall clock. Only --moves corrects for that.
+The history of this machine is read from its file if possible, because HAD may be down. Other
+histories are requested from their members. Each member stamps its lines with its own wall clock,
+and only --moves corrects the differences between these clocks.
 """
 
 import asyncio
@@ -37,10 +39,10 @@ from hadelect.runtime.telemetry.history import entry_of as change_of
 from hadelect.runtime.telemetry.leaders import Answers, in_order
 from hadelect.runtime.telemetry.milestones import Milestone, Source, milestone_of
 
-FOLLOW_SECONDS = 0.5  # How often --follow looks for new lines.
-ANSWER_SECONDS = 2.0  # For one piece of a history.
-NOTABLE_SKEW = 0.5  # Seconds between two wall clocks.
-LATEST = 2.0**33  # A time of a working clock, in seconds since 1970.
+FOLLOW_SECONDS = 0.5  # --follow looks for new lines at this interval.
+ANSWER_SECONDS = 2.0  # A member has this long to send one piece of its history.
+NOTABLE_SKEW = 0.5  # Wall clocks that differ by this many seconds cause a warning.
+LATEST = 2.0**33  # No working clock shows more seconds since 1970 than this.
 CLOCKS_NOTE = "note: merged by each member's own wall clock; between members these may differ"
 
 Entry = dict[str, Any]
@@ -132,7 +134,11 @@ def _print(entry: Entry, in_words: Callable[[Entry], str], form: str) -> None:
 async def merged_entries(
     sources: "Sequence[HistorySource]", since: str, *, follow: bool
 ) -> AsyncIterator[Entry]:
-    """Of all sources, by time; warnings go to stderr. Raises Failure (3) if nothing can be read."""
+    """Yield the entries of all these histories in the order of time, and print warnings on stderr.
+
+    With `follow`, wait for new entries for ever. Otherwise, raise Failure (3) if no history can be
+    read.
+    """
     while True:
         streams = [source.new_entries(since) for source in sources]
         firsts = await asyncio.gather(*(anext(stream, None) for stream in streams))
@@ -157,7 +163,11 @@ async def merged_entries(
 
 
 async def _moves(sources: "Sequence[HistorySource]", since: str) -> Iterator[Move]:
-    """Only the milestones stay in memory. Raises Failure (3) if nothing can be read."""
+    """Read these histories, and return the changes of the leader that they show.
+
+    Only the lines about leaders and schedulers stay in memory. Raises Failure (3) if no history can
+    be read.
+    """
 
     async def milestones(source: HistorySource) -> list[Milestone]:
         return [
@@ -185,7 +195,10 @@ def _warn(text: str) -> None:
 
 
 def line_of(entry: Entry) -> str:
-    """One change in the words of the log, with cause and operator, which the log does not have."""
+    """Return one entry of a history as a line of text.
+
+    Unlike the log, the line names the cause and the operator.
+    """
     where = position(entry["role"], entry.get("was"), entry["term"])
     cause, operator = entry.get("cause"), entry.get("operator")
     more = [f"cause {cause}"] if cause else []
@@ -196,38 +209,51 @@ def line_of(entry: Entry) -> str:
 
 # --- Where a history is read: the file on this machine, or a member ---
 #
-# A source that fails is tried again the next time and continues where it was. It reports a
-# trouble only when it has changed.
+# After an error, the next call tries again and continues at the same position. An error is
+# reported again only if its text has changed.
 
 
 class HistoryUnreadable(Exception):
-    """Why a history could not be read."""
+    """HistoryUnreadable is raised if a history cannot be read. Its text says why."""
 
 
 class HistorySource(ABC):
-    """One member's history, read piece by piece, from `cursor` on."""
+    """A HistorySource reads one member's history piece by piece, and remembers how far it has
+    read.
+    """
 
     def __init__(self, name: str, cursor: str = "") -> None:
         self.name = name
         self.cursor = cursor
-        self.was_read = False  # At least once.
-        self.trouble = ""  # Why it cannot be read now.
+        self.was_read = False  # `was_read` is true once any piece was read.
+        self.trouble = ""  # `trouble` says why the last read has failed, or is empty.
         self.half_written = False
-        self.ahead: float | None = None  # Seconds that its wall clock is ahead of ours.
+        # The member's wall clock is `ahead` seconds ahead of ours. None means not measured yet.
+        self.ahead: float | None = None
         self._damaged = 0
-        self._reported = ""  # The last trouble that was.
+        self._reported = ""  # This is the value of `trouble` that was reported last.
         self._clock_is_reported = False
 
     @abstractmethod
     async def piece(self, cursor: str, since: str) -> Excerpt | HistoryReply:
-        """Raises HistoryUnreadable."""
+        """Return the next lines after the position `cursor`, without those from before the time
+        `since`.
+
+        Raises HistoryUnreadable.
+        """
 
     async def new_lines(self, since: str) -> list[str]:
-        """All lines written since the last call."""
+        """Return the lines that were not read yet.
+
+        After an error, return what was read, and set `trouble`.
+        """
         return [line async for line in self._lines(since)]
 
     async def new_entries(self, since: str) -> AsyncIterator[Entry]:
-        """The same, parsed. Only one piece is in memory at a time."""
+        """Yield the lines that were not read yet as parsed entries.
+
+        Only one piece is in memory at a time.
+        """
         async for line in self._lines(since):
             if entry := change_of(line):
                 yield entry
@@ -248,7 +274,7 @@ class HistorySource(ABC):
                 yield line
 
     def new_warnings(self) -> Iterator[str]:
-        """What has not been reported yet."""
+        """Yield the warnings about read errors and damaged lines that were not yielded before."""
         if self.trouble != self._reported:
             self._reported = self.trouble
             yield self.trouble or f"{self.name}: its history is read again"
@@ -260,6 +286,9 @@ class HistorySource(ABC):
             self._damaged = 0
 
     def new_clock_warning(self) -> Iterator[str]:
+        """Yield one warning if the member's wall clock differs from ours, and nothing in later
+        calls.
+        """
         ahead, was_reported = self.ahead or 0.0, self._clock_is_reported
         self._clock_is_reported = self.ahead is not None
         if abs(ahead) >= NOTABLE_SKEW and not was_reported:
@@ -269,7 +298,12 @@ class HistorySource(ABC):
     async def ask(
         self, asked: Awaitable[HistoryReply | NoAnswer], trouble: str
     ) -> Excerpt | HistoryReply:
-        """A piece that a member was asked for. Raises HistoryUnreadable."""
+        """Wait for a member's reply with a piece of its history, and note how far its clock is
+        ahead.
+
+        If the member does not answer, raise HistoryUnreadable with a text that begins with
+        `trouble`.
+        """
         sent = time.time()
         reply = await asked
         took = time.time() - sent
@@ -282,7 +316,10 @@ class HistorySource(ABC):
 
 
 class LocalHistory(HistorySource):
-    """The file; if this user may not read it, the local member is asked through its socket."""
+    """A LocalHistory reads the history file on this machine.
+
+    If this user may not read the file, it asks the local member through the control socket.
+    """
 
     def __init__(self, pool: PoolView) -> None:
         self._path = pool.state_dir / FILE
@@ -306,7 +343,7 @@ class LocalHistory(HistorySource):
 
 
 class RemoteHistory(HistorySource):
-    """A member that is asked on its HAD_LIST port."""
+    """A RemoteHistory asks a member for its history, at that member's port in HAD_LIST."""
 
     def __init__(self, pool: PoolView, name: str, cursor: str = "") -> None:
         super().__init__(name, cursor)

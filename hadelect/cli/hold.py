@@ -1,7 +1,9 @@
-"""`hadelect pause`, `resume`, `disable`, `enable`: one member keeps the scheduler for a while.
+"""`hadelect pause`, `resume`, `disable` and `enable` stop failovers, and allow them again.
 
-A pause is for work on the scheduler, its configuration or the network: nothing is started, stopped
-or moved. `disable` is HTCondor's DisableHAD: one member runs the scheduler, even after a reboot.
+A pause is for work on the scheduler, its configuration or the network. hadelect then does not
+start, stop or move the scheduler. `disable` is like HTCondor's DisableHAD: one head node runs the
+scheduler, even after a reboot. The code calls both a hold, and the head node with the scheduler the
+holder.
 """
 
 import click
@@ -30,7 +32,7 @@ WITHOUT_DRY_RUN = ("0.1.", "0.2.")  # These releases would take a dry run for th
 
 
 class Length(click.ParamType[int]):
-    """`2h` in seconds."""
+    """A Length is an argument such as `2h` or `1h30m`, which becomes a number of seconds."""
 
     name = "LENGTH"
 
@@ -121,7 +123,11 @@ async def disable(
 async def _disable_elsewhere(
     pool: PoolView, status: StatusReply, request: HoldRequest
 ) -> CommandReply:
-    """Ask whether the hold could begin, hand over, then begin it."""
+    """Disable failovers with the scheduler on another head node than the leader.
+
+    First check in a dry run that this is possible. Then hand over to that head node, and send the
+    request.
+    """
     to, trial = request.holder, HoldRequest()
     trial.CopyFrom(request)
     trial.dry_run = True
@@ -179,20 +185,25 @@ async def _end(pool: PoolView, lost: str, reason: str, *, dry_run: bool) -> Comm
 
 
 async def _hold(pool: PoolView, request: HoldRequest) -> CommandReply:
+    """Send a request that begins or ends a pause or a `disable`, unless a member is too old for its
+    options.
+    """
     if (request.dry_run or request.absent) and (old := _old_releases(await _status(pool))):
         return CommandReply(ok=False, text=f"{old}: upgrade it first")
     reply = await send(pool, request)
-    reply.paused = ""  # The answer says it.
+    reply.paused = ""  # The text of the reply already says that the pool is paused.
     return reply
 
 
 async def _status(pool: PoolView) -> StatusReply:
-    """By the member on this machine. Raises Failure."""
+    """Return the status from the member on this machine. Raises Failure if it does not answer."""
     status: StatusReply = await send_here(pool, StatusRequest(), STATUS_SECONDS)
     return status
 
 
 def _old_releases(status: StatusReply) -> str:
-    """The members that know neither --dry-run nor --lost here, in words."""
+    """Return a text that names the reachable members whose release is too old for --dry-run and
+    --lost, or "".
+    """
     old = [row for row in status.members if row.version.startswith(WITHOUT_DRY_RUN)]
     return ", ".join(f"{row.member} runs hadelect {row.version}" for row in old if row.reachable)

@@ -1,4 +1,8 @@
-"""`hadelect init`: from the options, or from a file of the first machine, to a checked member."""
+"""`hadelect init` sets up a member, and checks the result.
+
+On the first head node, the settings come from the options. On each other member, they come from a
+file that the first head node has written.
+"""
 
 import json
 import sys
@@ -40,7 +44,7 @@ CORRECT_FIRST = Step(
 
 @dataclass(slots=True)
 class Report:
-    """The fields are keys of the JSON."""
+    """A Report is the result of `init`. Its fields are the keys of the JSON output."""
 
     dry_run: bool
     changed: bool = False
@@ -159,7 +163,9 @@ def init(
 
 
 def _conf(request: InitRequest, layout: Layout, report: Report) -> str:
-    """Raises SetupError."""
+    """Return the text of hadelect.conf for this request, and add the choices that were made to
+    `report`. Raises SetupError.
+    """
     choice = choose(request)
     report.choices = [
         f"mode {choice.mode}: {choice.mode_because}",
@@ -192,7 +198,9 @@ def _ports_in_words(settings: Settings) -> str:
 
 
 def _require_below(root: Path, plan: Installation) -> None:
-    """Refuse a trial that would write outside its root through a link. Raises SetupError."""
+    """Raise SetupError if a symbolic link would make `init` write a file outside the directory of
+    --root.
+    """
     for file in plan.files:
         if not file.path.resolve().is_relative_to(root.resolve()):
             raise SetupError(
@@ -202,7 +210,10 @@ def _require_below(root: Path, plan: Installation) -> None:
 
 
 def _as_written(plan: Installation, layout: Layout) -> ConfigSource:
-    """Return the configuration to check. A trial is judged by its own certificate files."""
+    """Return the options with which the configuration that was just written is checked.
+
+    With --root, the check uses the TLS files below that directory.
+    """
     if plan.tls is None or layout.root == Path("/"):
         return ConfigSource(str(layout.conf))
     paths = {"CERT": plan.tls.cert, "KEY": plan.tls.key, "CA": plan.tls.ca}
@@ -211,7 +222,10 @@ def _as_written(plan: Installation, layout: Layout) -> ConfigSource:
 
 
 def _install(plan: Installation, layout: Layout, report: Report, *, force: bool) -> None:
-    """Raises SetupError."""
+    """Write the files of this plan unless this is a dry run, and list them in `report`.
+
+    Raises SetupError if writing fails, or if an existing file would be replaced without `force`.
+    """
     changes = {file: file.change for file in plan.files}
     lost = [one for one in changes if changes[one] is Change.REPLACED and not one.is_disposable]
     if lost and not force:
@@ -232,7 +246,11 @@ def _install(plan: Installation, layout: Layout, report: Report, *, force: bool)
 
 
 def _request(asked: dict[str, Any], root: Path) -> InitRequest:
-    """Raises SetupError, click.UsageError."""
+    """Turn the options of `init` into a request.
+
+    On a terminal, ask for the options that are missing. Raises SetupError for an invalid value, and
+    click.UsageError if an option is missing and there is no terminal.
+    """
     for text in (*asked["settings"], *(one for one in asked.values() if isinstance(one, str))):
         if not text.isprintable():
             raise SetupError(f"{text!r} has a character that cannot be printed; type it again")
@@ -274,7 +292,11 @@ def _request(asked: dict[str, Any], root: Path) -> InitRequest:
 
 
 def _ports(members: str, root: Path) -> tuple[int, int | None]:
-    """Return the port of an entry that names none, and a named pool's port for HTTP."""
+    """Return the default port of HAD for this pool, and its port for HTTP.
+
+    Only a pool with a name gets an HTTP port of its own. For the pool without a name, the second
+    value is None.
+    """
     if not pool_name.chosen():
         return HAD_PORT, None
     typed = [entry_of(one).port for one in values.entries(members) if has_port(one)]
@@ -285,7 +307,11 @@ def _ports(members: str, root: Path) -> tuple[int, int | None]:
 def _ask(
     option: str, question: str, check: Callable[[str], object], *, optional: bool = False
 ) -> str:
-    """Again, until `check` raises no SetupError."""
+    """Ask the user for the value of a missing option, until `check` raises no SetupError for the
+    answer.
+
+    With `optional`, the answer may be empty. Raises click.UsageError if there is no terminal.
+    """
     if sys.stdin is None or not sys.stdin.isatty():
         raise click.UsageError(f"{option} is needed")
     while True:

@@ -1,7 +1,7 @@
-"""`hadelect leader`: the leader's name and nothing else, for scripts.
+"""`hadelect leader` prints only the name of the leader, for scripts.
 
-Scripts call it often. While the member on this machine knows a leader, its HTTP port says so,
-and neither gRPC nor asyncio is loaded.
+Scripts call it often, so it must be quick. It first asks the member on this machine by HTTP. gRPC
+and asyncio are imported only if that gives no leader.
 """
 
 import json
@@ -50,7 +50,10 @@ def leader(source: ConfigSource, wait: float, form: str) -> None:
 
 
 def leader_by_http(pool: PoolView) -> str:
-    """The leader that the member on this machine knows; "" = ask in another way."""
+    """Ask the member on this machine by HTTP who leads.
+
+    Return "" if it does not answer or knows no leader.
+    """
     if pool.http_address is None:
         return ""
     try:
@@ -64,11 +67,15 @@ def leader_by_http(pool: PoolView) -> str:
 
 
 def ask_for_leader(pool: PoolView, wait: float) -> tuple[str, Exit, str]:
-    """The name that the members say; or the exit code, and why there is none to name."""
-    import asyncio  # noqa: PLC0415 - the law
+    """Ask the members by gRPC who leads, and repeat that for up to `wait` seconds.
 
-    from hadelect.cli import client  # noqa: PLC0415 - the law
-    from hadelect.runtime.admin import health  # noqa: PLC0415 - the law
+    Return the leader's name, the exit code, and an error message. The name is "" unless there is
+    exactly one leader.
+    """
+    import asyncio  # noqa: PLC0415 - It is slow to import.
+
+    from hadelect.cli import client  # noqa: PLC0415 - It is slow to import.
+    from hadelect.runtime.admin import health  # noqa: PLC0415 - It is slow to import.
 
     until = client.boottime() + wait
     while True:

@@ -1,4 +1,6 @@
-"""`hadelect lock create`: make the lock of mode lock, where the members cannot do it themselves."""
+"""`hadelect lock create` creates the lock of mode lock, in cases where the members cannot do that
+themselves.
+"""
 
 import asyncio
 from pathlib import Path
@@ -51,6 +53,7 @@ async def create(source: ConfigSource, exported: bool, reason: str) -> CommandRe
 
 
 async def _refusal(pool: PoolView, lock_file: Path, *, exported: bool) -> str:
+    """Return why the lock must not be created from this machine now, or "" if it may."""
     if mount := unmounted(lock_file):
         return f"{mount} is not mounted: mount it"
     if not exported and (kind := is_private(lock_file, pool.members)):
@@ -63,7 +66,7 @@ async def _refusal(pool: PoolView, lock_file: Path, *, exported: bool) -> str:
     holds = answers.local and any(
         reply.answered_by == reply.paused.holder == leader for reply in answers.replies
     )
-    if leader and not holds:  # A holder leads without a lock.
+    if leader and not holds:  # In a pause or after `disable`, this member leads without a lock.
         return (
             f"{leader} leads: mount the file system of its lock; if that is gone, type this there"
         )

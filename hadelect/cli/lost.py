@@ -1,4 +1,9 @@
-"""`hadelect lost`: the job ids that are void after an unplanned end, and the jobs that had them."""
+"""`hadelect lost` shows the job ids that a start of the scheduler has skipped, and the lost jobs
+that had them.
+
+These ids are called void. They are skipped after a failover, a crash or a restore, so that no new
+job gets the id of a lost one.
+"""
 
 import asyncio
 import json
@@ -51,7 +56,9 @@ def lost(source: ConfigSource, since: str, form: str) -> None:
 
 
 def losses_in(entries: Iterable[Entry]) -> list[Loss]:
-    """Return one loss for each start that skipped ids, in the form of the JSON output."""
+    """Return one loss for each start in these history entries that has skipped job ids, with the
+    keys of the JSON output.
+    """
     losses: list[Loss] = []
     for entry in entries:
         kind, fields = event_of(entry)
@@ -67,7 +74,12 @@ def losses_in(entries: Iterable[Entry]) -> list[Loss]:
 
 
 def _add_job(losses: list[Loss], member: str, job: dict[str, Any]) -> None:
-    """The old leader may name a job later, and again after each start of its daemon."""
+    """Add a lost job to the last loss whose void ids include it, or else to the last loss of
+    `member`.
+
+    A job that is already listed is not added again. The old leader may report a job late, and again
+    after each start of its daemon.
+    """
     own = [loss for loss in losses if loss["member"] == member]
     void = [loss for loss in losses if _is_void(job["id"], loss)]
     for loss in (void or own)[-1:]:
@@ -86,9 +98,10 @@ def _is_void(job: object, loss: Loss) -> bool:
 
 
 def _bring_back(loss: Loss, first_void: object) -> None:
-    """A later start may have had jobs of this loss again, because a saved copy was restored.
+    """Remove from this loss the jobs that a later restore of a saved copy has brought back.
 
-    Its own void range then begins inside this one, just after the last job that came back.
+    `first_void` is the first void id of a later start. If it lies inside the void ids of this loss,
+    the jobs before it exist again.
     """
     first, last = loss["first_void_id"], loss["last_void_id"]
     is_known = isinstance(first, int) and isinstance(last, int)

@@ -1,7 +1,7 @@
-"""The command `hadelect`: finds the sub-command, and lets no traceback reach a user.
+"""This is the command `hadelect`. It finds the sub-command, and shows the user no traceback.
 
-A sub-command is imported when it is used; `--help` and `--version` import none, and only
-commands that talk to members load gRPC.
+A sub-command is imported only when it is used. `--help` and `--version` import no sub-command, and
+only the commands that talk to members load gRPC.
 """
 
 import errno
@@ -118,7 +118,7 @@ TASKS: dict[str, CommandTable] = {
 COMMANDS = {name: entry for commands in TASKS.values() for name, entry in commands.items()}
 
 _DISK_FULL = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO)
-# What Patroni, Pacemaker, Slurm and etcd call it.
+# Patroni, Pacemaker, Slurm and etcd use these words. A user who types one is shown our command.
 OTHERS_WORDS = {
     **dict.fromkeys(("switchover", "failover", "takeover", "move", "promote"), "handover"),
     "maintenance": "pause",
@@ -151,7 +151,10 @@ def cli() -> None:
 
 
 def main() -> NoReturn:
-    """The console script. Usage errors exit 64, configuration 78, Ctrl-C 130, our own bugs 70."""
+    """Run the command line, and exit with the command's exit code.
+
+    A usage error gives 64, a bug of hadelect 70, an error in the configuration 78, and Ctrl-C 130.
+    """
     try:
         answer = cli.main(prog_name="hadelect", standalone_mode=False)
         code = answer if isinstance(answer, int) else int(Exit.OK)
@@ -168,14 +171,17 @@ def main() -> NoReturn:
         code = int(Exit.INTERRUPTED)
     except OSError as error:
         code = _cannot_write(error)
-    except Exception as error:  # noqa: BLE001 - The composition root: our bug, in one line.
+    except Exception as error:  # noqa: BLE001 - A bug is reported in one line.
         code = int(Exit.INTERNAL)
         _report_bug(error)
     sys.exit(code)
 
 
 def _cannot_write(error: OSError) -> int:
-    """The disk behind stdout is full. (LazyGroup handles a reader that has gone.)"""
+    """Report an OSError that no command has handled, and return the exit code.
+
+    A full or broken disk behind stdout gives 74. Any other OSError is reported as a bug.
+    """
     if error.filename is not None or error.errno not in _DISK_FULL:
         _report_bug(error)
         return int(Exit.INTERNAL)
@@ -191,6 +197,7 @@ def _usage_text(error: click.UsageError) -> str:
 
 
 def _report_bug(error: Exception) -> None:
+    """Report an unexpected exception in one line, or raise it if $HADELECT_TRACEBACK is set."""
     if os.environ.get("HADELECT_TRACEBACK"):
         raise error
     what = f"{type(error).__name__}: {error}"

@@ -1,9 +1,9 @@
-"""`hadelect member`: see and change the members of the pool while it runs.
+"""`hadelect member` lists and changes the members of a running pool.
 
-1. The whole new list is sent, with the number of the list that it changes. If somebody was
-   quicker, the leader refuses.
-2. The pool goes by what it agreed on, not by files. So every change ends with the lines to
-   write, and where.
+1. A change sends the whole new list, with the number of the list that it replaces. If somebody else
+   has changed the list meanwhile, the leader refuses.
+2. The pool uses the list that it has agreed on, not the lists in the files. So after each change,
+   the command prints which lines to write into which members' files.
 """
 
 import asyncio
@@ -66,11 +66,11 @@ from hadelect.pb.control_pb2 import (
 from hadelect.runtime.admin.status import file_difference
 
 STATUS_SECONDS = 10.0
-NEWCOMER_SECONDS = 3.0  # For the status of a machine that is to be added.
-START_SECONDS = 6.0  # It may be starting.
-FIRST_RELEASE = "0.1.0"  # It cannot take an agreed list.
+NEWCOMER_SECONDS = 3.0  # A new member has this long to answer one request.
+START_SECONDS = 6.0  # A new member may still be starting, so it is asked again for this long.
+FIRST_RELEASE = "0.1.0"  # This release cannot use an agreed list.
 
-Replies = dict[str, StatusReply]  # By the member that answered.
+Replies = dict[str, StatusReply]  # Each key is the member that has answered.
 
 
 @click.group()
@@ -106,12 +106,16 @@ def list_members(source: ConfigSource, form: str) -> None:
 
 
 async def _list(pool: PoolView) -> tuple[StatusReply, Replies]:
+    """Return the status of the pool with its agreed list, and the status from each member that
+    answers.
+    """
     status = await _status(pool)
     await warn_of_hold(pool)
     replies = await _ask_voters(pool, status.agreed.now)
     if _is_member(status):
         return status, replies
-    # The members do not talk to this machine: it knows neither who runs, nor a later list.
+    # This machine is no member, so the members do not talk to it. It knows neither which of them
+    # run, nor whether there is a newer list.
     print_line(f"hadelect: {stranger(status.answered_by)}", err=True)
     members = filter(_is_member, replies.values())
     status = max(members, key=lambda one: (one.agreed.term, one.agreed.number), default=status)
@@ -123,7 +127,11 @@ def _is_member(reply: StatusReply) -> bool:
 
 
 async def _status(pool: PoolView) -> StatusReply:
-    """The status by the member on this machine. Raises Failure."""
+    """Return the status from the member on this machine.
+
+    Raises Failure if that member does not answer, or if the pool has not agreed on a list of
+    members yet.
+    """
     status: StatusReply = await send_here(pool, StatusRequest(), STATUS_SECONDS)
     if not status.HasField("agreed"):
         text = "the pool has had no leader yet: until then HAD_LIST in the files counts"
@@ -136,19 +144,28 @@ async def _status(pool: PoolView) -> StatusReply:
 
 
 def _is_other(version: str) -> bool:
-    """Whether a member runs another release than this command."""
+    """Return whether this version of hadelect is known, and differs from the version of this
+    command.
+    """
     return version not in {"", __version__}
 
 
 async def _ask_voters(pool: PoolView, lists: PoolProposal) -> Replies:
-    """The status by each of them that answers and knows an agreed list. Raises Failure."""
+    """Ask all members in `lists` for their status, and return the replies that contain an agreed
+    list.
+
+    Raises Failure if this machine's certificate cannot be read.
+    """
     members, witnesses = (tuple(map(_address, names)) for names in (lists.members, lists.witnesses))
     replies = (await ask_all(changed(pool, members=members, witnesses=witnesses))).replies
     return {reply.answered_by: reply for reply in replies if reply.HasField("agreed")}
 
 
 def _row(each: MemberStatus, differences: Mapping[str, str]) -> dict[str, Any]:
-    """`difference`: of its file from the agreed list; None = that member does not answer."""
+    """Return one member of `member list`, with the keys of the JSON output.
+
+    `differences` says for each member that has answered how its file differs from the agreed list.
+    """
     return {
         "member": each.member,
         "priority": each.priority if each.HasField("priority") else None,
@@ -191,7 +208,11 @@ def _voters(proposal: PoolProposal) -> list[str]:
 
 
 def change(wanted: Callable[..., PoolProposal], *, takes_file: bool = False) -> Command:
-    """A command that changes the members. `wanted` makes the new lists from those agreed on."""
+    """Turn the function `wanted` into a command that changes the members of the pool.
+
+    `wanted` receives the present agreement and the command's arguments, and returns the new lists.
+    With `takes_file`, the command is refused if the file has changed since the member read it.
+    """
 
     @dry_run_option
     @reason_option()
@@ -236,7 +257,9 @@ def change(wanted: Callable[..., PoolProposal], *, takes_file: bool = False) -> 
 
 
 def _require_reloaded(source: ConfigSource, pool: PoolView, read: PoolProposal) -> None:
-    """Raises Failure unless the file still says what the member has `read` in it."""
+    """Raise Failure unless the file still has the lists and the lease that the running member has
+    `read` from it.
+    """
     lease = loaded(load_lease, source.path, source.settings)
     lists = [[entry.name for entry in side] for side in (pool.members, pool.witnesses)]
     same_lease = abs(lease - read.lease_seconds) < 0.001  # The member counts whole milliseconds.
@@ -281,7 +304,10 @@ def add(agreed: Agreement, new: str, before: str, witness: bool) -> PoolProposal
 
 
 def _with_instead(now: PoolProposal, old: str, *new: str) -> PoolProposal:
-    """The lists with `new` in the place of `old`."""
+    """Return the lists of `now` with the members `new` in the place of `old`.
+
+    Without `new`, `old` is removed.
+    """
     members, witnesses = (
         [put for name in names for put in (new if name == old else (name,))]
         for names in (now.members, now.witnesses)
@@ -331,10 +357,13 @@ def apply(agreed: Agreement) -> PoolProposal:
 async def _change(
     pool: PoolView, status: StatusReply, new: PoolProposal, request: ChangeMembersRequest
 ) -> tuple[CommandReply, "Result"]:
-    """Look at the new machines, then ask the leader. Raises Failure."""
+    """Check the new members, and then ask the leader to use the lists `new`.
+
+    Return the reply, and what the change means for the pool. Raises Failure if a call fails.
+    """
     names = [name for name in _voters(new) if name not in _voters(status.agreed.now)]
     newcomers = await _ask_newcomers(pool, names, waits=not request.force)
-    # One that this user may not ask counts as there, unless the operator expects otherwise.
+    # A new member that this user cannot ask is assumed to run, unless the user has given --force.
     running = [name for name in names if isinstance(newcomers.get(name), StatusReply)]
     alive = _reachable(status) + (running if request.force else names)
     refusals = [
@@ -351,6 +380,9 @@ async def _change(
 
 
 def _no_majority(status: StatusReply, new: PoolProposal, alive: list[str]) -> str:
+    """Return a refusal if the members `alive` would be no majority of the new lists, and otherwise
+    "".
+    """
     silent = [name for name in _voters(new) if name not in alive]
     if status.arbitration != "majority" or not status.leader or 2 * len(silent) < len(_voters(new)):
         return ""
@@ -360,7 +392,10 @@ def _no_majority(status: StatusReply, new: PoolProposal, alive: list[str]) -> st
 async def _ask_newcomers(
     pool: PoolView, names: list[str], *, waits: bool
 ) -> dict[str, StatusReply | NoAnswer]:
-    """The status by each machine that is to be added; nothing if this user may not ask them."""
+    """Ask each machine that is to be added for its status. With `waits`, retry for START_SECONDS.
+
+    Return an empty dict if this user may not read the certificate that is needed to ask.
+    """
     if not names:
         return {}
     try:
@@ -384,7 +419,7 @@ async def _ask_newcomers(
 def _newcomer_refusal(
     name: str, answer: StatusReply | NoAnswer, ours: StatusReply, request: ChangeMembersRequest
 ) -> str:
-    """Why this machine cannot be added; "" = no reason is known."""
+    """Return why this machine cannot be added to the pool, or "" if no reason is known."""
     if isinstance(answer, NoAnswer):
         if request.force:
             return ""
@@ -407,7 +442,11 @@ def _newcomer_refusal(
 
 
 async def _send_change(pool: PoolView, request: ChangeMembersRequest) -> CommandReply:
-    """Raises Failure."""
+    """Send a change of the members to the pool, and return the reply.
+
+    Raises Failure if the call fails. The message then says how to find out whether the list has
+    changed.
+    """
     try:
         return await send(pool, request)
     except Failure as failure:
@@ -420,7 +459,10 @@ async def _send_change(pool: PoolView, request: ChangeMembersRequest) -> Command
 async def _hand_over_and_change(
     pool: PoolView, status: StatusReply, request: ChangeMembersRequest, alive: list[str]
 ) -> CommandReply:
-    """A leader that is to leave the pool hands over first, if nothing else is in the way."""
+    """Remove the present leader from the head nodes: first hand over, and then send the change.
+
+    A dry run comes first, so that the scheduler does not move if the change would be refused.
+    """
     leader = status.leader
     successor = _successor(status, request, alive)
     if not successor:
@@ -445,7 +487,9 @@ async def _hand_over_and_change(
 
 
 def _successor(status: StatusReply, request: ChangeMembersRequest, alive: list[str]) -> str:
-    """The first one that stays, may lead now, and hears enough others; "" = there is none."""
+    """Return the first head node of the new list that could lead and reaches enough members, or ""
+    if there is none.
+    """
     new = PoolProposal(members=request.members, witnesses=request.witnesses)
     for row in status.members:
         unheard = set(_reachable(status)) - {row.member, *row.hears} if row.hears else set()
@@ -456,7 +500,11 @@ def _successor(status: StatusReply, request: ChangeMembersRequest, alive: list[s
 
 
 def _new_entry(given: str, now: PoolProposal) -> str:
-    """HOST:PORT; without a port, the one that all members have. Raises Failure."""
+    """Return the HOST:PORT of a new member.
+
+    If `given` has no port, use the port that all members share. Raises Failure if `given` is
+    invalid, or is a member already.
+    """
     ports = {_address(name).port for name in _voters(now)}
     if ":" not in given and len(ports) == 1:
         given = f"{given}:{ports.pop()}"
@@ -475,7 +523,10 @@ def _address(name: str) -> Address:
 
 
 def _known(given: str, now: PoolProposal) -> str:
-    """The member that a user means: as it stands in the list, or its host. Raises Failure."""
+    """Return the full name of the member in `now` that the user means.
+
+    Raises Failure unless exactly one matches.
+    """
     return entry_named(tuple(map(_address, _voters(now))), given, "no member")
 
 
@@ -484,10 +535,13 @@ def _known(given: str, now: PoolProposal) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """The fields are keys of the JSON: docs/reference/commands.md says what they mean."""
+    """A Result says what a change of the members means for the pool, and what is left to do.
+
+    Its fields are keys of the JSON output, which docs/reference/commands.md explains.
+    """
 
     dry_run: bool
-    changed: bool | None = False  # None = not known.
+    changed: bool | None = False  # None means that the outcome is not known.
     members: list[str] | None = None
     witnesses: list[str] | None = None
     survives: int | None = None
@@ -535,12 +589,16 @@ def _reachable(status: StatusReply) -> list[str]:
 
 
 def _survives(members: int, witnesses: int) -> int:
-    """Failures in mode majority, if all run."""
+    """Return how many failures a pool of this many head nodes and witnesses survives in mode
+    majority.
+    """
     return min((members + witnesses - 1) // 2, members - 1)
 
 
 async def _corrections(pool: PoolView, new: PoolProposal) -> tuple[list[str], list[str]]:
-    """The members whose files are to be corrected, and the lines to write there."""
+    """Return the members whose files differ from the lists `new` or were not seen, and the lines to
+    write there.
+    """
     try:
         replies = await _ask_voters(pool, new)
     except Failure:  # The change is made; this user may not ask the others.
@@ -559,7 +617,11 @@ async def _corrections(pool: PoolView, new: PoolProposal) -> tuple[list[str], li
 
 
 def _replication_lines(pool: PoolView, new: PoolProposal, replies: Replies) -> list[str]:
-    """Where the replication daemons listen: as each member says, else as this file says."""
+    """Return the line REPLICATION_LIST for the new head nodes, and a comment if a port is not
+    known.
+
+    Each address comes from that head node's own reply, or else from this machine's file.
+    """
     listed = zip(pool.members, pool.replication, strict=False)
     known = {member.name: daemon.name for member, daemon in listed}
     known |= {name: reply.replication for name, reply in replies.items() if reply.replication}
@@ -571,6 +633,7 @@ def _replication_lines(pool: PoolView, new: PoolProposal, replies: Replies) -> l
 
 
 def _end(reply: CommandReply, result: Result, form: str) -> NoReturn:
+    """Print the reply to a change of the members and what is left to do, and exit."""
     code = print_reply(reply, form, **asdict(result))
     if form == "json":
         sys.exit(code)
@@ -631,7 +694,7 @@ def force(
     request = ChangeMembersRequest(lost=names, dry_run=dry_run, reason=reason)
     reply = asyncio.run(_send_change(pool, request))
     new = functools.reduce(_with_instead, names, now)
-    if not new.members:  # A machine that had been removed.
+    if not new.members:  # The command runs on a machine that had been removed.
         new.members.append(status.answered_by)
     if reply.ok and not dry_run and len(_voters(new)) == 1 and status.arbitration == "majority":
         warning = "correct HAD_LIST now, or HAD refuses to start after the next reboot"
@@ -641,7 +704,10 @@ def force(
 
 
 def _ask_for_the_lost(status: StatusReply) -> list[str]:
-    """Raises Failure: 1 without a terminal, 130 if the user types no answer."""
+    """Ask the user which members are gone for good, and return the typed names.
+
+    Raises Failure with 1 if there is no terminal, or with 130 if the user aborts.
+    """
     silent = " ".join(row.member for row in status.members if not row.reachable)
     print_line(f"not heard: {silent or 'nobody is missing'}", err=True)
     if sys.stdin is None or not sys.stdin.isatty():

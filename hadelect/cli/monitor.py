@@ -1,9 +1,10 @@
-"""`hadelect monitor`: reads all histories since its last run, and announces what failed, once.
+"""`hadelect monitor` reads what all members have recorded since its last run, and announces each
+failure once.
 
-1. Like `check`, the first line and the exit code follow the convention of monitoring plug-ins:
-   0 ok, 1 warning, 2 critical, 3 unknown (also: nobody could be told).
-2. A member that does not answer delays nothing; its history is read from the same place once it
-   answers.
+1. The first line and the exit code are those of a monitoring plug-in: 0 is ok, 1 is a warning, 2 is
+   critical, and 3 is unknown. An announcement that cannot be sent also gives 3.
+2. A member that does not answer delays nothing. When it answers again, its history is read on from
+   the same position.
 """
 
 import asyncio
@@ -49,25 +50,30 @@ from hadelect.runtime.clock import seconds_of, stamp_at
 from hadelect.runtime.telemetry.history import Excerpt, entry_of
 from hadelect.runtime.telemetry.milestones import Milestone, Source, milestone_of
 
-MOST_AT_ONCE = 100  # Failures in one announcement; the next run announces the others.
-MOST_JUDGED = 10_000  # Events, the newest: a second or so.
-NOTABLE_DOUBT = 1.0  # Seconds by which a member's clock was corrected since the last run.
-READ_SECONDS = 60.0  # For one history; a faulty member must not keep cron's job for ever.
+MOST_AT_ONCE = 100  # One announcement has at most this many failures. The next run sends the rest.
+MOST_JUDGED = 10_000  # Only this many of the newest events are judged, which takes about a second.
+# If a member's clock was corrected by this many seconds since the last run, its times are doubtful.
+NOTABLE_DOUBT = 1.0
+# One history is read for at most this long, so that a faulty member cannot block the cron job.
+READ_SECONDS = 60.0
 HOUR = 3600.0
 
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """What `--format json` shows."""
+    """A Report is the result of one run of `monitor`.
+
+    Its fields, except `lines`, are the keys of the JSON output.
+    """
 
     status: str
     summary: str
     since: str
     failures: tuple[dict[str, object], ...] = ()
-    # Members whose history could not be read, and why.
+    # `unread` says for each member whose history could not be read why that has failed.
     unread: Mapping[str, str] = field(default_factory=dict)
     notes: tuple[str, ...] = ()
-    problems: tuple[str, ...] = ()  # Of this run itself.
+    problems: tuple[str, ...] = ()  # These are errors of this run itself, not of the pool.
     lines: tuple[str, ...] = ()
 
 
@@ -102,7 +108,7 @@ def monitor(source: ConfigSource, since: str, test: bool, form: str) -> None:
     except Failure as failure:
         first, *others = failure.message.splitlines()
         report = Report("unknown", first, "", problems=(first, *others))
-    for problem in report.problems:  # Cron mails it, even if stdout goes to /dev/null.
+    for problem in report.problems:  # Cron mails stderr, even if stdout goes to /dev/null.
         print_line(f"hadelect: {problem}", err=True)
     shown = asdict(report)
     end_as_plugin(shown, shown.pop("lines"), form)
@@ -119,12 +125,16 @@ def _test(pool: PoolView, spec: MonitorSpec) -> Report:
 
 
 def _look_back(pool: PoolView, spec: MonitorSpec, since: float) -> Report:
+    """Return a report of all failures since this time, without announcing or storing anything."""
     outcome = asyncio.run(_read_and_judge(pool, spec, Memory(since)))
     return _report(since, outcome.memory.known, outcome, ())
 
 
 def _run(pool: PoolView, spec: MonitorSpec) -> Report:
-    """Raises Failure."""
+    """Do a normal run of `monitor` while HAD_MONITOR_STATE is locked, and return its report.
+
+    Raises Failure if another run has the lock, or if that file cannot be used.
+    """
     try:
         with remembering.locked(spec.state):
             return _run_alone(pool, spec)
@@ -136,10 +146,13 @@ def _run(pool: PoolView, spec: MonitorSpec) -> Report:
 
 
 def _run_alone(pool: PoolView, spec: MonitorSpec) -> Report:
-    """Read, announce, remember."""
+    """Read the histories, announce the new failures, and store what was announced.
+
+    The caller has the lock.
+    """
     problems = []
     now = time.time()
-    before = Memory(now - DAY)  # A first run announces no more than this.
+    before = Memory(now - DAY)  # The first run looks back for only one day.
     try:
         before = remembering.in_order(remembering.load(spec.state) or before, now)
     except remembering.Damaged as error:
@@ -167,7 +180,9 @@ def _run_alone(pool: PoolView, spec: MonitorSpec) -> Report:
 
 
 class Reader(RemoteHistory):
-    """Reads on where the last run stopped, for READ_SECONDS at most."""
+    """A Reader reads a member's history from where the last run has stopped, for at most
+    READ_SECONDS.
+    """
 
     def __init__(self, pool: PoolView, name: str, memory: Memory) -> None:
         self.last = memory.members.get(name, Reading())
@@ -180,8 +195,10 @@ class Reader(RemoteHistory):
         return await super().piece(cursor, since)
 
     def events(self, lines: list[str], now: float) -> Iterator[Milestone]:
-        """Lines that are much older than the last reading were read before: the file was
-        restored.
+        """Yield the events in these lines of the history that matter for finding failures.
+
+        Lines that are much older than the last reading are skipped. They were read before, and have
+        come back because the file was restored.
         """
         ahead = self.ahead or 0.0
         doubt = abs(ahead - self.last.ahead) if self.last.ahead is not None else 0.0
@@ -192,6 +209,9 @@ class Reader(RemoteHistory):
                 yield event
 
     def reading(self, present: Present) -> Reading:
+        """Return what the next run must know about this member's history, such as the position to
+        read on from.
+        """
         whole = self.was_read and not self.trouble
         return Reading(
             cursor=self.cursor,
@@ -203,13 +223,19 @@ class Reader(RemoteHistory):
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    memory: Memory  # With all that is known by now.
+    """An Outcome holds what one run has found: the updated memory, the present state of the pool,
+    and notes.
+    """
+
+    memory: Memory
     present: Present
     notes: tuple[str, ...]
 
 
 async def _read_and_judge(pool: PoolView, spec: MonitorSpec, memory: Memory) -> Outcome:
-    """Read what is new, and judge all that is known."""
+    """Read the new lines of all histories and the present status, and find the failures in all
+    known events.
+    """
     readers = [Reader(pool, entry.name, memory) for entry in pool.members + pool.witnesses]
     since = stamp_at(memory.since)
     histories, answers = await asyncio.gather(
@@ -235,7 +261,7 @@ def _judged(
     events: Iterable[Milestone], present: Present, spec: MonitorSpec, memory: Memory
 ) -> tuple[Known, ...]:
     silent = [one for one in memory.known if one.failure.what is What.NO_ANSWER]
-    if not present.answered:  # Of everything else nothing is known now.
+    if not present.answered:  # Nothing new is known about the other failures, so they stay.
         others = tuple(one for one in memory.known if one not in silent)
         why = "; ".join(f"{name}: {text}" for name, text in present.missing.items())
         begin = max(present.last_seen.values(), default=present.now)
@@ -284,7 +310,9 @@ def _present(answers: Answers, readers: list[Reader], now: float) -> Present:
 
 
 def _last_seen(reader: Reader, row: MemberStatus, now: float) -> float:
-    """When this machine or another member heard it; now, if nobody ever did."""
+    """Return when this machine or another member last had an answer from this member, or `now` if
+    none ever had.
+    """
     if row.reachable:
         return now
     heard = now - row.last_heard_seconds if row.last_heard_seconds else 0.0
@@ -298,22 +326,24 @@ def _time(text: str, now: float) -> float:
 
 # --- Announcing: by mail, or by the administrator's own command ---
 #
-# What members, operators and programs wrote stays text. In a mail it cannot add a header, and
-# a command gets it by standard input and environment. Nothing passes a shell.
+# Whatever members, operators and programs have written stays text. It cannot add a header to a
+# mail. A command receives it through standard input and the environment, never through a shell.
 
-SEND_SECONDS = 60.0  # For the program to take the text.
+SEND_SECONDS = 60.0  # sendmail or HAD_MONITOR_COMMAND may take this long.
 LONGEST_SUBJECT = 150
-LONGEST_LINE = 900  # Bytes; SMTP allows 998.
+LONGEST_LINE = 900  # SMTP allows lines of 998 bytes.
 
 
 class NotSent(Exception):
-    """Nobody was told; with the reason."""
+    """NotSent is raised if an announcement could not be sent. Its text says why."""
 
 
 @dataclass(frozen=True, slots=True)
 class Announcement:
+    """An Announcement is a message about failures, for a mail or for HAD_MONITOR_COMMAND."""
+
     pool: str
-    status: str  # ok, warning, critical: of what is announced.
+    status: str  # `status` is "ok", "warning" or "critical".
     subject: str
     lines: tuple[str, ...]
 
@@ -323,7 +353,10 @@ class Announcement:
 
 
 def announce(spec: MonitorSpec, announcement: Announcement) -> None:
-    """Raises NotSent."""
+    """Pass the announcement to HAD_MONITOR_COMMAND if that is set, and otherwise mail it.
+
+    Raises NotSent.
+    """
     if spec.command:
         environment = {
             "HADELECT_MONITOR_POOL": printable(announcement.pool),
@@ -338,8 +371,11 @@ def announce(spec: MonitorSpec, announcement: Announcement) -> None:
 
 
 def mail(spec: MonitorSpec, announcement: Announcement) -> bytes:
-    """Raises NotSent if HAD_MONITOR_MAIL_TO has no address."""
-    # Longer lines would be encoded: one line is a failure, which programs can read, too.
+    """Return the announcement as a mail with headers.
+
+    Raises NotSent if HAD_MONITOR_MAIL_TO has no valid address.
+    """
+    # Each failure is one line, which programs can read. A lower limit would encode long lines.
     message = EmailMessage(policy=SMTP.clone(linesep="\n", max_line_length=LONGEST_LINE))
     pool = "" if announcement.pool == "hadelect" else f" {announcement.pool}"
     # Python decodes =?utf-8?q?=0A?= in a header, and a new line would begin another header.
@@ -363,7 +399,12 @@ def shortened(text: str, longest: int) -> str:
 def _send(
     variable: str, command: tuple[str, ...], text: bytes, environment: dict[str, str]
 ) -> None:
-    # Its output goes to a file: a process that it leaves behind would keep a pipe open.
+    """Run `command` with `text` as its input.
+
+    If it fails, raise NotSent with a text that names `variable`.
+    """
+    # The output goes to a file, because a process that the command leaves behind would keep a pipe
+    # open.
     with tempfile.TemporaryFile() as output:
         try:
             done = subprocess.run(
@@ -440,7 +481,9 @@ def _announcement(pool: PoolView, news: Iterable[Known], present: Present) -> An
 
 
 def _severity(one: Known) -> str:
-    """`over`: it was announced while it lasted."""
+    """Return "critical" or "warning" for this failure, or "over" if it was announced before and has
+    ended since.
+    """
     if one.told and one.failure.end is not None:
         return "over"
     return "critical" if one.failure.critical else "warning"

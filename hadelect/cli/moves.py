@@ -1,4 +1,4 @@
-"""`hadelect history --moves`: one line for each change of the leader."""
+"""`hadelect history --moves` shows one entry for each change of the leader."""
 
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
@@ -21,7 +21,12 @@ Move = dict[str, Any]
 
 
 def moves_in(ordered: Sequence[Milestone], answers: Answers) -> Iterator[Move]:
-    """As in JSON: a value that is not known is None. A failed start does not end a gap."""
+    """Yield each change of the leader that these events of the histories show, with the keys of the
+    JSON output.
+
+    An unknown value is None. A scheduler that exits at once after its start does not end the time
+    without a scheduler.
+    """
     runs = [run for run in scheduler_runs(ordered, answers) if not run.failed_start]
     for before, span in pairwise([None, *leaderships(ordered, answers)]):
         if span is None or span.begin == -inf:
@@ -44,7 +49,12 @@ def moves_in(ordered: Sequence[Milestone], answers: Answers) -> Iterator[Move]:
 def _gaps(
     before: Span | None, span: Span, runs: Sequence[Span], ordered: Sequence[Milestone]
 ) -> tuple[float | None, float | None]:
-    """From the end of the last scheduler to the first one of this leadership, and to its answer."""
+    """Return the seconds without a scheduler, and the seconds without an answer to users, around
+    one change of the leader.
+
+    Both begin at the end of the last scheduler before the leadership `span`. A time that is not
+    known is None.
+    """
     own = (run for run in runs if run.member == span.member and span.begin <= run.begin <= span.end)
     first = next(own, None)
     if before is None or first is None or first.first is None:

@@ -1,7 +1,7 @@
-"""How a command line is read: shared options, types of arguments, groups of commands.
+"""These are the options, the types of arguments and the command groups that commands share.
 
-Nothing here reads the configuration (targets.py does): `hadelect had` only passes its options
-on, and does not wait for the parser.
+Nothing here reads the configuration; targets.py does that. `hadelect had` only passes its options
+on to the supervisor, so it need not wait for the import of the parser.
 """
 
 import difflib
@@ -27,7 +27,7 @@ Command = Callable[..., Any]
 
 @dataclass(frozen=True, slots=True)
 class ConfigSource:
-    """Where the configuration comes from, as given on the command line."""
+    """A ConfigSource holds the values of --config, --set and --member, as the user typed them."""
 
     config: str | None = None
     settings: tuple[str, ...] = ()
@@ -39,16 +39,17 @@ class ConfigSource:
 
     @property
     def arguments(self) -> tuple[str, ...]:
-        """The same, as arguments of `hadelect had`."""
+        """Return these options as command-line arguments for a daemon."""
         settings = tuple(word for setting in self.settings for word in ("--set", setting))
         config = ("--config", self.config) if self.config else ()
         return config + settings + (("--member", self.member) if self.member else ())
 
 
 def config_options(command: Command, *, any_setting: bool = False) -> Command:
-    """--config and --set, on every command: it gets both as one argument, `source`.
+    """Add --config and --set to a command, which receives both in its argument `source`.
 
-    `any_setting`: a --set without = is no usage error; the configuration's parser reports it.
+    With `any_setting`, a --set without "=" is no usage error. The configuration's parser reports it
+    instead.
     """
 
     @click.option(
@@ -75,7 +76,7 @@ def config_options(command: Command, *, any_setting: bool = False) -> Command:
 
 
 def format_option(command: Command) -> Command:
-    """--format, on every command that answers."""
+    """Add --format to a command, which receives "table" or "json" in its argument `form`."""
     return click.option(
         "--format",
         "form",
@@ -87,7 +88,7 @@ def format_option(command: Command) -> Command:
 
 
 def reason_option(*, required: bool = False) -> Callable[[Command], Command]:
-    """--reason, on every command that changes something."""
+    """Return a decorator that adds --reason to a command which changes something."""
     given = {"required": True} if required else {"default": ""}
     return click.option(
         "--reason",
@@ -101,7 +102,10 @@ def reason_option(*, required: bool = False) -> Callable[[Command], Command]:
 
 
 class Setting(click.ParamType[str]):
-    """NAME=VALUE, kept as one string: only the configuration's parser understands the value."""
+    """A Setting is an argument of the form NAME=VALUE.
+
+    It stays one string, because only the configuration's parser understands the value.
+    """
 
     name = "NAME=VALUE"
 
@@ -113,21 +117,24 @@ class Setting(click.ParamType[str]):
 
 
 class Reason(click.ParamType[str]):
-    """A text for the history; bytes that are not UTF-8 stay visible."""
+    """A Reason is the text that an operator gives with --reason, for the history.
+
+    A long text is shortened. Bytes that are not UTF-8 become visible escapes.
+    """
 
     name = "TEXT"
 
     def convert(self, value: str, param: click.Parameter | None, ctx: click.Context | None) -> str:
-        from hadelect.core.texts.sentences import LONGEST_REASON, shortened  # noqa: PLC0415 - as in Time
+        from hadelect.core.texts.sentences import LONGEST_REASON, shortened  # noqa: PLC0415 - See Time.
 
         text = value.encode("utf-8", "surrogateescape").decode("utf-8", "backslashreplace")
         return shortened(text, LONGEST_REASON)
 
 
 class Time(click.ParamType[str]):
-    """A time as people write it; becomes a time stamp of the history, which compares as text.
+    """A Time is an argument such as `10m` or `17:05`, which becomes a time stamp of the history.
 
-    "" stays: no bound.
+    Such time stamps can be compared as text. An empty argument stays empty, and means no limit.
     """
 
     name = "TIME"
@@ -148,7 +155,7 @@ UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 604_800}
 
 
 def parse_length(text: str) -> float | None:
-    """`90s`, `1.5h` or `1h30m`, in seconds. None: not understood."""
+    """Return the seconds in a text such as `90s`, `1.5h` or `1h30m`, or None for any other text."""
     part = r"(\d+(?:\.\d+)?)([smhdw])"
     if not re.fullmatch(f"(?:{part})+", text):
         return None
@@ -156,7 +163,11 @@ def parse_length(text: str) -> float | None:
 
 
 def parse_time(text: str, now: datetime) -> datetime | None:
-    """`10m` ago, a day, a day and a time, or a time of today, in UTC. None: not understood."""
+    """Return the time that a user means, or None if the text is not understood.
+
+    The text is an age such as `10m`, a date, a date with a time, or a time of today. Times without
+    a zone are in UTC.
+    """
     text = text.strip().removesuffix("Z")
     if (ago := parse_length(text)) is not None:
         return now - timedelta(seconds=min(ago, 10**9))
@@ -174,7 +185,7 @@ def parse_time(text: str, now: datetime) -> datetime | None:
 
 
 class ListByDefault(click.Group):
-    """Without a command: list."""
+    """A ListByDefault is a group of commands that runs `list` if the user names no command."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         rest = args[after_pool_option(args) :]
@@ -189,9 +200,11 @@ CommandTable = Mapping[str, tuple[str, str, str]]
 
 
 class LazyGroup(click.Group):
-    """A command's module is imported when it is used. `--help` shows the table's third column.
+    """A LazyGroup is a group of commands that imports a command's module only when it is used.
 
-    `others_words`: what other products call our commands.
+    `--help` takes its lines from `table`, and groups them under the titles of `sections`.
+    `others_words` maps the command names of other products to ours, for the hint after a wrong
+    name.
     """
 
     def __init__(
@@ -222,7 +235,10 @@ class LazyGroup(click.Group):
         return command
 
     def invoke(self, ctx: click.Context) -> Any:
-        """If the reader of stdout has gone, exit as other programs do, not with an answer."""
+        """Run the command.
+
+        Exit with 141, as other programs do, if the reader of stdout has gone.
+        """
         try:
             return super().invoke(ctx)
         except BrokenPipeError:

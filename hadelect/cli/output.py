@@ -1,8 +1,10 @@
-"""How a command answers: an exit code, lines of text, and failures that name their remedy.
+"""A command answers with an exit code and lines of text. This file has what all commands use for
+that.
 
-1. Members, files and daemons may send any text. None of it may move the cursor of a terminal or
-   turn a line around. JSON is escaped by itself, so it goes through click.echo.
-2. Nothing here loads the configuration's parser at import: `hadelect had` does not wait for it.
+1. Members, files and daemons may send any text. Such text must not move the cursor of a terminal,
+   or reverse the direction of writing, so these characters are printed as escapes. JSON has its own
+   escapes, and goes through click.echo.
+2. Importing this file does not load the configuration's parser, so `hadelect had` starts quickly.
 """
 
 import json
@@ -18,30 +20,33 @@ import click
 
 
 class Exit(IntEnum):
-    """Exit codes. 0 to 3 are answers, as of monitoring plug-ins; all others are no answer, so that
-    no script mistakes them for one.
+    """An Exit is an exit code of a command.
+
+    The codes 0 to 3 are answers, as with monitoring plug-ins. Errors have other codes, so that no
+    script mistakes an error for an answer.
     """
 
     OK = 0
+    # Code 1 has three names, because different commands give it for different negative answers.
     REFUSED = 1
-    DEGRADED = 1  # Three questions share code 1: not the answer that one hopes for.
+    DEGRADED = 1
     NONE = 1
-    NO_LEADER = 2  # Or more than one.
+    NO_LEADER = 2  # There is no leader, or more than one.
     NO_ANSWER = 3  # No member answered.
-    USAGE = 64  # sysexits' EX_USAGE: click's own 2 would say "no leader".
+    USAGE = 64  # EX_USAGE of sysexits.h. click's own code 2 would mean "no leader".
     NO_INPUT = 66  # EX_NOINPUT: a file cannot be read.
-    INTERNAL = 70  # EX_SOFTWARE: our bug.
+    INTERNAL = 70  # EX_SOFTWARE: hadelect has a bug.
     CANNOT_WRITE = 74  # EX_IOERR: stdout cannot be written to.
     TEMPORARY = 75  # EX_TEMPFAIL: the same command may succeed in a moment.
-    CONFIG = 78  # EX_CONFIG.
+    CONFIG = 78  # EX_CONFIG: the configuration has an error.
     INTERRUPTED = 130
     BROKEN_PIPE = 141  # 128 + SIGPIPE: the reader of stdout has gone.
 
 
 class Failure(click.ClickException):
-    """Why a command could not do what was asked, and its exit code.
+    """A Failure says why a command could not do what was asked, and carries the exit code.
 
-    Each line of the message goes to stderr; with `--format json` the message is on stdout, too.
+    Each line of the message goes to stderr. With `--format json`, the message also goes to stdout.
     """
 
     def __init__(self, message: str, code: Exit) -> None:
@@ -57,12 +62,12 @@ class Failure(click.ClickException):
             except OSError:
                 close_stdout()
         for line in self.message.split("\n"):
-            prefix = "" if line.startswith("    ") else "hadelect: "  # Such a line is for pasting.
+            prefix = "" if line.startswith("    ") else "hadelect: "  # Users paste indented lines.
             click.echo(f"{prefix}{_printable(line)}", err=True, file=file)
 
 
 class PluginStatus(IntEnum):
-    """The exit code, as of monitoring plug-ins."""
+    """A PluginStatus is the verdict of a monitoring plug-in. Its value is the exit code."""
 
     OK = 0
     WARNING = 1
@@ -71,7 +76,10 @@ class PluginStatus(IntEnum):
 
 
 def end_as_plugin(report: Mapping[str, object], lines: Iterable[str], form: str) -> NoReturn:
-    """Print the report: as JSON, or its status and summary, then `lines`. Exit by its status."""
+    """Print a report as a monitoring plug-in does, and exit with the code of its "status".
+
+    The text has one line with "status" and "summary", and then `lines`. JSON has the whole report.
+    """
     status = str(report["status"]).upper()
     if form == "json":
         click.echo(json.dumps(report, indent=2))
@@ -82,7 +90,7 @@ def end_as_plugin(report: Mapping[str, object], lines: Iterable[str], form: str)
 
 
 def print_line(text: str, *, err: bool = False) -> None:
-    """Print exactly one line, even if the text has several."""
+    """Print the text as one line. Line breaks and control characters become escapes."""
     click.echo(_printable(text), err=err)
 
 
@@ -128,12 +136,12 @@ def line_spans(
 
 
 def counted(number: int, what: str) -> str:
-    """`1 restart`, `2 restarts`."""
+    """Return a number with its noun, such as "1 restart" or "2 restarts"."""
     return f"{number} {what}{'' if number == 1 else 's'}"
 
 
 def age(seconds: float) -> str:
-    """A length of time, short enough for a column of a table."""
+    """Return a length of time in a short form for a table, such as "0.4 s" or "3 min"."""
     if seconds < 10:
         return f"{seconds:.1f} s"
     if seconds < 120:
@@ -144,7 +152,7 @@ def age(seconds: float) -> str:
 
 
 def close_stdout() -> None:
-    """Discard what is still buffered: the reader has gone, or stdout cannot be written to."""
+    """Send all further output to /dev/null, after a write to stdout has failed."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
 
 

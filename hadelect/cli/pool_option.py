@@ -1,9 +1,9 @@
-"""--pool-name: which of this machine's pools a command is for.
+"""The option --pool-name chooses one of the pools of this machine for a command.
 
-1. The option counts first, then the place of a file that --config names, then $HADELECT_POOL_NAME,
-   and then the place of $HADELECT_CONFIG.
+1. The pool's name is taken from the first of these: the option, the directory of the file that
+   --config names, $HADELECT_POOL_NAME, and the directory of $HADELECT_CONFIG.
 2. The name is put into the environment, where the daemons and the hooks find it.
-3. Other modules are imported only when they are needed: `hadelect had` does not wait for them.
+3. Other modules are imported only when they are needed, so that `hadelect had` starts quickly.
 """
 
 import os
@@ -14,7 +14,7 @@ import click
 from hadelect.cli.output import Exit, Failure
 
 OPTION, VARIABLE, CONFIG = "--pool-name", "HADELECT_POOL_NAME", "HADELECT_CONFIG"
-TYPED = "hadelect.pool_name"  # The key in click's `meta`.
+TYPED = "hadelect.pool_name"  # click's `meta` stores the typed name under this key.
 
 
 def pool_option() -> click.Option:
@@ -30,7 +30,7 @@ def pool_option() -> click.Option:
 
 
 def add_pool_option(command: click.Command) -> None:
-    """Give the option to this command, and to all commands below it."""
+    """Add --pool-name to this command, and to all its sub-commands."""
     if not any(OPTION in parameter.opts for parameter in command.params):
         command.params.append(pool_option())
     for below in command.commands.values() if isinstance(command, click.Group) else ():
@@ -38,14 +38,15 @@ def add_pool_option(command: click.Command) -> None:
 
 
 def after_pool_option(args: list[str]) -> int:
-    """Return how many of the first words belong to the option."""
+    """Return how many of the first words in `args` belong to --pool-name: 0, 1 or 2."""
     return 2 if args[:1] == [OPTION] else int(bool(args) and args[0].startswith(f"{OPTION}="))
 
 
 def follow_config(config: str | None) -> None:
-    """Take the name from the path of the configuration. Raises UsageError for another typed name.
+    """Choose the pool whose directory contains the configuration file, if the path shows one.
 
-    `config` is the typed path, which is stronger than both variables.
+    `config` is the value of --config. Without it, $HADELECT_CONFIG is used, unless a pool is named.
+    Raises UsageError if --pool-name names another pool than the path does.
     """
     context = click.get_current_context()
     path = config or (os.environ.get(CONFIG) if _named(context) is None else None)
@@ -60,7 +61,10 @@ def follow_config(config: str | None) -> None:
 
 
 def follow_file(path: str, name: str) -> None:
-    """Take the name from a carried file. Raises Failure (1) if another pool was named."""
+    """Choose the pool `name`, for which `init` or `certs` has written the file at `path`.
+
+    Raises Failure (1) if the user has named another pool.
+    """
     from hadelect.core.texts.pool_name import in_words  # noqa: PLC0415 - See rule 3.
 
     context = click.get_current_context()
@@ -74,6 +78,7 @@ def follow_file(path: str, name: str) -> None:
 
 
 def _named(context: click.Context) -> str | None:
+    """Return the pool that --pool-name or $HADELECT_POOL_NAME names, or None if neither does."""
     named: str | None = context.meta.get(TYPED, os.environ.get(VARIABLE) or None)
     return named
 
@@ -96,7 +101,11 @@ def _on_option(context: click.Context, _: click.Parameter, name: str | None) -> 
 
 
 def _switch_to(context: click.Context, name: str) -> None:
-    """$HADELECT_CONFIG belongs to the pool that the environment names, and to no other one."""
+    """Choose the pool `name`. If the environment names another pool, ignore $HADELECT_CONFIG.
+
+    That variable belongs to the pool which the environment names. Raises ValueError for an invalid
+    name.
+    """
     is_another = name != os.environ.get(VARIABLE, "")
     _select(context, name)
     if is_another:
@@ -104,7 +113,7 @@ def _switch_to(context: click.Context, name: str) -> None:
 
 
 def _select(context: click.Context, name: str) -> None:
-    """Raises ValueError."""
+    """Choose the pool `name` until the command has ended. Raises ValueError for an invalid name."""
     from hadelect.core.texts import pool_name  # noqa: PLC0415 - See rule 3.
 
     before = pool_name.chosen()
@@ -114,7 +123,10 @@ def _select(context: click.Context, name: str) -> None:
 
 
 def _set(context: click.Context, variable: str, value: str | None) -> None:
-    """Change the environment until the command has ended. None removes the variable."""
+    """Set an environment variable until the command has ended.
+
+    A value of None removes the variable.
+    """
 
     def put(text: str | None) -> None:
         os.environ.pop(variable, None)

@@ -1,8 +1,9 @@
-"""`hadelect replay FILE…`: pass what a flight recorder kept through the real core again.
+"""`hadelect replay` passes the events from a member's flight recorder through the election again.
 
-1. The core of this installation decides. The first decision that differs from the recorded one
-   is shown and ends the replay with 1.
-2. A decision of another release may differ: from there on, the recorded decisions are shown.
+1. The installed core computes each decision. The first decision that differs from the recorded one
+   is shown, and the command exits with 1.
+2. A decision that another release has recorded may differ. From there on, the recorded decisions
+   are shown.
 """
 
 import json
@@ -84,6 +85,10 @@ def replay(  # noqa: PLR0913, PLR0917 - One parameter per option.
 
 
 def _expanded(given: Path) -> list[Path]:
+    """Return the flight records in this directory, or the path itself if it is no directory.
+
+    Raises Failure (66) if there are none.
+    """
     if not given.is_dir():
         return [given]
     found = files_in(given)
@@ -113,7 +118,7 @@ def _replay(files: list[Path], printer: "ReplayPrinter", new_player: Callable[[]
         except Unreadable as error:
             raise Failure(str(error), Exit.NO_INPUT) from error
         except BrokenPipeError:
-            raise  # It is stdout, not the file.
+            raise  # This error comes from stdout, not from the file.
         except OSError as error:
             raise Failure(f"{path}: {error.strerror}", Exit.NO_INPUT) from error
         if flight.torn:
@@ -123,7 +128,9 @@ def _replay(files: list[Path], printer: "ReplayPrinter", new_player: Callable[[]
 
 
 def is_next_file(path: Path, before: Path) -> bool:
-    """Whether it is the next file of the same recorder: then their states must fit together."""
+    """Return whether the same recorder has written `path` directly after `before`, so that `path`
+    continues that file.
+    """
     numbers = [name.partition(".")[0] for name in (path.name, before.name)]
     if path.parent != before.parent or not all(number.isdecimal() for number in numbers):
         return False
@@ -131,15 +138,18 @@ def is_next_file(path: Path, before: Path) -> bool:
 
 
 class ReplayPrinter:
-    """Prints the decisions, or with --verbose everything."""
+    """A ReplayPrinter prints the log lines of a replay.
+
+    With --verbose, it prints every event and every effect.
+    """
 
     def __init__(self, start: str, until: str, *, verbose: bool, as_json: bool) -> None:
         self._start, self._until = start, until
         self._verbose = verbose
         self._json = as_json
-        self._boot: datetime | None = None  # When the recorder's CLOCK_BOOTTIME was 0.
+        self._boot: datetime | None = None  # At this time, the recorder's CLOCK_BOOTTIME was 0.
         self._events = 0
-        self._as_recorded = False  # Some of it, which is noted once.
+        self._as_recorded = False  # Some decisions were shown as recorded, not as computed.
 
     def played(self, played: Played) -> None:
         if isinstance(played.line, Head):
@@ -194,7 +204,10 @@ class ReplayPrinter:
             print_line(f"DIFFERENT: {text}")
 
     def note_other_release(self, path: Path, number: int, played: Played) -> None:
-        """This release would decide otherwise than the one that recorded; noted once."""
+        """Print a note that this release decides differently from the release that wrote the file.
+
+        Print it only once.
+        """
         if not self._as_recorded:
             self._as_recorded = True
             self.note(

@@ -1,7 +1,8 @@
-"""`hadelect state`: the replicated state of this machine's member, and decisions about it.
+"""`hadelect state` shows the versions and saved copies on this head node, and passes on decisions
+about them.
 
-Everything goes through the replication daemon's Unix socket, where owner and group decide who
-may use it. A restore goes to the leader's HAD instead, if there is one.
+The commands talk to the replication daemon through its Unix socket, whose owner and group decide
+who may use them. A restore goes to the leader's HAD instead, if there is a leader.
 """
 
 import asyncio
@@ -150,7 +151,11 @@ async def restore(  # noqa: PLR0913, PLR0917 - One parameter per option.
 
 
 async def _ask_leader(pool: PoolView, request: RestoreStateRequest) -> CommandReply:
-    """The reply lacks `needs_consent` if no leader has taken the request. Raises Failure."""
+    """Send a restore to the leader, through the member on this machine, and return the reply.
+
+    The reply lacks the field `needs_consent` if no leader has taken the request. Raises Failure if
+    the call fails.
+    """
     if problem := check_socket(pool.control_socket):
         return CommandReply(text=f"{problem.text}; {problem.remedy}")
     try:
@@ -162,11 +167,14 @@ async def _ask_leader(pool: PoolView, request: RestoreStateRequest) -> CommandRe
 
 
 def _confirm(what: str) -> None:
-    """Raises Failure unless the operator agrees."""
+    """Show `what`, and ask whether to go on.
+
+    Raises Failure if the user says no, or there is no terminal.
+    """
     if sys.stdin is None or not sys.stdin.isatty():
         raise Failure(f"refused: {what}; without a terminal, add --yes", Exit.REFUSED)
     print_line(f"{what}.", err=True)
-    # asyncio's own handler would put Ctrl-C off until the question is answered.
+    # asyncio's own handler would delay Ctrl-C until the question is answered.
     handler = signal.signal(signal.SIGINT, signal.default_int_handler)
     try:
         agrees = click.confirm("Go on?", err=True)
@@ -179,7 +187,11 @@ def _confirm(what: str) -> None:
 
 
 async def _restore_here(source: ConfigSource, request: RestoreStateRequest) -> pb.OrderReply:
-    """Without a leader, this member's replication daemon restores. It refuses under a scheduler."""
+    """Let the replication daemon on this machine restore a copy, because no leader has taken the
+    request.
+
+    The daemon refuses while a scheduler runs.
+    """
     pool, name = pool_of(source), request.name
     if check_socket(pool.state_dir / SOCKET) and not check_socket(pool.control_socket):
         raise Failure(
@@ -219,7 +231,11 @@ async def adopt(source: ConfigSource, reason: str) -> pb.OrderReply:
 
 
 async def adoption_at_start(source: ConfigSource) -> pb.OrderReply:
-    """Return the result of the adoption that `activate` has ordered. Raises Failure."""
+    """Return whether the replication daemon, at its start, has made this machine's files the state.
+
+    `activate` orders this before it starts the daemon. Raises Failure if the daemon does not
+    answer.
+    """
     await _daemon_has_started(source)
     return await _send(source, pb.AdoptRequest(at_start=True))
 
@@ -285,7 +301,10 @@ START_SECONDS = 10
 
 @asynccontextmanager
 async def daemon_of(source: ConfigSource) -> AsyncIterator[StateStub]:
-    """The replication daemon on this machine. Raises Failure."""
+    """Connect to the replication daemon on this machine.
+
+    Raises Failure if the daemon does not answer, or belongs to another pool.
+    """
     pool = pool_of(source)
     await warn_of_hold(pool)
     socket = pool.state_dir / SOCKET
@@ -305,7 +324,10 @@ async def daemon_of(source: ConfigSource) -> AsyncIterator[StateStub]:
 
 
 async def _daemon_has_started(source: ConfigSource) -> None:
-    """`systemctl start` returns before the daemon listens."""
+    """Wait up to START_SECONDS until the replication daemon listens on its socket.
+
+    `systemctl start` may return before the daemon listens.
+    """
     socket = pool_of(source).state_dir / SOCKET
     for _ in range(START_SECONDS * 10):
         problem = check_socket(socket)
@@ -335,7 +357,10 @@ async def _entries(source: ConfigSource, version: str) -> list[pb.ShownEntry]:
 
 
 async def _watch(source: ConfigSource, form: str) -> None:
-    """Until Ctrl-C: print every change, and show a bar while a transfer runs."""
+    """Print the list of versions after each change, and show a bar during a transfer.
+
+    Run until Ctrl-C.
+    """
     printed = pb.StateReply()
     async with daemon_of(source) as daemon:
         with TransferBar(quiet=form == "json") as bar:
@@ -348,7 +373,7 @@ async def _watch(source: ConfigSource, form: str) -> None:
 
 
 def _without_ages(reply: pb.StateReply) -> pb.StateReply:
-    """Without the age of each copy, which changes all the time."""
+    """Return a copy of this reply without the lags, which change all the time."""
     news = pb.StateReply()
     news.CopyFrom(reply)
     for replica in (news.replica, *(peer.replica for peer in news.peers)):
@@ -367,7 +392,10 @@ def _print_state(reply: pb.StateReply, form: str) -> None:
 
 
 def state_dict(reply: pb.StateReply) -> dict[str, Any]:
-    """Every field, also those that are empty; numbers as numbers."""
+    """Return the JSON output of `state list`.
+
+    Empty fields are included, and numbers are not strings.
+    """
     fields: dict[str, Any] = _numbers(
         MessageToDict(
             reply, preserving_proto_field_name=True, always_print_fields_with_no_presence=True
@@ -380,7 +408,10 @@ _NUMBERS = ("term", "sequence", "lag_ms", "entries", "bytes", "of_bytes", "size"
 
 
 def _numbers(value: Any, name: str = "") -> Any:
-    """Protobuf's JSON has 64-bit numbers as text: make them numbers."""
+    """Return this JSON value with its 64-bit numbers as integers.
+
+    Protobuf writes them as strings.
+    """
     if isinstance(value, dict):
         return {key: _numbers(inner, key) for key, inner in value.items()}
     if isinstance(value, list):
@@ -506,7 +537,7 @@ def _entry_row(entry: pb.ShownEntry) -> dict[str, str]:
 
 
 def size(number: float) -> str:
-    """Bytes, short enough for a column."""
+    """Return a number of bytes in a short form for a table, such as "2.0 KiB"."""
     for unit in ("B", "KiB", "MiB", "GiB"):
         if number < 1024:
             return f"{number:.0f} {unit}" if unit == "B" else f"{number:.1f} {unit}"
@@ -515,7 +546,7 @@ def size(number: float) -> str:
 
 
 class TransferBar(Progress):
-    """The progress of a transfer; nothing unless stdout is a terminal."""
+    """A TransferBar shows the progress of a transfer of the state. It draws only on a terminal."""
 
     def __init__(self, *, quiet: bool) -> None:
         target = console()
@@ -531,7 +562,7 @@ class TransferBar(Progress):
         )
 
     def show(self, reply: pb.StateReply) -> None:
-        """There is one transfer at most."""
+        """Show the transfer that this reply reports, and remove the bar of any earlier transfer."""
         now = reply.progress
         transfer = printable(_transfer(now)) if reply.HasField("progress") else ""
         for task in self.tasks:

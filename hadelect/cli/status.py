@@ -1,4 +1,7 @@
-"""`hadelect status` and `explain`: what the members say of the pool, on a terminal or as JSON."""
+"""`hadelect status` and `hadelect explain` show what the members say about the pool.
+
+This file also has the console and the safe text that all commands with tables use.
+"""
 
 import asyncio
 import json
@@ -53,8 +56,8 @@ from hadelect.runtime.admin.status import explain_dict, stamp_of, status_dict
 from hadelect.runtime.clock import seconds_of
 
 STALE_SECONDS = 3.0
-REFRESHES = 2  # Of the age on the screen, per second.
-# Beside a leader these reasons hold a standby back, and are no trouble.
+REFRESHES = 2  # `--watch` redraws the screen this often in a second.
+# While there is a leader, these reasons keep every standby from leading. They are no faults.
 _OF_EVERY_STANDBY = {t.value for t in (Topic.LEADER_LIVES, Topic.PROMISED, Topic.PEER_HEARS_LEADER)}
 
 
@@ -94,7 +97,10 @@ def status(source: ConfigSource, watch: bool, form: str) -> None:
 
 
 def watch_pool(pool: PoolView, form: str) -> None:
-    """Until Ctrl-C. A terminal is redrawn; without one, each change is printed below the last."""
+    """Show the status of the pool until the user presses Ctrl-C.
+
+    A terminal is redrawn. In a pipe, and with JSON, each new status is printed below the last one.
+    """
     screen = console()
     if screen.is_terminal and form != "json":
         watching = _redraw(pool, screen)
@@ -105,7 +111,7 @@ def watch_pool(pool: PoolView, form: str) -> None:
 
 
 async def _print_changes(pool: PoolView, screen: Console, *, as_json: bool) -> None:
-    """Whenever anything but an age has changed."""
+    """Print the status whenever it has changed in more than the times of the last messages."""
     shown = StatusReply()
     async for answers in subscribe(pool):
         view = merge_answers(answers)
@@ -123,7 +129,7 @@ async def _print_changes(pool: PoolView, screen: Console, *, as_json: bool) -> N
 
 
 async def _redraw(pool: PoolView, screen: Console) -> None:
-    newest: Answers | None = None  # The newest with a reply.
+    newest: Answers | None = None  # These are the last answers that contained a reply.
     silent_since: float | None = None
 
     def draw() -> RenderableType:
@@ -139,7 +145,11 @@ async def _redraw(pool: PoolView, screen: Console) -> None:
 
 
 def watch_screen(newest: Answers | None, silent_since: float | None, now: float) -> RenderableType:
-    """The table, and below it how old it is."""
+    """Return the screen of `status --watch`: the table of the newest answers, and their age.
+
+    `silent_since` is the time since which no member answers, or None. An old table is marked as
+    stale.
+    """
     if newest is None:
         text = "asking …" if silent_since is None else "nobody has answered yet"
         return Text(text, style="bold red" if silent_since is not None else "dim")
@@ -158,7 +168,7 @@ def watch_screen(newest: Answers | None, silent_since: float | None, now: float)
 
 # --- hadelect explain ---
 #
-# A member explains itself; others are asked only if it does not answer.
+# A member explains itself. The other members are asked only if it does not answer.
 
 
 @click.command()
@@ -182,20 +192,27 @@ def explain(source: ConfigSource, member: str, form: str) -> None:
 
 
 async def _explain(pool: PoolView, member: str) -> ExplainReply:
-    """Both at once: a member that hangs must not cost two time limits."""
+    """Return the explanation of this member, and warn on stderr if the pool is paused or disabled.
+
+    Both requests run at once, so that a member that hangs costs only one time limit.
+    """
     reasons = _ask_for_reasons(pool, member)
     reply, _ = await asyncio.gather(reasons, warn_of_hold(pool))
     return reply
 
 
 async def _ask_for_reasons(pool: PoolView, member: str) -> ExplainReply:
-    """Raises Failure (3) if nobody answers."""
+    """Return the explanation of `member`, or of the member on this machine if `member` is "".
+
+    If that member does not answer, return what another member knows about it. Raises Failure (3) if
+    no member answers.
+    """
     member = await entry_of(pool, member)
     local: ExplainReply | NoAnswer
     local = await ask_here(pool, ExplainRequest(member=member))
     if isinstance(local, ExplainReply) and local.member == local.answered_by:
         return local
-    # The member may still answer by TCP, where nobody needs rights on its socket.
+    # The member may still answer by TCP, which needs no permission to use its Unix socket.
     member = member or own_entry_of(pool)
     if not member:
         why = local.why if isinstance(local, NoAnswer) else "it answered for another"
@@ -219,7 +236,9 @@ async def _ask_for_reasons(pool: PoolView, member: str) -> ExplainReply:
 
 
 def _seconds_since_heard(reply: ExplainReply) -> float:
-    """How long ago the answering member heard the one that it explains."""
+    """Return how long ago the author of this reply had a message from the member that it
+    explains.
+    """
     facts = {fact.name: fact.number for fact in reply.lines[0].facts} if reply.lines else {}
     return facts.get("silence_seconds", float("inf"))
 
@@ -237,13 +256,14 @@ def _explanation(reply: ExplainReply) -> RenderableType:
     return Group(*lines)
 
 
-# --- The table, and what all tables use: the console and safe text ---
+# --- The table of `status`, the console, and safe text ---
 #
-# Everything shown is in the view; nothing here asks, waits or decides. To fit 80 columns, what
-# all rows share is noted once below the table: the version, and if need be the domain of the names.
+# Nothing here asks, waits or decides. To save room, a note below the table says what all rows
+# share: the release of hadelect, and on a narrow terminal the domain of the names.
 
-_DISPENSABLE = ("PRIO", "TERM", "DRAINED")  # The order of rows and the other lines say as much.
-PIPE_WIDTH = 100_000  # A pipe has no width; lines are not folded, so that grep finds them whole.
+# These columns may be left out, because the order of the rows and the other lines say the same.
+_DISPENSABLE = ("PRIO", "TERM", "DRAINED")
+PIPE_WIDTH = 100_000  # Lines in a pipe are not wrapped, so that grep finds them whole.
 
 _COLOURS = {
     Verdict.OK: "green",
@@ -261,20 +281,27 @@ _ROLE_COLOURS = {
 
 
 class Text(rich.text.Text):
-    """Rich's text without control characters: members may send any text."""
+    """A Text is a text of rich whose control characters are escaped, because members may send
+    anything.
+    """
 
     def __init__(self, text: str = "", style: str | Style = "", **more: Any) -> None:
         super().__init__(printable(text), style, **more)
 
 
 class Output(Console):
+    """An Output is a console of rich that leaves the handling of a broken pipe to the command."""
+
     def on_broken_pipe(self) -> None:
-        """Rich would exit with 1, which is one of our answers."""
+        """Raise BrokenPipeError.
+
+        Rich itself would exit with 1, which scripts read as "degraded".
+        """
         raise BrokenPipeError
 
 
 def console() -> Console:
-    """stdout; a pipe gets no colours and no folding."""
+    """Return a console for stdout. In a pipe, it prints no colours and wraps no lines."""
     real = Output(highlight=False, soft_wrap=False)
     if real.is_terminal:
         return real
@@ -282,7 +309,11 @@ def console() -> Console:
 
 
 def pool_table(view: StatusReply, health: Health, *, local: bool = True) -> RenderableType:
-    """`local`: the view is that of the member on this machine."""
+    """Return all that `hadelect status` prints: the headlines, the table of members, and the
+    problems.
+
+    `local` says that the member on this machine has answered. Its row then shows "self".
+    """
     colour = _COLOURS[health.code]
     parts: list[RenderableType] = [Text(line, style=colour) for line in _headlines(view, health)]
     parts += [Text(), Members(view, view.answered_by if local else "")]
@@ -297,7 +328,9 @@ def pool_table(view: StatusReply, health: Health, *, local: bool = True) -> Rend
 
 
 def _last_drills(view: StatusReply) -> str:
-    """When the members last passed a drill; "" if nobody answers."""
+    """Return a line that says when each head node last passed a drill, or "" if no member has
+    answered.
+    """
     days: dict[str, list[str]] = {}
     for row in view.members:
         if view.answered_by and not row.witness:
@@ -309,7 +342,11 @@ def _last_drills(view: StatusReply) -> str:
 
 
 def _headlines(view: StatusReply, health: Health) -> list[str]:
-    """Pool and leader; then since when its scheduler runs, and what the pool would survive."""
+    """Return the lines above the table: who leads, since when the scheduler runs, and how many
+    failures the pool survives.
+
+    Unless there is exactly one leader, return one line that says what is wrong.
+    """
     found = leaders(view)
     if len(found) != 1 or not view.answered_by:
         return [f"pool {view.pool}: {health.line}"]
@@ -324,10 +361,14 @@ def _headlines(view: StatusReply, health: Health) -> list[str]:
 
 @dataclass(frozen=True, slots=True)
 class Members:
-    """One row per member, in the widest layout that fits the terminal."""
+    """Members is the table of `status`, with one row for each member.
+
+    If the terminal is too narrow, the table first leaves out the common ending of the names, and
+    then the least important columns.
+    """
 
     view: StatusReply
-    me: str  # The member that is shown as `self`; "" = none.
+    me: str  # This member is shown as "self". If `me` is empty, no member is.
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         ending = _common_ending([row.member for row in self.view.members])
@@ -343,7 +384,9 @@ class Members:
 
 
 def _common_ending(names: list[str]) -> str:
-    """The ending that all names share, such as `.example.org:51450`; else ""."""
+    """Return the ending that all these names share, such as ".example.org:51450", or "" if they
+    share none.
+    """
     starts = {name.partition(".")[0] for name in names}
     endings = {"".join(name.partition(".")[1:]) for name in names}
     if len(endings) != 1 or len(starts) != len(names) or any(start.isdigit() for start in starts):
@@ -352,6 +395,9 @@ def _common_ending(names: list[str]) -> str:
 
 
 def _members(view: StatusReply, me: str, hidden: str, without: Sequence[str]) -> Table:
+    """Return the table of members, without the columns `without`, and without the ending `hidden`
+    of each name.
+    """
     versions = {row.version for row in view.members if row.version}
     rows = [_cells(row, view, me, hidden) for row in view.members]
     for row in rows:
@@ -407,7 +453,7 @@ def _controllee(row: MemberStatus) -> Text:
     if row.witness or not row.HasField("controllee") or not row.reachable:
         return Text("-")
     state = row.controllee.state or "-"
-    if state == "stopped" and row.role != "LEADER":  # As it should be.
+    if state == "stopped" and row.role != "LEADER":  # That is normal on a standby.
         return Text("-")
     colour = {"running": "green", "stop_failed": "bold red"}.get(state, "")
     text = f"{state} {row.controllee.pid}" if row.controllee.pid else state
@@ -420,8 +466,9 @@ def _controllee(row: MemberStatus) -> Text:
 
 
 def _copy(row: MemberStatus) -> Text:
-    """The version of its copy of the replicated state, and how old the copy may be. Of a member
-    that is away, nobody knows what it has now.
+    """Return the cell COPY: the version of this member's copy of the state, and its lag.
+
+    For an unreachable member, the cell shows only the last known version.
     """
     if not row.HasField("replica"):
         return Text("-")
@@ -445,5 +492,5 @@ def _heard(row: MemberStatus, me: str) -> str:
     if row.member == me:
         return "self"
     if not row.HasField("last_heard_seconds"):
-        return "-" if row.version else "never"  # A peer proven dead was heard once.
+        return "-" if row.version else "never"  # A known release means that it was heard.
     return age(row.last_heard_seconds)

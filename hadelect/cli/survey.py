@@ -1,4 +1,4 @@
-"""Asks all machines of a pool what `activate` and `deactivate` must know before they act."""
+"""This file asks all members what `activate` and `deactivate` must know before they act."""
 
 import asyncio
 from collections.abc import Sequence
@@ -21,7 +21,12 @@ ANSWER_SECONDS = 5.0
 
 
 def take_survey(pool: PoolView, config: Config, own: OwnScheduler, lost: Sequence[str]) -> Survey:
-    """Raises Failure."""
+    """Ask all members whether they are activated, run a scheduler and have a state, and return the
+    answers.
+
+    `lost` names the members that the user has declared to be off. Raises Failure if such a name is
+    unknown, or if HAD runs here but cannot be asked.
+    """
     here, entries, answers = asyncio.run(_ask_all(pool, config.me))
     stored = activation.read(config.state_dir)
     me = replace(
@@ -48,9 +53,11 @@ def take_survey(pool: PoolView, config: Config, own: OwnScheduler, lost: Sequenc
 async def _ask_all(
     pool: PoolView, me: Address
 ) -> tuple[StatusReply | NoAnswer, dict[Address, bool], list[StatusReply | NoAnswer]]:
-    """Return this member's answer, whether each other voter is a witness, and their answers.
+    """Ask all members for their status.
 
-    The lists that the pool has agreed on count, if this member knows them.
+    Return the answer of this member, whether each other member is a witness, and the answers of
+    these other members. If this member answers, its list of members is used instead of the list in
+    the file.
     """
     here = await ask_here(pool, StatusRequest(), ANSWER_SECONDS)
     problem = check_socket(pool.control_socket)

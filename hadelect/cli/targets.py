@@ -1,4 +1,8 @@
-"""Which members a command talks to: from its options to the pool, an entry, a local socket."""
+"""This file finds out which members a command talks to, and whether the local socket can be used.
+
+It turns the options of a command into a pool, and a name that the user has typed into an entry of
+that pool.
+"""
 
 import errno
 import json
@@ -18,13 +22,16 @@ from hadelect.core.texts.pool_name import HADELECT
 
 P = ParamSpec("P")
 T = TypeVar("T")
-MOST_BYTES = 10_000_000  # Of an answer by HTTP.
+MOST_BYTES = 10_000_000  # No more than this is read of an answer by HTTP.
 
 # --- From the configuration ---
 
 
 def loaded(load: Callable[P, T], *what: P.args, **options: P.kwargs) -> T:
-    """Raises Failure (78) with every error of the configuration on a line."""
+    """Call `load` with these arguments, and return its result.
+
+    A ConfigError becomes a Failure (78), with each error on a line of its own.
+    """
     try:
         return load(*what, **options)
     except ConfigError as error:
@@ -32,12 +39,15 @@ def loaded(load: Callable[P, T], *what: P.args, **options: P.kwargs) -> T:
 
 
 def pool_of(source: ConfigSource) -> PoolView:
-    """The members, and how to reach them. Raises Failure (78)."""
+    """Read the configuration, and return the members and how to reach them. Raises Failure (78)."""
     return loaded(load_pool, source.path, source.settings)
 
 
 def pool_to_change(source: ConfigSource) -> PoolView:
-    """As `pool_of`, for a command that changes the pool. Raises Failure (78)."""
+    """Read the configuration for a command that changes the pool, and return the members.
+
+    Raises Failure (78), whose message also says that nothing was done.
+    """
     try:
         return pool_of(source)
     except Failure as failure:
@@ -48,10 +58,10 @@ def pool_to_change(source: ConfigSource) -> PoolView:
 
 
 def pool_to_ask(source: ConfigSource) -> PoolView:
-    """As `pool_of`, also if the configuration is broken but a member runs here: then one line
-    on stderr says what is broken.
+    """Read the configuration for a command that only asks, and return the members.
 
-    Raises Failure (78).
+    If the configuration has errors but a member runs on this machine, print a warning and go on.
+    Otherwise, errors raise Failure (78).
     """
     try:
         return pool_of(source)
@@ -69,7 +79,10 @@ def pool_to_ask(source: ConfigSource) -> PoolView:
 
 
 def _listens(address: tuple[str, int] | None) -> bool:
-    """Whether a process listens on HAD_HTTP_ADDRESS of this machine."""
+    """Return whether a process on this machine listens at this HTTP address.
+
+    None means that HTTP is off.
+    """
     if address is None:
         return False
     try:
@@ -80,15 +93,19 @@ def _listens(address: tuple[str, int] | None) -> bool:
 
 
 def on_this_machine(address: tuple[str, int]) -> tuple[str, int]:
-    """Where to reach a server that listens on `address`, which may be all addresses."""
+    """Return where to connect to a local server that listens at `address`.
+
+    A wildcard becomes 127.0.0.1.
+    """
     host, port = address
     return ("127.0.0.1" if host in {"", "0.0.0.0", "::"} else host), port
 
 
 def status_json(where: tuple[str, int], seconds: float) -> Any:
-    """What a member's /status.json says. Raises OSError, ValueError.
+    """Fetch /status.json from a member, and return the parsed document.
 
-    `hadelect leader` is called often, and to import http.client takes longer than its whole call.
+    Raises OSError or ValueError. This uses a plain socket, because importing http.client would take
+    longer than all of `hadelect leader`.
     """
     with socket.create_connection(where, seconds) as link:
         link.sendall(b"GET /status.json HTTP/1.0\r\nHost: localhost\r\n\r\n")
@@ -102,7 +119,9 @@ def status_json(where: tuple[str, int], seconds: float) -> Any:
 
 
 def own_entry_of(pool: PoolView) -> str:
-    """The entry that has an address of this machine; "" if none has, or several."""
+    """Return the name of the member that has an address of this machine, or "" unless exactly one
+    has.
+    """
     try:
         return find(pool.members + pool.witnesses, None, this_host()).name
     except Refused:
@@ -110,7 +129,11 @@ def own_entry_of(pool: PoolView) -> str:
 
 
 def entry_named(entries: tuple[Address, ...], given: str, unknown: str = "not in HAD_LIST") -> str:
-    """The entry itself, or its host if only one entry has it. Raises Failure (1)."""
+    """Return the full name of the entry that the user means with `given`.
+
+    `given` is an entry, its host, or the first part of its host. Raises Failure (1) unless exactly
+    one entry matches. The message then says that `given` is `unknown`, or that it is ambiguous.
+    """
     wanted = given.strip().removeprefix("<").removesuffix(">").lower()
     found = [entry for entry in entries if entry.name.lower() == wanted]
     found = found or [entry for entry in entries if entry.host.lower() == wanted]
@@ -123,7 +146,7 @@ def entry_named(entries: tuple[Address, ...], given: str, unknown: str = "not in
 
 
 def _short_names(entry: Address) -> tuple[str, str]:
-    """`cm2` and `cm2:51450` for cm2.example.org:51450."""
+    """Return the two short forms of an entry: "cm2" and "cm2:51450" for cm2.example.org:51450."""
     host = entry.host.lower().split(".")[0]
     return host, f"{host}:{entry.port}"
 
@@ -134,9 +157,11 @@ def _short_names(entry: Address) -> tuple[str, str]:
 
 
 def other_members(pool: PoolView, name: str, members: Iterable[str]) -> str:
-    """Return why the daemon of pool `name` is not ours, if it has no member of our lists; else "".
+    """Return an error message if a daemon with these `members` belongs to another pool, and
+    otherwise "".
 
-    One common member is enough, because a file may be older or newer than the agreed list.
+    `name` is the name of the daemon's pool. One member in common with `pool` is enough, because a
+    file may be older or newer than the list that the pool has agreed on.
     """
     ours = {entry.name.lower() for entry in pool.members + pool.witnesses}
     theirs = list(dict.fromkeys(member for member in members if member))
@@ -149,7 +174,7 @@ def other_members(pool: PoolView, name: str, members: Iterable[str]) -> str:
 
 
 def require_same_pool(pool: PoolView, name: str, members: Iterable[str]) -> None:
-    """Raise Failure (1) unless a daemon of pool `name` with these members may take our orders."""
+    """Raise Failure (1) unless a daemon with this pool name and these members belongs to `pool`."""
     why = other_members(pool, name, members)
     if not why and pool.is_named and name != pool.pool:
         why = printable(
@@ -166,12 +191,12 @@ def require_same_pool(pool: PoolView, name: str, members: Iterable[str]) -> None
 
 # --- Does a process listen on the local socket? ---
 #
-# The kernel says why not in plain terms, which gRPC would hide.
+# A plain connect gives the exact error of the kernel, which gRPC would hide.
 
 
 @dataclass(frozen=True, slots=True)
 class SocketProblem:
-    """Why a socket cannot be used, and what to do."""
+    """A SocketProblem says why a Unix socket cannot be used, and what the user can do."""
 
     text: str
     remedy: str
@@ -179,7 +204,7 @@ class SocketProblem:
 
 
 def check_socket(path: Path) -> SocketProblem | None:
-    """Connect and hang up. None: a process listens."""
+    """Try to connect to this Unix socket. Return the problem, or None if a process listens."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as attempt:
         attempt.settimeout(0.5)
         try:
@@ -190,13 +215,13 @@ def check_socket(path: Path) -> SocketProblem | None:
 
 
 def require_member(path: Path) -> None:
-    """Raises Failure, with the remedy, if no member takes commands on this socket."""
+    """Raise Failure, with the remedy, unless a process listens on this control socket."""
     if problem := check_socket(path):
         raise Failure(f"{problem.text}; {problem.remedy}", problem.exit_code)
 
 
 def _problem(path: Path, error: OSError) -> SocketProblem:
-    if "too long" in str(error):  # Python's own check: it has no errno.
+    if "too long" in str(error):  # Python itself raises this error, without an errno.
         return SocketProblem(
             f"{path} is too long for a Unix socket",
             "set HAD_CONTROL_SOCKET to a path below 108 bytes",

@@ -1,4 +1,6 @@
-"""What the administrator does after `hadelect init`, in order."""
+"""These are the next steps that `init`, `activate`, `deactivate` and `certs` print for the
+administrator.
+"""
 
 import shlex
 
@@ -20,6 +22,7 @@ SWITCH_REPLICATION = Step(
 
 
 def ask() -> Step:
+    """Return the step that tells the administrator to run `hadelect status`."""
     return Step("Ask the pool:", (f"{HADELECT} status",))
 
 
@@ -33,7 +36,10 @@ def drill() -> Step:
 
 
 def _restart() -> Step:
-    """HAD stops first, because a leader needs its replication daemon for the last copy."""
+    """Return the step that restarts the daemons of a running member.
+
+    HAD stops first, because a leader needs its replication daemon to copy the last changes.
+    """
     return Step(
         "This member runs. Restart on one machine at a time, the leader last:",
         (
@@ -53,6 +59,9 @@ def _end_replication() -> Step:
 
 
 def carry(layout: Layout, hosts: list[str], command: str) -> Step:
+    """Return the step that copies the file of each of these hosts there, installs it with
+    `command`, and deletes it.
+    """
     lines = [shlex.join(("cd", str(layout.carried_file_of("").parent)))]
     for host in hosts:
         name = shlex.quote(layout.carried_file_of(host).name)
@@ -70,9 +79,10 @@ def back_up(layout: Layout) -> Step:
 
 
 def stop(running: Running) -> list[Step]:
-    """Return the step that stops the daemons which cannot work with the new files, if any run.
+    """Return the step that stops the running daemons which are incompatible with the new files, or
+    an empty list.
 
-    If other members run with these files already, those may go on.
+    Members that already run with the new files need not stop.
     """
     conflicting = running.conflicting
     if not conflicting:
@@ -89,7 +99,7 @@ def stop(running: Running) -> list[Step]:
 
 
 def of_running(me: Address, pool: Pool, running: Running, *, is_changed: bool) -> list[Step]:
-    """Return how the new files come into force on a machine whose member runs."""
+    """Return the steps that put the new files into force on a machine where HAD already runs."""
     is_switched = any(daemon.replicates == (not pool.replicates) for daemon in running.daemons)
     if not running.conflicting:
         restart = [_restart()] if is_changed else []
@@ -112,10 +122,12 @@ def _start(pool: Pool) -> tuple[str, ...]:
 
 
 def of_witness(me: Address, purpose: Purpose) -> list[Step]:
+    """Return the steps that follow `init` on a witness."""
     return [_activation(purpose), *_joining(purpose, f"{shlex.quote(me.name)} --witness")]
 
 
 def of_member(me: Address, purpose: Purpose, pool: Pool, scheduler: Recipe) -> list[Step]:
+    """Return the steps that follow `init` on a head node."""
     steps = [*_mounts(pool), *scheduler.preparations(pool), _activation(purpose)]
     return [*steps, *_joining(purpose, shlex.quote(me.name)), *scheduler.clients(pool), drill()]
 
@@ -128,18 +140,28 @@ def _activation(purpose: Purpose) -> Step:
 
 
 def for_lost(names: list[str], danger: str) -> list[Step]:
-    """Return what makes the machines harmless that `activate` or `deactivate` has not reached."""
+    """Return one step for each member that `activate` or `deactivate` has not reached.
+
+    The step says how to keep that member from starting a second scheduler. `danger` says what may
+    happen when it boots.
+    """
     text = f"When it boots, {danger}. Boot it without a network, and disable that service first."
     return [Step(f"{name} was not reached. {text}") for name in names]
 
 
 def _mounts(pool: Pool) -> list[Step]:
+    """Return one step for each path of a shared state that is on a local disk here, and may need to
+    be mounted.
+    """
     local = [path for path in pool.state if file_system_of(path) in LOCAL_FILE_SYSTEMS]
     text = "is shared, but here it is on a local disk. Mount it, unless this machine exports it."
     return [] if pool.replicates else [Step(f"{path} {text}") for path in local]
 
 
 def _adoption(me: Address, pool: Pool) -> Step:
+    """Return the step that makes the files of the last scheduler the replicated state of the
+    pool.
+    """
     where = "On the head node where the scheduler ran last, if it ever ran,"
     if find_foreign(pool.controllee, pool.state, supervisor=0)[1]:
         where = f"On {me.host}, where the scheduler runs now,"
@@ -148,5 +170,8 @@ def _adoption(me: Address, pool: Pool) -> Step:
 
 
 def _joining(purpose: Purpose, arguments: str) -> list[Step]:
+    """Return the step `member add` if this machine joins an existing pool, and otherwise an empty
+    list.
+    """
     add = Step("On a member of the pool:", (f"{HADELECT} member add {arguments}",))
     return [add] if purpose is Purpose.NEWCOMER else []

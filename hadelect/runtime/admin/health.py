@@ -1,6 +1,7 @@
-"""Is the pool well, and if not, what is to be done? For `status`, `check pool` and the text page.
+"""This file judges whether the pool is well, and says what to do if it is not.
 
-Pure functions of one status: nothing here asks, waits or prints.
+`hadelect status`, `check pool` and the pages of a member use it. All functions depend only on one
+status. Nothing here asks, waits or prints.
 """
 
 from collections.abc import Iterable
@@ -19,19 +20,21 @@ RUNNING = "running"
 
 
 class Verdict(IntEnum):
-    """The exit code of `hadelect status`."""
+    """A Verdict says how well the pool is. Its value is the exit code of `hadelect status`."""
 
     OK = 0
     DEGRADED = 1
-    NO_LEADER = 2  # Or more than one.
+    NO_LEADER = 2  # There is no leader, or more than one.
     NO_ANSWER = 3
 
 
 @dataclass(frozen=True, slots=True)
 class Health:
+    """A Health is the verdict on a pool, with its reasons in words."""
+
     code: Verdict
-    line: str  # Leader and term, or what is wrong with them.
-    faults: tuple[str, ...]  # Why it is degraded; empty when all is well.
+    line: str  # `line` names the leader and its term, or says why there is no single leader.
+    faults: tuple[str, ...]  # `faults` is empty if all is well.
     ways_out: tuple[str, ...] = ()  # These entries of `faults` say what brings a leader back.
 
     def fault_lines(self) -> list[str]:
@@ -43,7 +46,9 @@ class Health:
 
 
 def judge_pool(view: StatusReply) -> Health:
-    """0 one leader with a running scheduler, 1 degraded, 2 no leader or several, 3 no answer."""
+    """Return whether the pool in this status is well, degraded or without a single leader, and list
+    its faults.
+    """
     found = leaders(view)
     if not view.answered_by:
         line = f"NOBODY ANSWERED: none of {len(view.members)} members"
@@ -71,7 +76,9 @@ def judge_pool(view: StatusReply) -> Health:
 
 
 def leaders(view: StatusReply) -> list[MemberStatus]:
-    """Every member that says that it leads, or that the answering one reaches and follows."""
+    """Return each member that says that it leads, or that the answering member reaches and
+    follows.
+    """
     return [
         row
         for row in view.members
@@ -80,6 +87,10 @@ def leaders(view: StatusReply) -> list[MemberStatus]:
 
 
 def add_warnings(view: StatusReply, warnings: Iterable[str | TaggedWarning]) -> None:
+    """Append these warnings to the status.
+
+    A tagged warning is added to `warnings` and to `tagged`.
+    """
     for one in warnings:
         view.warnings.append(one if isinstance(one, str) else one.text)
         if not isinstance(one, str):
@@ -87,7 +98,10 @@ def add_warnings(view: StatusReply, warnings: Iterable[str | TaggedWarning]) -> 
 
 
 def tags_of(view: StatusReply) -> list[TaggedWarning]:
-    """A member of 0.2.0 tags nothing. Two of its sentences are known."""
+    """Return the warnings of this status that have a kind, such as "the pool is paused".
+
+    Release 0.2.0 sends no kinds. For its status, two kinds are recognised by their sentences.
+    """
     if view.tagged or view.HasField("failures_left"):
         return list(view.tagged)
     hold, tags = view.paused, list[TaggedWarning]()
@@ -100,12 +114,16 @@ def tags_of(view: StatusReply) -> list[TaggedWarning]:
 
 
 def hold_warning(view: StatusReply) -> list[str]:
-    """The warning that says who paused or disabled the pool, why and until when, if it is so."""
+    """Return a list with the warning that the pool is paused or disabled, or an empty list if it is
+    not.
+    """
     return [one.text for one in tags_of(view) if one.kind == TaggedWarning.KIND_HOLD][:1]
 
 
 def other_warnings(view: StatusReply) -> list[str]:
-    """Without those that a fault of `judge_pool` contains."""
+    """Return the warnings of this status, except those about unreachable members, which
+    `judge_pool` reports as faults.
+    """
     away = {row.member for row in view.members if view.answered_by and not row.reachable}
     contained = {one.text for one in view.tagged if one.member in away}
     return [text for text in view.warnings if text not in contained]
@@ -117,20 +135,27 @@ def _unreachable(view: StatusReply, name: str) -> str:
 
 
 def still_unfit(view: StatusReply, member: str) -> list[str]:
-    """Why `member` is not fit, if it is not. A pause or a witness is no such news."""
+    """Return a list with one line that says why this head node is unfit, or an empty list if it is
+    fit.
+
+    The list is also empty for a witness, and while the pool is paused or disabled.
+    """
     rows = (row for row in view.members if row.member == member and not view.HasField("paused"))
     unfit = (row for row in rows if row.unfit_because and not row.witness)
     return [f"{member} is not fit{_reason(row)}" for row in unfit]
 
 
 def _ways_out(view: StatusReply) -> list[str]:
-    """What brings a leader back, besides what the faults of single members say."""
+    """Return advice on how a pool without a leader gets one again.
+
+    The harmless step comes first.
+    """
     silent = [row.member for row in view.members if not row.reachable]
     living = [row for row in view.members if row.reachable and not row.witness]
     start = "start the members that are off, or repair their network"
-    if not living and len(silent) < len(view.members):  # Only witnesses: they cannot lead.
+    if not living and len(silent) < len(view.members):  # Only witnesses are reachable.
         return [start]
-    if not living or _needed_for_majority(view):  # Nobody on the list: a removed member answers.
+    if not living or _needed_for_majority(view):  # A removed member may reach nobody.
         return [f"{start}; if they are gone for good: {force_without(silent)}"]
     if _waits_for_lock(view) and not silent and not any(map(_could_lead, living)):
         on = view.paused.holder or living[0].member
@@ -140,12 +165,17 @@ def _ways_out(view: StatusReply) -> list[str]:
 
 
 def _waits_for_lock(view: StatusReply) -> bool:
+    """Return whether a leader of this pool needs the lock: the mode is lock, and no pause or
+    `disable` is in force.
+    """
     is_held = view.HasField("paused") and not view.agreed.changing
     return view.arbitration == Arbitration.LOCK.value and view.HasField("agreed") and not is_held
 
 
 def _needed_for_majority(view: StatusReply) -> int:
-    """How many must be reachable before anybody may lead; 0 = enough are."""
+    """Return the size of a majority if too few members are reachable for one in mode majority, and
+    otherwise 0.
+    """
     needed = len(view.members) // 2 + 1
     few = sum(row.reachable for row in view.members) < needed
     return needed if few and view.arbitration == Arbitration.MAJORITY.value else 0
@@ -161,7 +191,10 @@ def _controllee_text(leader: MemberStatus) -> str:
 
 
 def _faults(view: StatusReply, leader: MemberStatus | None) -> list[str]:
-    """All that is wrong with this pool, the worst first."""
+    """Return one sentence for each fault of the pool, the worst first.
+
+    `leader` is None unless exactly one member leads.
+    """
     seen = (text for row in view.members if row.reachable for text in row.faults)
     faults = list(dict.fromkeys(seen))  # Several members see the same twin.
     if leader is not None and leader.controllee.state != RUNNING:
@@ -179,13 +212,17 @@ def _faults(view: StatusReply, leader: MemberStatus | None) -> list[str]:
 
 
 def state_warnings(view: StatusReply) -> list[tuple[str, str]]:
-    """What an operator must look at in the replicated state: the member, and its text."""
+    """Return the warnings of the reachable members about their copies of the state, as pairs of
+    member and text.
+    """
     living = (row for row in view.members if row.reachable)
     return [(row.member, text) for row in living for text in row.replica.warnings]
 
 
 def _how_it_starts(view: StatusReply, leader: MemberStatus) -> str:
-    """Advice for a leader whose scheduler does not run; empty if there is none."""
+    """Return advice on how to start the leader's stopped scheduler, to append to a fault, or "" if
+    there is none.
+    """
     if leader.controllee.state != "stopped":
         return ""
     if view.paused.untouched and not leader.unready_because:  # That reason has its own advice.
@@ -199,12 +236,18 @@ def _how_it_starts(view: StatusReply, leader: MemberStatus) -> str:
 
 
 def is_held_back(view: StatusReply, row: MemberStatus) -> bool:
-    """Whether a pause or `disable` keeps this member from leading. That hides its own fitness."""
+    """Return whether this head node may not lead because the pool is paused or disabled.
+
+    Such a head node always reports itself as unfit, so it is not known whether it has a fault of
+    its own.
+    """
     return view.HasField("paused") and row.member != view.paused.holder and not row.witness
 
 
 def _broken_links(view: StatusReply) -> list[str]:
-    """Pairs of members that cannot copy the state to each other; a warning says why."""
+    """Return one fault for each two reachable head nodes whose replication daemons cannot talk to
+    each other.
+    """
     there = [row.member for row in view.members if row.reachable]
     pairs = [
         sorted((row.member, other), key=there.index)
@@ -216,7 +259,9 @@ def _broken_links(view: StatusReply) -> list[str]:
 
 
 def _fault(row: MemberStatus, leader: MemberStatus | None) -> str:
-    """Why this member could not take over or does not help; empty if it does."""
+    """Return why this reachable member could not take over or vote now, or "" if nothing is wrong
+    with it.
+    """
     name = row.member
     if row.role == "PRE":
         return f"{name} does not take part yet (PRE)" + _reason(row)

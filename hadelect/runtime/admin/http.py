@@ -1,7 +1,7 @@
-"""HTTP for load balancers, probes, Prometheus and people.
+"""This is a member's HTTP server, for load balancers, probes, Prometheus and people.
 
-Threads of their own answer requests, from snapshots. /health says whether the event loop
-advances, not whether a thread can answer.
+Requests are answered in threads of their own, from snapshots of the member's state. So an answer
+does not prove that the member works: /health says whether the event loop advances.
 """
 
 import base64
@@ -32,21 +32,26 @@ Made = TypeVar("Made")
 TIMEOUT_SECONDS = 5.0  # A client that sends nothing is disconnected.
 MAX_CLIENTS = 64
 SHORT_SECONDS = 0.1
-MOST_UNREAD = 100_000  # Bytes of a request that is refused.
+MOST_UNREAD = 100_000  # The body of a refused request is read only if it has fewer bytes than this.
 METHODS = "GET, HEAD, OPTIONS"
 
 
 @frozen_struct
 class WebView:
-    """What the web page asks for besides the status."""
+    """A WebView holds the functions that make /explain.json and /timeline.json, which only the web
+    page needs.
+    """
 
     explain: Callable[[], dict[str, Any]]
-    timeline: Callable[[], dict[str, Any]]  # May take seconds: it asks other members.
+    timeline: Callable[[], dict[str, Any]]  # This asks other members, so it may take seconds.
 
 
 @frozen_struct
 class HttpView:
-    """The functions that provide the content of the pages; each reads a snapshot."""
+    """An HttpView holds the functions that make the content of the pages.
+
+    Each function reads a snapshot of the member's state.
+    """
 
     leads: Callable[[], bool]  # This member leads and its scheduler runs.
     alive: Callable[[], bool]  # The event loop advances.
@@ -54,12 +59,14 @@ class HttpView:
     status: Callable[[], dict[str, Any]]
     page: Callable[[], str]
     metrics: Callable[[], bytes]
-    web: WebView | None = None  # None: people get the plain text only.
+    web: WebView | None = None  # Without `web`, browsers also get only the plain text.
 
 
 class Server(ThreadingHTTPServer):
-    """Limits the number of threads, so that many clients cannot starve the daemon. One client too
-    many replaces the oldest, so that nobody can block the others.
+    """A Server accepts HTTP connections, and serves each one in a thread.
+
+    It serves at most MAX_CLIENTS connections, so that many clients cannot starve the daemon. One
+    more client replaces the oldest one, so that idle connections cannot block other clients.
     """
 
     daemon_threads = True
@@ -69,7 +76,7 @@ class Server(ThreadingHTTPServer):
     def __init__(self, address: tuple[str, int], view: HttpView) -> None:
         self.view = view
         self._room = threading.BoundedSemaphore(MAX_CLIENTS)
-        self._clients: dict[socket.socket, None] = {}  # The oldest first.
+        self._clients: dict[socket.socket, None] = {}  # The oldest connection comes first.
         # Pages are made one at a time, so that many clients do not slow the event loop.
         self.turn = threading.Lock()
         self._everywhere = not address[0] and socket.has_dualstack_ipv6()
@@ -81,14 +88,16 @@ class Server(ThreadingHTTPServer):
         try:
             return super().get_request()
         except OSError as error:
-            if (
-                error.errno in SHORTAGE_ERRNOS
-            ):  # Otherwise accept fails again and again, at full speed.
+            # Without a pause, accept would fail again and again, at full speed.
+            if error.errno in SHORTAGE_ERRNOS:
                 time.sleep(SHORT_SECONDS)
             raise
 
     def server_bind(self) -> None:
-        """Skip the base class's look-up of this host's name: a resolver may hang."""
+        """Bind the socket.
+
+        Unlike the base class, do not look up this host's name, because a resolver may hang.
+        """
         if self._everywhere:
             self.socket.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
         socketserver.TCPServer.server_bind(self)
@@ -123,10 +132,12 @@ class Server(ThreadingHTTPServer):
                 client.shutdown(socket.SHUT_RDWR)
 
     def handle_error(self, request: Any, client_address: Any) -> None:
-        """Ignore a client that goes away."""
+        """Ignore an error in a request, such as a client that has gone away."""
 
 
 class Pages(BaseHTTPRequestHandler):
+    """Pages answers the requests on one HTTP connection."""
+
     server: Server
     timeout = TIMEOUT_SECONDS
     protocol_version = "HTTP/1.1"
@@ -152,7 +163,8 @@ class Pages(BaseHTTPRequestHandler):
             case "/explain.json" if view.web:
                 self._json(self._made(view.web.explain))
             case "/timeline.json" if view.web:
-                self._json(view.web.timeline())  # It waits for other members: nobody waits for it.
+                # This waits for other members, so it does not take the lock of the other pages.
+                self._json(view.web.timeline())
             case "/":
                 self._page(view)
             case _:
@@ -164,11 +176,14 @@ class Pages(BaseHTTPRequestHandler):
     do_OPTIONS = do_GET  # noqa: N815 - the same. HAProxy's usual check asks with this method.
 
     def send_error(self, code: int, message: str | None = None, explain: str | None = None) -> None:
-        """Answer other methods with 405; the base class would answer 501."""
+        """Send an error response.
+
+        For an unknown method, send 405 instead of the 501 of the base class.
+        """
         if code != HTTPStatus.NOT_IMPLEMENTED:
             super().send_error(code, message, explain)
             return
-        # A connection that is closed while something is unread takes the answer with it.
+        # Closing a connection with unread data resets it, and the client would lose the answer.
         length = self.headers.get("Content-Length", "")
         if length.isdecimal() and len(length) < len(str(MOST_UNREAD)):
             self.rfile.read(int(length))
@@ -177,7 +192,10 @@ class Pages(BaseHTTPRequestHandler):
         self._answer(405, "text/plain; charset=utf-8", body, headers)
 
     def _page(self, view: HttpView) -> None:
-        """Browsers get the web page, anybody else the text."""
+        """Answer a request for "/".
+
+        A browser gets the web page, and any other client gets plain text.
+        """
         lines = self._made(view.page).split("\n")
         text = "\n".join(map(printable, lines))  # curl may show it on a terminal.
         if view.web and wants_html(self.headers.get("Accept", "")):
@@ -214,11 +232,14 @@ class Pages(BaseHTTPRequestHandler):
             self.wfile.write(body)
 
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the base class's name
-        """Log nothing: a request changes nothing."""
+        """Log nothing, because no request changes anything."""
 
 
 class HttpServer:
-    """Serves until it is closed. Raises OSError if the address cannot be used."""
+    """An HttpServer serves a member's pages in a background thread until it is closed.
+
+    Creating it raises OSError if the address cannot be used.
+    """
 
     def __init__(self, address: tuple[str, int], view: HttpView) -> None:
         self._server = Server(address, view)
@@ -227,7 +248,10 @@ class HttpServer:
         self._thread.start()
 
     def _serve(self) -> None:
-        """Unlike serve_forever, this does not check twice a second whether it should end."""
+        """Handle requests until the server is closed.
+
+        Unlike serve_forever, this does not wake up twice a second.
+        """
         while not self._closing:
             self._server.handle_request()
 
@@ -243,10 +267,10 @@ class HttpServer:
 
 
 def served(config: Config, view: HttpView, note: Callable[..., None]) -> HttpServer | None:
-    """Start the server at HAD_HTTP_ADDRESS; None = off. Raises PortError.
+    """Start the HTTP server at HAD_HTTP_ADDRESS, and return it. Return None if HTTP is off.
 
     If the default port is taken, for example by a second member on this machine, any free port is
-    used: a member must not fail to start because of a web page.
+    used. A member must not fail to start because of a web page. Any other failure raises PortError.
     """
     if config.http_address is None:
         return None
@@ -266,14 +290,17 @@ def served(config: Config, view: HttpView, note: Callable[..., None]) -> HttpSer
 
 # --- The web page (web_page.html): one file with its style and script, which asks /status.json ---
 #
-# The browser runs the style and script of that file and nothing else, whatever text of users
-# is in the page. The policy names both by their digests.
+# The Content-Security-Policy names the style and the script of that file by their hashes. So the
+# browser runs nothing else, whatever text of users is in the page.
 
 TEMPLATE = Path(__file__).with_name("web_page.html").read_text(encoding="utf-8")
-TEXT = "{{text}}"  # For browsers without scripts, the status in plain text.
+TEXT = "{{text}}"  # The status in plain text replaces this, for browsers without scripts.
 
 
 def _digest(tag: str) -> str:
+    """Return the directive of the Content-Security-Policy that allows only the <style> or <script>
+    of the page, by its hash.
+    """
     found = re.search(f"<{tag}>(.*?)</{tag}>", TEMPLATE, re.DOTALL)
     assert found is not None
     digest = base64.b64encode(hashlib.sha256(found[1].encode()).digest()).decode()
@@ -294,12 +321,16 @@ POLICY = "; ".join(
 
 
 def web_page(text: str) -> str:
+    """Return the HTML of the web page.
+
+    A browser without scripts shows `text`, the status in plain text.
+    """
     page = TEMPLATE.replace("{{hadelect}}", str(HADELECT)).replace("{{unit}}", str(HAD_UNIT))
     return page.replace(TEXT, html.escape(text))
 
 
 def wants_html(accept: str) -> bool:
-    """Whether the header Accept asks for HTML at least as much as for plain text."""
+    """Return whether this Accept header asks for HTML, and at least as much as for plain text."""
     wanted = {"text/html": 0.0, "text/plain": 0.0}
     for item in accept.split(","):
         kind, *options = (part.strip().lower() for part in item.split(";"))

@@ -1,7 +1,8 @@
-"""The pool as one member sees it: turns its state into StatusReply, JSON and a text page.
+"""This file turns the state of one member into its view of the pool: a StatusReply, JSON, or a page
+of text.
 
-1. These are pure functions of (facts, digests, state, now); any thread may call them.
-2. Users' scripts rely on the names and nesting of the JSON: keys are only ever added.
+1. The functions change nothing, so any thread may call them.
+2. Users' scripts rely on the names and the nesting of the JSON, so keys are only ever added.
 """
 
 import contextlib
@@ -77,22 +78,24 @@ from hadelect.runtime.net.wire import put_hold
 
 NOBODY_FIT = "no leader: no member that is reachable is fit and undrained"
 
-Digests = Mapping[Name, str]  # Configuration digests that the peers have sent so far.
+Digests = Mapping[Name, str]  # These are the configuration digests that the peers have sent.
 
 
 @frozen_struct
 class Facts:
-    """What a member knows besides the state of its core."""
+    """Facts holds what a member needs for its status, besides the state of its core."""
 
     rules: Rules
     version: str
     config_digest: str
-    file: PoolSettings  # What the file of this member proposes.
+    file: PoolSettings  # These are the lists and the lease in this member's hadelect.conf.
     warnings: tuple[str | TaggedWarning, ...] = ()
-    other_files: tuple[tuple[Name, str], ...] = ()  # How each peer says that its file differs.
+    # `other_files` has, for each peer, its own words on how its file differs from the agreed lists.
+    other_files: tuple[tuple[Name, str], ...] = ()
 
 
 def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> StatusReply:
+    """Return the status of the pool as this member sees it, with one row for each member."""
     rules, hold = facts.rules, _shown_hold(facts.rules, state, now)
     leader = state.leader if leads_or_follows(state, now) else None
     rows = {peer.name: _peer_row(facts, digests, state, peer, now) for peer in state.peers}
@@ -117,14 +120,20 @@ def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> Stat
 
 
 def _shown_hold(rules: Rules, state: State, now: Millis) -> vocabulary.Hold | None:
-    """Also a pause whose time is over here, while its holder leads and has not ended it."""
+    """Return the pause or `disable` that the status shows, or None.
+
+    A timed pause that has expired on this member is still shown while the paused leader leads and
+    has not ended it.
+    """
     agreed = state.record.config.hold if state.record.config else None
     is_kept = agreed and agreed.holder == state.leader and leader_lives(state, now)
     return agreed if is_kept else rules.hold
 
 
 def held_in_words(rules: Rules, state: State, now: Millis) -> str:
-    """Why nobody takes over, since when, and what ends that; "" = others may."""
+    """Return a warning that says since when the pool is paused or disabled, why, and how to end
+    that. Return "" if it is not.
+    """
     known = _shown_hold(rules, state, now)
     if known is None:
         return ""
@@ -146,6 +155,7 @@ def held_in_words(rules: Rules, state: State, now: Millis) -> str:
 
 
 def stamp_of(seconds: int) -> str:
+    """Return these seconds since 1970 as a time in UTC, such as "2026-11-25T17:01:22Z"."""
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
@@ -171,7 +181,9 @@ def _proposal(settings: PoolSettings) -> PoolProposal:
 
 
 def file_difference(file: PoolProposal, now: PoolProposal) -> str:
-    """What a file says otherwise than the pool agreed on, in a few words; "" = nothing."""
+    """Return in a few words how the lists and the lease in `file` differ from the agreed ones in
+    `now`, or "".
+    """
     ours, theirs = ([*one.members, *one.witnesses] for one in (file, now))
     lacks = [name for name in theirs if name not in ours]
     more = [name for name in ours if name not in theirs]
@@ -185,13 +197,19 @@ def file_difference(file: PoolProposal, now: PoolProposal) -> str:
 
 
 def own_file_difference(facts: Facts, state: State) -> str:
-    """The same for the file of this member; "" also before the pool has agreed on anything."""
+    """Return in a few words how this member's file differs from the agreed lists and lease.
+
+    Return "" if they are equal, or if the pool has not agreed on any yet.
+    """
     agreed = _agreement(facts, state)
     return file_difference(agreed.file, agreed.now) if agreed else ""
 
 
 def file_warning(names: Iterable[Name], differs: str, rules: Rules) -> str:
-    """`differs`: how the files of these members differ."""
+    """Return the warning that the files of these members differ from the agreed lists and lease.
+
+    `differs` says how.
+    """
     return (
         f"the file of {', '.join(names)} differs from the lists and the lease"
         f" ({seconds(rules.lease_ms):g} s) that the pool agreed on: {differs}; correct it and type"
@@ -200,6 +218,7 @@ def file_warning(names: Iterable[Name], differs: str, rules: Rules) -> str:
 
 
 def leads_or_follows(state: State, now: Millis) -> bool:
+    """Return whether this member leads, or follows a leader that it still believes to be alive."""
     return state.role is Role.LEADER or leader_lives(state, now)
 
 
@@ -215,7 +234,10 @@ def _own_row(facts: Facts, state: State, now: Millis) -> MemberStatus:
 
 
 def _check(rules: Rules, check: Check) -> CheckStatus:
-    """A probe with an unknown outcome changes nothing: the failures before it still count."""
+    """Return the status of the scheduler's probe on this member.
+
+    A probe with an unknown outcome does not reset the number of failures before it.
+    """
     if ActionKind.CHECK not in rules.actions or (check.due is None and not check.id):
         return CheckStatus(state="none")
     if check.failures:
@@ -242,13 +264,17 @@ def _peer_row(
 
 
 def _put_lasting(row: MemberStatus, peer_state: PeerState) -> None:
-    """What stays true while a member is silent."""
+    """Copy into `row` the parts of a member's report that stay true while it is silent: its drain
+    and its term.
+    """
     row.drained, row.drained_because = peer_state.drained, peer_state.drained_because
     row.term = peer_state.term
 
 
 def _put_peer_state(rules: Rules, row: MemberStatus, peer_state: PeerState) -> None:
-    """What was true only at its last message."""
+    """Copy into `row` the parts of a member's report that are valid only while it is reachable,
+    such as its role.
+    """
     row.role = peer_state.role.value
     row.reachable = True
     row.fit = peer_state.fit
@@ -299,7 +325,7 @@ def _warnings(
     for report in filter(None, (state.service, *(says.service for says in heard if says))):
         yield from report.warnings
     ends = recent_ends(rules, state, now) if state.role is Role.LEADER else 0
-    if ends > 1:  # It runs at the moment, and may end again.
+    if ends > 1:  # The scheduler may be running now, but it may exit again.
         yield (
             f"{rules.identity.controllee} ended {ends} times within"
             f" {seconds(rules.restart_window_ms):g} s: `{HADELECT} history --member {rules.me}`"
@@ -316,9 +342,10 @@ def _warnings(
 def _other_configurations(
     facts: Facts, digests: Digests, state: State, now: Millis
 ) -> Iterator[str]:
-    """The texts are the same on every member.
+    """Yield warnings about reachable members whose configurations differ.
 
-    A digest covers the lists and the lease, too. So only files that agree in these are compared.
+    All members yield the same texts. A digest also covers the lists and the lease. So digests are
+    compared only among files that agree in these.
     """
     rules = facts.rules
     there = {rules.me, *reached(rules, state, now)}
@@ -335,7 +362,9 @@ def _other_configurations(
 
 
 def _other_digests(names: list[Name], digests: Digests) -> Iterator[str]:
-    """One line for all that differ from the usual one."""
+    """Yield one warning that names all these members whose configuration digest differs from the
+    most common one.
+    """
     groups: dict[str, list[Name]] = {}
     for name in names:
         if digest := digests.get(name):
@@ -351,7 +380,9 @@ def _other_digests(names: list[Name], digests: Digests) -> Iterator[str]:
 
 
 def outdated_program(rules: Rules, controllee: Controllee) -> Iterator[str]:
-    """After an upgrade of its package, the scheduler still runs the deleted file."""
+    """Yield a warning if the running scheduler's program file was deleted, as happens in an upgrade
+    of its package.
+    """
     if controllee.state is not ControlleeState.RUNNING:
         return
     with contextlib.suppress(OSError):
@@ -363,7 +394,12 @@ def outdated_program(rules: Rules, controllee: Controllee) -> Iterator[str]:
 
 
 def _probe_warning(rules: Rules, check: Check) -> Iterator[str]:
-    """A failure within the start grace leaves only this trace: a later probe is due."""
+    """Yield a warning if the last probe of the scheduler has failed, or if no probe has passed
+    although one has run.
+
+    A failure during <X>_START_GRACE is not stored. It shows only in that the next probe is due
+    later than the first one.
+    """
     first_due = check.grace_until - rules.start_grace_ms
     if check.because:
         yield f"{check.because}; {check.failures} in a row"
@@ -376,7 +412,10 @@ def _probe_warning(rules: Rules, check: Check) -> Iterator[str]:
 
 
 def _is_shut_out(rules: Rules, state: State) -> bool:
-    """Whether a member that runs does not talk to this one: it may lead."""
+    """Return whether this member refuses another member as incompatible, or is no member itself.
+
+    In both cases, there may be a leader of which this member knows nothing.
+    """
     refuses = any(peer.refused_because for peer in state.peers if peer.name in rules.voters)
     return refuses or rules.me not in rules.voters
 
@@ -392,11 +431,14 @@ def _anybody_fit(rules: Rules, state: State, now: Millis) -> bool:
     )
 
 
-# --- for scripts ---
+# --- The status as JSON, for scripts ---
 
 
 def status_dict(reply: StatusReply) -> dict[str, Any]:
-    """An unknown value is null, never a missing key."""
+    """Return the status as the JSON of `hadelect status` and /status.json.
+
+    An unknown value is None, never a missing key.
+    """
     return {
         "pool": reply.pool,
         "leader": reply.leader or None,
@@ -492,11 +534,14 @@ def _check_dict(check: CheckStatus) -> dict[str, Any]:
     return {"state": check.state, "failures": check.failures, "because": check.because}
 
 
-# --- for people ---
+# --- The status as text, for people ---
 
 
 def page(reply: StatusReply, explanation: Iterable[str] = ()) -> str:
-    """Plain text, for `curl`. `explanation`: about the member that answers."""
+    """Return the status as plain text, for `curl`.
+
+    `explanation` has the lines of `explain` for the answering member.
+    """
     lines = [
         f"pool {reply.pool}: leader {reply.leader or '(none)'}, term {reply.term}",
         line_of(reply),
@@ -510,7 +555,7 @@ def page(reply: StatusReply, explanation: Iterable[str] = ()) -> str:
     lines += [
         f"warning: {text}" for text in (other_warnings(reply) if is_member else reply.warnings)
     ]
-    if health.faults and is_member:  # As `hadelect status` says it, with what to do.
+    if health.faults and is_member:  # Add the advice that `hadelect status` gives.
         lines += ["", f"as {reply.answered_by} sees it; before you act, see `{HADELECT} status`:"]
         lines += [health.line, *health.fault_lines()]
     return "\n".join(lines).rstrip() + "\n"
@@ -536,7 +581,7 @@ def _row_words(reply: StatusReply, row: MemberStatus) -> str:
 
 
 def line_of(reply: StatusReply) -> str:
-    """The pool in one line, for the log."""
+    """Return the leader, the term and the role of each member as one line, for the log."""
     rows = ", ".join(f"{row.member} {row.role}" for row in reply.members)
     return f"leader {reply.leader or '(none)'}, term {reply.term}; {rows}"
 
@@ -548,7 +593,9 @@ def line_of(reply: StatusReply) -> str:
 
 
 def explain_reply(rules: Rules, state: State, name: Name, now: Millis) -> ExplainReply:
-    """`name` is this member or a peer."""
+    """Return the answer to `hadelect explain` for the member `name`, which is this member or one of
+    its peers.
+    """
     live = state.role is Role.LEADER or leader_lives(state, now)
     reply = ExplainReply(member=name, answered_by=rules.me)
     if name == rules.me:
@@ -567,7 +614,9 @@ def explain_reply(rules: Rules, state: State, name: Name, now: Millis) -> Explai
 
 
 def _redundancy(rules: Rules, left: int) -> ReasonLine:
-    """The promise, with the number that `status` shows."""
+    """Return the last line of an explanation: what the pool guarantees, and that it survives `left`
+    more failures.
+    """
     text = f"promise: {promise_in_words(rules, left)}"
     return ReasonLine(topic="redundancy", text=text, facts=[_fact("count", left)])
 
@@ -597,7 +646,10 @@ def _fact(name: str, value: Value) -> Fact:
 
 
 def explain_dict(reply: ExplainReply) -> dict[str, Any]:
-    """An unknown value is null, never a missing key."""
+    """Return an explanation as the JSON of `hadelect explain`.
+
+    An unknown value is None, never a missing key.
+    """
     return {
         "member": reply.member,
         "answered_by": reply.answered_by,
@@ -668,7 +720,7 @@ def replica_dict(row: MemberStatus) -> dict[str, Any] | None:
 
 
 def replica_words(copy: ReplicaStatus) -> str:
-    """For example `copy 7.42, 3.1 s behind`."""
+    """Describe a copy of the state in words, such as "copy 7.42, 3.1 s behind"."""
     if not copy.version:
         return "no copy yet"
     behind = f", {lag_in_words(copy.lag_seconds)}" if copy.lag_seconds >= 1 else ""
@@ -676,7 +728,12 @@ def replica_words(copy: ReplicaStatus) -> str:
 
 
 def replica_warnings(rules: Rules, state: State) -> Iterator[str]:
-    """Warnings for an operator. A standby's problem appears as the reason why it is not fit."""
+    """Yield warnings about the copies of the state: a problem on the leader, a high lag, a broken
+    link, or a conflict.
+
+    The problem of a standby's copy is not among them, because the status shows it as the reason why
+    that standby is unfit.
+    """
     copies = [(peer.name, copy) for peer, copy in replicas(rules, state)]
     leading = [peer.name for peer in state.peers if leads(rules, peer, state.now)]
     if state.replica is not None:
@@ -701,8 +758,10 @@ def _too_old(rules: Rules, name: Name, replica: Replica) -> str:
 
 
 def _no_links(rules: Rules, state: State, copies: list[tuple[Name, Replica]]) -> Iterator[str]:
-    """Pairs of reachable members whose replication daemons cannot talk. The text is the same on
-    every member.
+    """Yield one warning for each two reachable members whose replication daemons cannot talk to
+    each other.
+
+    All members yield the same text.
     """
     there = {rules.me, *reached(rules, state, state.now)}
     found: dict[tuple[Name, ...], str] = {}

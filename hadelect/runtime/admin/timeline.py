@@ -1,8 +1,10 @@
-"""The last day of the pool, for the web page: who led, why that changed, what else happened.
+"""This file makes /timeline.json for the web page: who led in the last 24 hours, why that changed,
+and what else happened.
 
-1. It is read from the histories of all members that answer, and only while somebody asks. A
-   member that died can still be judged by what the others wrote.
-2. The reply is small, however much happened: the newest MOST lines of each kind.
+1. The timeline is made from the histories of all members that answer, and only while somebody asks
+   for it. What the other members wrote also shows when a dead member led.
+2. The reply stays small, however much has happened. It has only the newest MOST leaders and the
+   newest MOST changes.
 """
 
 import asyncio
@@ -32,11 +34,12 @@ from hadelect.runtime.telemetry.leaders import Answers, Span, in_order, leadersh
 from hadelect.runtime.telemetry.milestones import Source, event_of, milestone_of
 
 DAY = 86_400.0
-MOST = 100  # Leaders, and other changes, in one reply.
-MOST_LINES = 1000  # Of one member.
+MOST = 100  # One reply has at most this many leaders, and this many other changes.
+MOST_LINES = 1000  # Only this many of the newest lines of each member's history are cached.
 LONGEST_TEXT = 300
 
-# What a leader writes at every move. The list of leaders shows the move.
+# These events are no changes of their own. The list of leaders already shows each move, and a
+# reload that changes nothing is no news.
 ROUTINE = {
     *(Kind.RESIGNS, Kind.RESIGNS_TO, Kind.STATE_HANDED_OVER),
     *(Kind.START_WAITS, Kind.STATE_READY, Kind.RUNS, Kind.RUNS_EXTERNALLY, Kind.SERVES),
@@ -48,12 +51,12 @@ Entry = Mapping[str, Any]
 
 @frozen_struct
 class ReadHistory:
-    """What was read of one member's history."""
+    """A ReadHistory holds the lines that were read so far from one member's history."""
 
     lines: tuple[str, ...] = ()
     cursor: str = ""
-    ahead: float = 0.0  # Seconds by which its clock is ahead of ours.
-    trouble: str = ""  # Why it cannot be read now.
+    ahead: float = 0.0  # The member's clock is this many seconds ahead of ours.
+    trouble: str = ""  # `trouble` says why the last read has failed, or is empty.
 
 
 @frozen_struct
@@ -68,7 +71,10 @@ class SilentPeer:
 
 
 def silent_peers(rules: Rules, state: State, now: Millis, wall_clock: float) -> list[SilentPeer]:
-    """Return the peers that this member does not reach. `wall_clock` is `now` since 1970."""
+    """Return the peers that this member does not reach.
+
+    `wall_clock` is the time `now` in seconds since 1970.
+    """
     found = []
     for peer in state.peers:
         if not reaches(rules, peer, now):
@@ -84,7 +90,11 @@ def timeline_dict(
     now: float,
     silent: Sequence[SilentPeer] = (),
 ) -> dict[str, Any]:
-    """For scripts and the page; an unknown value is null. `leader` leads now."""
+    """Return the document /timeline.json for the 24 hours before `now`, from these histories.
+
+    `leader` is the present leader, or None. `silent` has the members that this member does not
+    reach. An unknown value in the document is None.
+    """
     entries = sorted(_of_the_day(known, now), key=lambda one: one[0])
     found = (milestone_of(entry, source) for _, entry, source in entries)
     answered = frozenset(name for name, one in known.items() if not one.trouble)
@@ -121,6 +131,9 @@ def timeline_dict(
 def _of_the_day(
     known: Mapping[Name, ReadHistory], now: float
 ) -> Iterator[tuple[float, Entry, Source]]:
+    """Yield the entries of the last 24 hours from all histories, each with its time by this
+    machine's clock, and its source.
+    """
     for name, one in known.items():
         source = Source(name, now, one.ahead)
         for entry in filter(None, map(entry_of, one.lines)):
@@ -130,7 +143,11 @@ def _of_the_day(
 
 
 def _is_shown(entry: Entry) -> bool:
-    """Operators' orders, and what leaders wrote while they led."""
+    """Return whether this entry of a history belongs in the page's list of changes.
+
+    The list has the commands of operators, and what a leader has written while it led, except the
+    usual steps of a move.
+    """
     is_notable = entry.get("operator") or entry["role"] == Role.LEADER.value
     return entry.get("was") is None and bool(is_notable) and event_of(entry)[0] not in ROUTINE
 
@@ -157,7 +174,7 @@ def _reason_dict(because: str, operator: str) -> dict[str, str | None]:
 
 # --- Reading the histories ---
 #
-# 1. A member is asked only for what is new, at most every FRESH_SECONDS, however many look.
+# 1. A member is asked only for what is new, at most every FRESH_SECONDS, however many clients ask.
 # 2. A member that does not answer in time delays nobody. Its old lines stay.
 
 FRESH_SECONDS = 2.0
@@ -165,7 +182,9 @@ ANSWER_SECONDS = 1.5
 
 
 class PoolHistory:
-    """The histories of all members, kept up to date while somebody looks."""
+    """A PoolHistory caches the histories of all members, and reads their new lines whenever
+    somebody asks for the timeline.
+    """
 
     def __init__(self, deps: CommandDeps, archive: HistoryReader) -> None:
         self._deps = deps
@@ -174,17 +193,21 @@ class PoolHistory:
         self._reading: asyncio.Task[None] | None = None
         self._read_at = float("-inf")
         self._loop = asyncio.get_running_loop()
-        self._turn = threading.Lock()  # Many who look cost as much as one.
+        self._turn = threading.Lock()  # The timeline is made once, however many clients ask.
         self._made: dict[str, Any] = {}
         self._made_of: Mapping[Name, ReadHistory] | None = None
         self._leader: str | None = None
 
     def timeline(self) -> dict[str, Any]:
-        """Any thread but the loop's may call this. It takes ANSWER_SECONDS at most."""
+        """Read what is new in the histories, and return the document /timeline.json.
+
+        Any thread may call this, except that of the event loop. It waits up to ANSWER_SECONDS for
+        the members, and twice as long if the event loop hangs.
+        """
         reading = asyncio.run_coroutine_threadsafe(self._refresh(), self._loop)
         try:
             reading.result(2 * ANSWER_SECONDS)
-        except TimeoutError:  # The loop hangs: what is known is shown.
+        except TimeoutError:  # The event loop hangs, so the cached lines are shown.
             reading.cancel()
         driver, known = self._deps.driver, self._known
         state = driver.state
@@ -228,7 +251,9 @@ class PoolHistory:
         return known
 
     async def _piece(self, name: Name, cursor: str, since: str) -> tuple[Excerpt, float]:
-        """New lines, and by how many seconds the member's clock is ahead."""
+        """Return the next lines of this member's history after `cursor`, and by how many seconds
+        its clock is ahead of ours.
+        """
         deps, rules = self._deps, self._deps.driver.rules
         if name == rules.me:
             return await self._archive.read(cursor, since), 0.0
