@@ -372,10 +372,11 @@ class Members:
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         ending = _common_ending([row.member for row in self.view.members])
-        for hidden, without in (("", ()), (ending, ()), (ending, _DISPENSABLE)):
-            table = _members(self.view, self.me, hidden, without)
-            if table.fits(options.max_width):
-                break
+        whole = _members(self.view, self.me, "", ())
+        hidden = "" if whole.fits(options.max_width) else ending
+        table = _members(self.view, self.me, hidden, ())
+        if not table.fits(options.max_width):
+            table = _members(self.view, self.me, hidden, _DISPENSABLE)
         yield table
         if release := _common_release(self.view):
             yield Text(release)
