@@ -1,7 +1,8 @@
-"""Commands that change the pool: `hadelect handover`, `drain`, `undrain`, `retry`, `restart`,
-`reload`; and what all such commands share.
+"""These are the commands `handover`, `drain`, `undrain`, `retry`, `restart` and `reload`, and what
+all commands that change the pool share.
 
-Each is sent to the local member, which passes it on to the leader or to the member that it is for.
+Each command is sent to the member on this machine. That member passes the command on to the leader,
+or to the member that the command is for.
 """
 
 import asyncio
@@ -54,23 +55,30 @@ from hadelect.pb.replication_pb2 import OrderReply
 from hadelect.runtime.admin.health import RUNNING, leaders
 
 RETRY_SECONDS = 0.1
-STAYS_SECONDS = 2.0  # So long a scheduler must run before its start counts: a mistake ends it soon.
-GRACE_SECONDS = 2.0  # The member answers at the end of --wait; let its answer arrive.
+# A start has succeeded when the scheduler has run for this long. After a mistake, it exits sooner.
+STAYS_SECONDS = 2.0
+GRACE_SECONDS = 2.0  # The member answers at the end of --wait. Its answer needs time to arrive.
 ORDER_SECONDS = 60.0  # A leader hands over first, and its scheduler may take its time to stop.
 RELOAD_SECONDS = 20.0  # The member waits 10 s at most for its files, then 8 s for a new lease.
 
-dry_run_option = click.option("--dry-run", is_flag=True, help="Only say whether it would be done.")
+dry_run_option = click.option(
+    "--dry-run", is_flag=True, help="Only check whether this is possible. Change nothing."
+)
 
 
-# --- What all of them share, and `hadelect member` and `state` ---
+# --- What these commands share with `hadelect member` and `hadelect state` ---
 
 
-def goes_on() -> str:
+def may_still_be_done() -> str:
+    """Return the message for a command that was interrupted after it had been sent to the pool."""
     return f"the pool may still carry it out; see `{HADELECT} status`"
 
 
 def order(command: Callable[..., Coroutine[Any, Any, CommandReply | OrderReply]]) -> Command:
-    """Adds --format, --config and --set. Prints the reply of `command`, and exits by it."""
+    """Turn a coroutine that returns a reply into a command with --format, --config and --set.
+
+    The command prints the reply, and exits with 0 if the reply is ok, and otherwise with 1.
+    """
 
     @format_option
     @config_options
@@ -82,25 +90,32 @@ def order(command: Callable[..., Coroutine[Any, Any, CommandReply | OrderReply]]
 
 
 def with_exit_codes(command: Command) -> Command:
-    """For --help."""
-    codes = "0 done, 1 refused or not over in time, with the reason, 3 nobody here to ask"
-    command.__doc__ = f"{inspect.getdoc(command)}\n\nExit code: {codes}."
+    """Append the usual exit codes to this command's help text."""
+    command.__doc__ = (
+        f"{inspect.getdoc(command)}\n\nThe exit code is 0 if the command is done, 1 if it was"
+        " refused or has not finished in time, and 3 if no daemon answers on this machine."
+    )
     return command
 
 
 async def send(pool: PoolView, request: Any, seconds: float = ORDER_SECONDS) -> CommandReply:
-    """Give the local member an order: a DrainRequest, say. Raises Failure."""
+    """Send a request, such as a DrainRequest, to the member on this machine, and return the reply.
+
+    The request gets the name of the operator. Raises Failure if the call fails or is interrupted.
+    """
     request.operator = operator()
     is_dry = getattr(request, "dry_run", False)
-    with if_interrupted("nothing was done" if is_dry else goes_on()):
+    with if_interrupted("nothing was done" if is_dry else may_still_be_done()):
         reply: CommandReply = await send_here(pool, request, seconds + GRACE_SECONDS)
     return reply
 
 
 @contextlib.contextmanager
 def if_interrupted(text: str) -> Iterator[None]:
-    """Ctrl-C within this block ends the command with a line that says what goes on. Of two such
-    blocks the outer one speaks: it knows more.
+    """Turn Ctrl-C within this block into a Failure (130) whose message contains `text`.
+
+    `text` says what the pool may still do. If such blocks are nested, the text of the outer block
+    is shown.
     """
     try:
         yield
@@ -111,7 +126,7 @@ def if_interrupted(text: str) -> Iterator[None]:
 
 
 def operator() -> str:
-    """Who gives the command, for the history: the person behind sudo, else the login."""
+    """Return the name of the user who gives the command: $SUDO_USER, or else the login name."""
     if name := os.environ.get("SUDO_USER"):
         return name
     try:
@@ -121,9 +136,10 @@ def operator() -> str:
 
 
 def print_reply(reply: CommandReply | OrderReply, form: str, **more: object) -> Exit:
-    """Print what was done, or the reason of a refusal on stderr; there, also that it is paused.
+    """Print a member's reply to a command, and return the exit code.
 
-    `more`: further keys of the JSON.
+    A refusal, and the note that the pool is paused, go to stderr. `more` gives further keys for the
+    JSON output.
     """
     late = False
     if isinstance(reply, CommandReply):
@@ -142,8 +158,8 @@ def print_reply(reply: CommandReply | OrderReply, form: str, **more: object) -> 
 
 # --- hadelect handover ---
 #
-# "moved" means that the scheduler runs on the new leader and stays up, not that a member
-# agreed to lead.
+# The command succeeds only when the scheduler keeps running on the new leader. It is not enough
+# that a member has agreed to lead.
 
 
 def wait_option(seconds: float) -> Callable[[Command], Command]:
@@ -153,27 +169,33 @@ def wait_option(seconds: float) -> Callable[[Command], Command]:
         metavar="SECONDS",
         default=seconds,
         show_default=True,
-        help="How long it may take until the scheduler runs.",
+        help="Wait up to this many seconds until the scheduler runs.",
     )
 
 
 @click.command()
 @click.argument("member", default="")
-@click.option("--to", metavar="MEMBER", default="", help="Whom to.  [default: the next fit one]")
+@click.option(
+    "--to",
+    metavar="MEMBER",
+    default="",
+    help="Move the scheduler to this head node.  [default: the next one that is fit]",
+)
 @dry_run_option
 @wait_option(30.0)
 @reason_option()
 @click.option(
     "--force",
     is_flag=True,
-    help="Although the old scheduler cannot be killed (you vouch for its death), the state is too"
-    " old or deleted, the last changes would be lost, or the primary leads. Needs --reason.",
+    help="Move even if the state is too old or deleted, the last changes would be lost, or the"
+    " primary leads. Also move if the old scheduler cannot be killed: you must then make"
+    " sure that it is dead. This option needs --reason.",
 )
 @click.option(
     "--even-if-not-ready",
     is_flag=True,
-    help="Although the other member cannot take the service address or the state. The scheduler"
-    " may then move back by itself.",
+    help="Move even if the other head node cannot take the service address or the state. The"
+    " scheduler may then move back by itself.",
 )
 @order
 async def handover(  # noqa: PLR0913, PLR0917 - One parameter per option.
@@ -186,7 +208,11 @@ async def handover(  # noqa: PLR0913, PLR0917 - One parameter per option.
     force: bool,
     even_if_not_ready: bool,
 ) -> CommandReply:
-    """Move the leadership and its scheduler to another member, without overlap."""
+    """Move the scheduler to the head node MEMBER, in a planned move.
+
+    The leader stops the scheduler, copies the last changes of the state, and hands over. Then the
+    new leader starts the scheduler.
+    """
     if force and not reason.strip():
         raise click.UsageError("--force needs --reason: it is written down who vouched, and why")
     if member and to:
@@ -199,7 +225,10 @@ async def handover(  # noqa: PLR0913, PLR0917 - One parameter per option.
 
 
 async def move(pool: PoolView, request: HandoverRequest) -> CommandReply:
-    """Hand over, and wait until the scheduler runs on the new leader. Raises Failure."""
+    """Order a handover, and wait until the scheduler runs on the new leader.
+
+    Raises Failure if a call fails.
+    """
     until = boottime() + request.wait_seconds
     before = _leader(await ask(pool))
     reply = await send(pool, request, request.wait_seconds)
@@ -217,14 +246,18 @@ async def move_then(
     act: Callable[[], Awaitable[CommandReply]],
     what: str,
 ) -> CommandReply:
-    """Hand over, then `act`, which does `what`: "remove cm1". Raises Failure."""
+    """Order a handover. If it succeeds, call `act` and return its reply.
+
+    `what` names the action of `act` in messages, for example "remove cm1". Raises Failure if a call
+    fails.
+    """
     with if_interrupted(f"the scheduler may move to {request.to}, but this did not {what}"):
         reply = await move(pool, request)
     if not reply.ok:
         reply.text += f"; this did not {what}"
     elif request.dry_run:
         reply.text += f", then {what}"
-    elif not (reply := await act()).ok:  # Half done, not refused.
+    elif not (reply := await act()).ok:  # The handover is done, so this is no refusal.
         reply.text, reply.late = f"the scheduler has moved to {request.to}, but {reply.text}", True
     return reply
 
@@ -232,9 +265,10 @@ async def move_then(
 async def _wait_until_moved(
     pool: PoolView, reply: CommandReply, before: MemberStatus, until: float
 ) -> CommandReply:
-    """Wait until the new leader runs its scheduler.
+    """Wait until the new leader runs its scheduler, and return the reply to show.
 
-    That is another member than the leader `before`, unless the reply names the old one.
+    The new leader must be another member than `before`, unless `reply` names that member. `until`
+    is the deadline on CLOCK_BOOTTIME.
     """
     while True:
         now = _leader(await ask(pool))
@@ -250,9 +284,10 @@ async def _wait_until_moved(
 
 
 async def _stays_up(pool: PoolView, started: MemberStatus, reply: CommandReply) -> CommandReply:
-    """Return `reply` if the scheduler of `started` runs in a moment, else what became of it.
+    """Watch the scheduler that the member `started` runs for STAYS_SECONDS.
 
-    The member that we ask may not have heard of the start yet, so only its last answer counts.
+    Return `reply` if that scheduler still runs then, and otherwise a reply that reports its exit.
+    Only the last status decides, because the member that is asked may learn of the start late.
     """
     until, now = boottime() + STAYS_SECONDS, started
     while _same_run(now, started) and boottime() < until:
@@ -263,7 +298,10 @@ async def _stays_up(pool: PoolView, started: MemberStatus, reply: CommandReply) 
 
 
 def _ended_again(member: str, now: MemberStatus) -> CommandReply:
-    """`now`: the present leader."""
+    """Return the reply for a scheduler that has exited soon after its start on `member`.
+
+    `now` is the present leader.
+    """
     name = now.controllee.name or "its scheduler"
     text = (
         f"{member} has started {name}, but it ended again at once:"
@@ -273,11 +311,18 @@ def _ended_again(member: str, now: MemberStatus) -> CommandReply:
 
 
 def _same_run(now: MemberStatus, started: MemberStatus) -> bool:
-    """The pid does not tell: one that becomes a daemon changes it."""
+    """Return whether two statuses of a leader show the same run of the scheduler.
+
+    The pid cannot decide this, because it changes when a scheduler forks to become a daemon.
+    """
     return now.controllee.restarts == started.controllee.restarts and now.member == started.member
 
 
 def _too_late(now: MemberStatus | None) -> CommandReply:
+    """Return the reply for a handover that has not finished in time.
+
+    `now` is the new leader, if there is one.
+    """
     if now is None:
         text = f"agreed, but nobody has taken over yet; see `{HADELECT} status`"
         return CommandReply(ok=False, text=text, late=True)
@@ -300,11 +345,15 @@ def _leader(answers: Answers) -> MemberStatus | None:
 @click.option(
     "--force",
     is_flag=True,
-    help="Even if nobody else could lead, or the last changes of the state would be lost.",
+    help="Drain even if no other head node could lead, or the last changes of the state would"
+    " be lost.",
 )
 @order
 async def drain(source: ConfigSource, member: str, reason: str, force: bool) -> CommandReply:
-    """Keep MEMBER from leading until it is undrained; a leader hands over first."""
+    """Tell the head node MEMBER not to lead until you run `hadelect undrain`.
+
+    If MEMBER is the leader, it hands over first. A drained head node still votes.
+    """
     pool = pool_to_change(source)
     member = await entry_of(pool, member)
     return await send(pool, DrainRequest(member=member, reason=reason, force=force))
@@ -315,7 +364,7 @@ async def drain(source: ConfigSource, member: str, reason: str, force: bool) -> 
 @reason_option()
 @order
 async def undrain(source: ConfigSource, member: str, reason: str) -> CommandReply:
-    """Let MEMBER lead again."""
+    """Let the drained head node MEMBER lead again."""
     pool = pool_to_change(source)
     member = await entry_of(pool, member)
     reply = await send(pool, DrainRequest(member=member, undrain=True, reason=reason))
@@ -328,10 +377,10 @@ async def undrain(source: ConfigSource, member: str, reason: str) -> CommandRepl
 @reason_option()
 @order
 async def retry(source: ConfigSource, member: str, reason: str) -> CommandReply:
-    """Make MEMBER (default: the one on this machine) fit again, once you have repaired why its
-    scheduler failed: its failures and its cooldown are forgotten.
+    """Make the head node MEMBER fit again, after you have repaired the cause of its failures.
 
-    It reads its configuration again first.
+    MEMBER reads its configuration again, forgets the failures of its scheduler, and ends its
+    cooldown. The default is the member on this machine.
     """
     pool = pool_to_change(source)
     return await send(pool, RetryRequest(member=await entry_of(pool, member), reason=reason))
@@ -343,8 +392,11 @@ async def retry(source: ConfigSource, member: str, reason: str) -> CommandReply:
 @reason_option()
 @order
 async def restart(source: ConfigSource, member: str, wait: float, reason: str) -> CommandReply:
-    """Stop the scheduler and start it again on MEMBER, which must be the leader (the default). The
-    leader stays, and this counts as no failure. It starts with what `hadelect reload` has read.
+    """Stop the scheduler, and start it again on the leader.
+
+    The leader stays the same, and the restart is not counted as a failure. If you name MEMBER, the
+    command is refused unless MEMBER is the leader. If you have changed hadelect.conf, run `hadelect
+    reload` first.
     """
     pool = pool_to_change(source)
     member = await entry_of(pool, member)
@@ -362,12 +414,14 @@ async def restart(source: ConfigSource, member: str, wait: float, reason: str) -
 @format_option
 @config_options
 def reload(source: ConfigSource, form: str) -> None:
-    """Make the member on this machine read its configuration again; nothing moves.
+    """Make the member on this machine read its configuration again.
 
-    A file with a mistake is refused as a whole: the old configuration holds.
+    The scheduler does not move. If the file has a mistake, the member refuses the whole file, and
+    goes on with its old configuration. The command says of each change whether it is applied or
+    needs a restart.
 
-    Exit code: 0 all of it holds or waits for a restart, 1 refused (with the reason), 3 no member
-    here to ask.
+    The exit code is 0 if the file was accepted, 1 if it was refused, and 3 if no member answers on
+    this machine.
     """
     pool = loaded(load_for_reload, source.path, source.settings)
     reply = asyncio.run(_reload(pool))

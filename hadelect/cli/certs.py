@@ -1,4 +1,4 @@
-"""`hadelect certs`: the certificates of a pool whose authority is on this machine."""
+"""`hadelect certs` lists, issues, renews and installs the TLS certificates of a pool."""
 
 import asyncio
 import contextlib
@@ -23,7 +23,8 @@ from hadelect.cli.options import ConfigSource, ListByDefault, config_options, fo
 from hadelect.cli.output import Exit, Failure, print_line
 from hadelect.cli.pool_option import follow_file
 from hadelect.cli.replication import SOCKET
-from hadelect.cli.status import console, table_of
+from hadelect.cli.status import console
+from hadelect.cli.tables import Table
 from hadelect.cli.targets import check_socket, own_entry_of, pool_of
 from hadelect.config.errors import printable
 from hadelect.config.model import Address, PoolView, TlsSpec
@@ -57,36 +58,48 @@ from hadelect.setup.pool import entry_of
 from hadelect.setup.steps import carry
 
 days_option = click.option(
-    "--days", type=click.IntRange(1, 36_500), default=DAYS, show_default=True, help="How long."
+    "--days",
+    type=click.IntRange(1, 36_500),
+    default=DAYS,
+    show_default=True,
+    help="Make the certificate valid for this many days.",
 )
 key_option = click.option(
-    "--ca-key", metavar="FILE", help="The authority's key.  [default: where `init` has put it]"
+    "--ca-key",
+    metavar="FILE",
+    help="Read the key of the certificate authority from this file.  [default: where `init`"
+    " has put it]",
 )
 old_format_option = click.option(
     "--old-format",
     is_flag=True,
-    help="Write files that release 0.3.0 reads, but that mail may damage."
-    "  [default: if a member says that it runs such a release]",
+    help="Write files that release 0.3.0 can read. Mail may damage such a file.  [default: if"
+    " a member says that it runs such a release]",
 )
 
 
 @click.group(cls=ListByDefault)
 def certs() -> None:
-    """Show, issue and renew certificates. Alone: `list`.
+    """List, issue or renew certificates. The default command is `list`.
 
-    Exit code: 0 done, 1 refused with the reason.
+    The exit code is 0 if the command is done, and 1 if it was refused.
     """
 
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """The pool of this machine's configuration."""
+    """A Site is the pool as this machine's configuration describes it, with the paths of its TLS
+    files.
+    """
 
     pool: PoolView
     tls: TlsSpec
     layout: Layout
 
     def authority(self, key_file: str | None) -> Authority:
+        """Load the pool's certificate authority, with the key from `key_file` or from the usual
+        place. Raises SetupError.
+        """
         path = Path(key_file) if key_file else self.layout.authority_key
         key = content_of(path)
         if key is None:
@@ -94,14 +107,16 @@ class Site:
                 f"the authority's key is not here ({path}): run this where the first"
                 f" `{HADELECT} init` ran, or name the key with --ca-key"
             )
-        certificates_at(self.tls.ca)  # This error has the name of the file.
+        certificates_at(self.tls.ca)  # This call raises an error that names the file.
         try:
             return Authority.of(content_of(self.tls.ca) or b"", key)
         except SetupError as error:
             raise SetupError(f"{path}: {error}") from error
 
     def require_key_of_its_own(self, key_file: str | None) -> None:
-        """Refuse to replace a file that holds the authority's key. Raises SetupError."""
+        """Raise SetupError if the authority's key is in a file that a renewal of this machine's
+        certificate would replace.
+        """
         path = Path(key_file) if key_file else self.layout.authority_key
         if path.resolve() in {self.tls.cert.resolve(), self.tls.key.resolve()}:
             raise SetupError(
@@ -118,19 +133,26 @@ class Site:
 
     @property
     def home(self) -> Path:
-        """Return the directory for the switch of `write_all`."""
+        """Return the directory for the temporary links with which `write_all` replaces several
+        files at once.
+        """
         usual = self.layout.conf.parent
         return usual if os.access(usual, os.W_OK) else self.tls.key.parent
 
     def hosts_of(self, entry: Address) -> list[str]:
-        """Its replication daemon may have another name."""
+        """Return the host names of this member: that of its HAD, and that of its replication daemon
+        if it has one.
+        """
         pairs = zip(self.pool.members, self.pool.replication, strict=False)
         return [entry.host, *(daemon.host for member, daemon in pairs if member == entry)]
 
 
 @contextlib.contextmanager
 def site_of(source: ConfigSource) -> Iterator[Site]:
-    """A SetupError in the block becomes a Failure."""
+    """Read the configuration, and yield its Site. A SetupError in the block becomes a Failure (1).
+
+    Raises Failure if the configuration has errors, or has no TLS.
+    """
     pool = pool_of(source)
     if pool.tls is None:
         text = "this configuration has no TLS: set HAD_TLS_CERT, HAD_TLS_KEY and HAD_TLS_CA"
@@ -147,15 +169,18 @@ def site_of(source: ConfigSource) -> Iterator[Site]:
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """The fields are keys of the JSON. Only a row of the kind IN_USE can have null in it."""
+    """A Row describes one certificate in `certs list`. Its fields are the keys of the JSON output.
+
+    `ends` and `days_left` are None only for a daemon that has not answered.
+    """
 
     kind: str
     names: list[str]
     ends: str | None
     days_left: int | None
     file: str
-    daemon: str = ""  # HOST:PORT, where the certificate was asked for.
-    state: str = ""  # One of the keys of ADVICE, or CURRENT.
+    daemon: str = ""  # For a certificate in use, this is the HOST:PORT of the daemon.
+    state: str = ""  # For a certificate in use, this is CURRENT or a key of ADVICE.
 
 
 IN_USE, CURRENT = "in use", "current"
@@ -173,12 +198,14 @@ ADVICE = {
 @format_option
 @config_options
 def list_(source: ConfigSource, form: str) -> None:
-    """Show when they end: this machine's, the authority's, those issued here, and those in use.
+    """Show when the certificates expire.
 
-    It asks each daemon of the pool which certificate it uses. That of a daemon which does not
-    answer is "unknown".
+    The command lists this machine's certificate, the authority's certificate, and all certificates
+    that were issued here. It also asks each daemon of the pool which certificate it uses. If a
+    daemon does not answer, its certificate is shown as "unknown".
 
-    Exit code: 0, or 1 if this machine's own, the authority's or one in use ends within two weeks.
+    The exit code is 1 if this machine's certificate, the authority's, or one in use expires within
+    two weeks. Otherwise it is 0.
     """
     with site_of(source) as site:
         own = [*_rows("this machine", site.tls.cert), *_rows("authority", site.tls.ca)]
@@ -188,7 +215,7 @@ def list_(source: ConfigSource, form: str) -> None:
     if form == "json":
         click.echo(json.dumps([asdict(row) for row in rows], indent=2))
     else:
-        console().print(table_of([_cells(row) for row in rows]))
+        console().print(Table([_cells(row) for row in rows]))
         for row in in_use:
             if advice := ADVICE.get(row.state):
                 print_line(f"{row.daemon} {advice.format(hadelect=HADELECT)}")
@@ -218,6 +245,9 @@ def _rows_in_use(site: Site) -> Iterator[Row]:
 
 
 def _state_of(cert: Certificate, machine: Machine, site: Site) -> str:
+    """Return whether the certificate that a daemon uses is CURRENT, or else the key in ADVICE that
+    says why not.
+    """
     own = certificates_at(site.tls.cert)
     if not is_signed_by(cert, [*certificates_at(site.tls.ca), *own[1:]]):
         return FOREIGN
@@ -242,8 +272,16 @@ def _cells(row: Row) -> dict[str, str]:
 
 @certs.command()
 @click.argument("host")
-@click.option("--witness", is_flag=True, help="It votes and never leads.")
-@click.option("--client", is_flag=True, help="It only asks: status, leader, check pool.")
+@click.option(
+    "--witness",
+    is_flag=True,
+    help="HOST will be a witness, which votes but never runs the scheduler.",
+)
+@click.option(
+    "--client",
+    is_flag=True,
+    help="HOST is no member. It only runs commands such as `status`, `leader` and `check pool`.",
+)
 @days_option
 @key_option
 @old_format_option
@@ -258,9 +296,11 @@ def issue(  # noqa: PLR0913 - One parameter per option.
     ca_key: str | None,
     old_format: bool,
 ) -> None:
-    """Write the file for a new or reinstalled member, or a client, to carry to HOST.
+    """Issue a certificate for HOST.
 
-    There, `hadelect init --from FILE` installs its certificate and this machine's hadelect.conf.
+    HOST is a new member, a reinstalled member, or a client. The command writes a file with the
+    certificate and this machine's hadelect.conf. Copy that file to HOST, and run `hadelect init
+    --from FILE` there.
     """
     if witness and client:
         raise click.UsageError("say --witness or --client, not both")
@@ -283,6 +323,9 @@ def issue(  # noqa: PLR0913 - One parameter per option.
 
 
 def _with_newcomer(site: Site, entry: Address, *, is_witness: bool) -> str:
+    """Return the text of this machine's hadelect.conf, with added lines that make `entry` a
+    member.
+    """
     pool = site.pool
     name, listed = (
         ("HAD_WITNESS_LIST", pool.witnesses) if is_witness else ("HAD_LIST", pool.members)
@@ -300,11 +343,14 @@ def _with_newcomer(site: Site, entry: Address, *, is_witness: bool) -> str:
 @old_format_option
 @config_options
 def renew(source: ConfigSource, days: int, ca_key: str | None, old_format: bool) -> None:
-    """Renew all certificates: this machine's at once, the others' as files to carry.
+    """Renew the certificates of all machines.
 
-    It renews those of all machines that hadelect.conf names, that the running members name, or
-    that `hadelect certs issue` has made a file for. On each other machine, `hadelect certs install
-    FILE` takes it. Old and new certificates accept each other, and the scheduler does not move.
+    The command renews the certificate of each machine that is in hadelect.conf, that the running
+    members name, or that `hadelect certs issue` has prepared. This machine uses its new certificate
+    at once. For each other machine, the command writes a file. Copy that file there, and run
+    `hadelect certs install FILE`.
+
+    Machines with old and new certificates accept each other, and the scheduler does not move.
     """
     with site_of(source) as site:
         finish_writing(site.home)
@@ -323,12 +369,16 @@ def renew(source: ConfigSource, days: int, ca_key: str | None, old_format: bool)
         _install(site, files)
         try:
             _reload(site)
-        finally:  # The files of the others are written, whatever the member here says.
+        finally:  # The files for the other machines exist, even if the reload has failed.
             _tell_of_others(site, census, others)
 
 
 def _renewal(site: Site, machine: Machine, identity: Identity) -> CarriedFile:
-    """A file that still waits for a new machine keeps its purpose, so that `init` can take it."""
+    """Return the file that carries a renewed certificate to this machine.
+
+    If the file of a new member has not been carried there yet, only its certificate is replaced, so
+    that `init` still accepts the file.
+    """
     carried = CarriedFile(machine.host, Purpose.MEMBER, site.conf, identity)
     if machine.is_client:
         return replace(carried, purpose=Purpose.CLIENT)
@@ -358,9 +408,10 @@ def _tell_of_others(site: Site, census: Census, others: list[Machine]) -> None:
 @click.argument("file")
 @config_options
 def install(source: ConfigSource, file: str) -> None:
-    """Take the certificate in FILE, from `hadelect certs renew`. The scheduler does not move.
+    """Install a renewed certificate from FILE.
 
-    It tries the certificate first, and keeps the present one if the new one would not work.
+    `hadelect certs renew` writes such a file. The command tries the new certificate first. If it
+    would not work, the present certificate stays. The scheduler does not move.
     """
     try:
         carried = read_carried_file(Path(file))
@@ -380,9 +431,9 @@ def install(source: ConfigSource, file: str) -> None:
 
 
 def _hosts_served(site: Site, carried: CarriedFile, file: str) -> list[str]:
-    """Return the names that others expect of this machine; a client has none.
+    """Return the host names that this machine's new certificate must contain. A client needs none.
 
-    Raises SetupError if the file is for another machine.
+    Raises SetupError if the carried file is for another machine.
     """
     present, new = certificate_if_any(site.tls.cert), certificates_in(carried.identity.cert)[0]
     voters = site.pool.members + site.pool.witnesses
@@ -403,7 +454,9 @@ def _hosts_served(site: Site, carried: CarriedFile, file: str) -> list[str]:
 
 
 def _require_same_trust(site: Site, identity: Identity, file: str) -> None:
-    """Refuse a file whose authorities would cut this machine off. Raises SetupError."""
+    """Raise SetupError if the authorities in a carried file would keep this machine from talking to
+    other members.
+    """
     trusted, new_authorities = set(certificates_at(site.tls.ca)), set(certificates_in(identity.ca))
     if trusted.isdisjoint(new_authorities):
         raise SetupError(f"{file} is of another authority, which the other members would refuse")
@@ -418,21 +471,27 @@ def _require_same_trust(site: Site, identity: Identity, file: str) -> None:
 
 
 def _write(site: Site, files: list[File]) -> None:
-    """Raises SetupError."""
+    """Write all these files or none, and print any warnings. Raises SetupError."""
     for warning in write_all(files, site.home):
         print_line(f"hadelect: {warning}", err=True)
 
 
 def _install(site: Site, files: list[File]) -> None:
-    """Write files among which is this machine's certificate. Raises SetupError, Failure."""
+    """Write these files, which include this machine's new certificate, and print when it expires.
+
+    Raises SetupError if that fails, and Failure if the HAD on this machine belongs to another pool.
+    """
     asyncio.run(require_no_other_pool(site.pool))
     _write(site, files)
     print_line(f"wrote {site.tls.cert}; it ends {_rows('', site.tls.cert)[0].ends}")
 
 
 def _reload(site: Site) -> None:
-    """Let the daemons that run here read the files. Raises Failure."""
-    with contextlib.suppress(OSError):  # None runs.
+    """Make the daemons on this machine load the new certificate.
+
+    Raises Failure if HAD refuses to reload.
+    """
+    with contextlib.suppress(OSError):  # No replication daemon runs here.
         os.kill(_listener(site.pool.state_dir / SOCKET), signal.SIGHUP)
     if check_socket(site.pool.control_socket) is not None:
         print_line("no member runs here; one that starts will use it")
@@ -448,7 +507,7 @@ def _reload(site: Site) -> None:
 
 
 def _listener(path: Path) -> int:
-    """The pid of the process behind this socket. Raises OSError."""
+    """Return the pid of the process that listens on this Unix socket. Raises OSError."""
     with socket.socket(socket.AF_UNIX) as link:
         link.settimeout(1)
         link.connect(str(path))

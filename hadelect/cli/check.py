@@ -1,7 +1,8 @@
-"""`hadelect check`, and `check config`: judge a configuration before anything is started.
+"""`hadelect check config` checks a configuration before any daemon is started. The group `check` is
+here, too.
 
-The first line and the exit code follow the convention of monitoring plug-ins:
-0 ok, 1 warning, 2 critical, 3 unknown (a file cannot be read).
+The first line and the exit code are those of a monitoring plug-in: 0 is ok, 1 is a warning, 2 is
+critical, and 3 is unknown, which means that a file cannot be read.
 """
 
 from collections.abc import Iterator, Sequence
@@ -29,20 +30,23 @@ from hadelect.supervisor.linux import lacks
 
 @dataclass(frozen=True, slots=True)
 class Effect:
-    """What the daemons do about one error."""
+    """An Effect says what the daemons refuse to do because of one error in the configuration."""
 
-    refuses: str  # A Refusal in lower case, such as "had_start".
+    refuses: str  # This is the name of a Refusal in lower case, such as "had_start".
     text: str
 
 
 @dataclass(frozen=True, slots=True)
 class ConfigReport:
-    """What `--format json` shows; numbers are null where nothing could be loaded."""
+    """A ConfigReport is the result of `check config`. Its fields are the keys of the JSON output.
+
+    The fields from `member` on are None if an error keeps HAD from starting.
+    """
 
     status: str
     summary: str
     errors: tuple[str, ...] = ()
-    effects: tuple[Effect, ...] = ()  # One for each error, in the same order.
+    effects: tuple[Effect, ...] = ()  # `effects[n]` belongs to `errors[n]`.
     warnings: tuple[str, ...] = ()
     advice: tuple[str, ...] = ()
     member: str | None = None
@@ -50,10 +54,13 @@ class ConfigReport:
     survives_failures: int | None = None
     failover_bound_seconds: float | None = None
     digest: str | None = None
-    variables: dict[str, str] | None = None  # In force; to compare two members.
+    variables: dict[str, str] | None = None  # With these values, users can compare two members.
 
     def findings(self) -> list[str]:
-        """Return errors and warnings. If all errors have one effect, only the summary names it."""
+        """Return one line for each error and warning.
+
+        If the errors have different effects, a line after each error names its effect.
+        """
         found = []
         for text, effect in zip(self.errors, self.effects, strict=True):
             found.append(f"error: {text}")
@@ -76,26 +83,42 @@ class ConfigReport:
 
 
 COMMANDS = {
-    "config": ("hadelect.cli.check", "config_command", "One configuration, before any start."),
-    "pool": ("hadelect.cli.check_pool", "pool_command", "The running pool, what differs in it."),
+    "config": ("hadelect.cli.check", "config_command", "Check this member's configuration."),
+    "pool": ("hadelect.cli.check_pool", "pool_command", "Check the running pool."),
 }
 
 
 @click.group(cls=LazyGroup, table=COMMANDS)
 def check() -> None:
-    """Judge a configuration or the running pool, with the exit codes of a monitoring plug-in."""
+    """Check the configuration or the running pool.
+
+    The first line and the exit code are those of a monitoring plug-in, as for Nagios or Icinga.
+    """
 
 
 @click.command("config")
-@click.option("-p", "--port", type=click.IntRange(1, 65535), help="Port of this member.")
-@click.option("--member", metavar="ENTRY", help="The entry of HAD_LIST that this member is.")
+@click.option(
+    "-p",
+    "--port",
+    type=click.IntRange(1, 65535),
+    help="Check as the member that has this port on this machine.",
+)
+@click.option(
+    "--member",
+    metavar="ENTRY",
+    help="Check as the member that has this entry in HAD_LIST or HAD_WITNESS_LIST.",
+)
 @format_option
 @partial(config_options, any_setting=True)
 def config_command(source: ConfigSource, port: int | None, member: str | None, form: str) -> None:
-    """Check the configuration of this member: every error, which promise holds, and for how long.
+    """Check the configuration of this member. The daemons need not run.
 
-    It says for each error whether a daemon would not start, or would refuse only the harmful act.
-    Exits with 0 if all is well, 1 after warnings, 2 after errors, 3 if a file cannot be read.
+    The command lists every error, and says whether it keeps a daemon from starting, or only makes
+    the daemon refuse one harmful action. It also says how many failures the pool survives, and how
+    long a failover takes.
+
+    The exit code is 0 if all is well, 1 if there are warnings, 2 if there are errors, and 3 if a
+    file cannot be read.
     """
     report = report_for(replace(source, member=member), port)
     end_as_plugin(asdict(report), report.lines(), form)
@@ -104,21 +127,25 @@ def config_command(source: ConfigSource, port: int | None, member: str | None, f
 def report_for(
     source: ConfigSource, port: int | None = None, checks: Sequence[Check] = CHECKS
 ) -> ConfigReport:
+    """Load the configuration, run these checks, and return the report.
+
+    Errors become part of the report.
+    """
     try:
         if because := lacks():
             raise ConfigError([because])
         return checked(load_for_check(source, port), checks)
     except ConfigError as error:
         return report_of_error(error)
-    except OSError as error:  # Not a file of the configuration, but a place that it names.
+    except OSError as error:  # A path that the configuration names cannot be read.
         return report_of_error(ConfigError([f"{error}; check that disk"], unreadable=True))
 
 
 def load_for_check(source: ConfigSource, port: int | None) -> Subject:
-    """Load the configuration. Raises ConfigError.
+    """Load the configuration that is to be checked. Raises ConfigError.
 
-    A file may be checked on any machine: if the only mistake is that no entry belongs to this
-    machine, it is judged for the first member.
+    A file may be checked on any machine. If the only error is that no entry belongs to this
+    machine, the file is loaded as for the first head node.
     """
     try:
         return Subject(load(source.path, source.settings, port=port, member=source.member))
@@ -132,11 +159,11 @@ def load_for_check(source: ConfigSource, port: int | None) -> Subject:
 
 
 def checked(subject: Subject, checks: Sequence[Check] = CHECKS) -> ConfigReport:
-    """Run these checks. Raises OSError."""
+    """Run these checks on a loaded configuration, and return the report. Raises OSError."""
     found = [(str(one.error), one.refusal) for one in findings(subject, checks)]
     errors = [(printable(text), refusal) for text, refusal in found if refusal is not None]
     warnings = (*subject.config.warnings, *(text for text, refusal in found if refusal is None))
-    if any(refusal is Refusal.HAD_START for _, refusal in errors):  # Then nothing is promised.
+    if any(refusal is Refusal.HAD_START for _, refusal in errors):  # Show no promise then.
         return with_errors(ConfigReport("", "", warnings=tuple(map(in_full, warnings))), errors)
     report = report_of(changed(subject.config, warnings=warnings))
     report = replace(report, advice=(*report.advice, *shared_names(subject)))
@@ -147,7 +174,7 @@ def report_of(config: Config) -> ConfigReport:
     bound = round(failover_bound(config), 2)
     summary = (
         f"{config.me.name}{', a witness' if config.witness else ''} of pool {config.pool}, "
-        f"mode {config.arbitration}, {counted(len(config.members), 'member')}; survives "
+        f"mode {config.arbitration}, {_members(config)}; survives "
         f"{_failures(survives(config))}; a silent leader is replaced within {bound:g} s"
     )
     if config.warnings:
@@ -166,8 +193,18 @@ def report_of(config: Config) -> ConfigReport:
     )
 
 
+def _members(config: Config) -> str:
+    """Return the number of members in words, such as "3 members, including 1 witness"."""
+    witnesses = len(config.voters) - len(config.members)
+    including = f", including {witnesses} {'witness' if witnesses == 1 else 'witnesses'}"
+    return counted(len(config.voters), "member") + (including if witnesses else "")
+
+
 def with_errors(report: ConfigReport, errors: Sequence[tuple[str, Refusal]]) -> ConfigReport:
-    """Add these errors. The summary names the gravest of their effects."""
+    """Return this report with these errors added.
+
+    Its summary then names the gravest effect of the errors.
+    """
     refusals = [refusal for _, refusal in errors]
     gravest = min(refusals, key=list(Refusal).index)
     return replace(
@@ -186,10 +223,11 @@ def report_of_error(error: ConfigError) -> ConfigReport:
 
 
 def shared_names(subject: Subject) -> Iterator[str]:
-    """Yield advice for each voter whose name may belong to several machines.
+    """Yield advice for each member whose host name resolves to several addresses, which may be
+    several machines.
 
-    One machine often has an address of each family. It may also give its own name a loopback
-    address or a link-local one.
+    An IPv4 address beside an IPv6 address gives no advice, and neither does a loopback or
+    link-local address, because one machine often has these.
     """
     for name in dict.fromkeys(entry.host for entry in subject.config.voters):
         found = ips_of(subject.addresses.get(name, ()))
@@ -205,13 +243,16 @@ def shared_names(subject: Subject) -> Iterator[str]:
 
 
 def advice(config: Config) -> tuple[str, ...]:
-    """What is allowed but could be better; it does not change the exit code."""
+    """Return advice on settings that are allowed but could be better.
+
+    Advice does not change the exit code.
+    """
     found = list(place_advice(config))
     voters = len(config.voters)
     if config.arbitration == "none" and voters == 2:
         found.append(
             f"while the network is split, two {config.controllee.name}s may run; a witness, or a"
-            " lock on a file system that both members share, rules that out:"
+            " lock on a file system that both head nodes share, rules that out:"
             " docs/admin/install.md"
         )
     if config.arbitration == "none" and voters >= 3:
@@ -221,10 +262,11 @@ def advice(config: Config) -> tuple[str, ...]:
         )
     if config.arbitration == "majority" and voters % 2 == 0 and voters > 2:
         found.append(
-            f"{voters} voters survive no more failures than {voters - 1}; a witness more would help"
+            f"{voters} members survive no more failures than {voters - 1}; one more witness would"
+            " help"
         )
     if len(config.members) == 1:
-        found.append("a single member survives no failure; add members to HAD_LIST")
+        found.append("a single head node survives no failure; add head nodes to HAD_LIST")
     found += advice_on(config)
     if config.controllee.external is not None:
         found.append(commands.sure_way(config.controllee.name, config.controllee.external))

@@ -1,7 +1,7 @@
-"""`hadelect had` and `hadelect replication`: become the supervisor and the replication daemon.
+"""`hadelect had` and `hadelect replication` start the supervisor and the replication daemon.
 
-This process does not stay. The memory that click and its imports take is gone with the exec:
-the process that keeps "never two" is the standard library and nothing else.
+Each command replaces its own process by exec, which frees the memory of click and its imports. So
+the supervisor, which guarantees that no second scheduler runs, loads only the standard library.
 """
 
 import os
@@ -19,16 +19,24 @@ from hadelect.supervisor.linux import lacks
 
 
 def daemon_options(command: Command) -> Command:
-    """As condor_had and condor_replication have them; these know -f and -t, too."""
+    """Add the options of a daemon to a command.
+
+    As in condor_had, -f and -t are accepted, but they have no effect.
+    """
     for option in (
-        click.option("-t", "_terminal", is_flag=True, hidden=True),  # The log's variable decides.
-        click.option("-f", "_foreground", is_flag=True, hidden=True),  # Always so here.
-        click.option("--member", metavar="ENTRY", help="This member's HAD_LIST entry, outright."),
+        click.option("-t", "_terminal", is_flag=True, hidden=True),  # A variable chooses the log.
+        click.option("-f", "_foreground", is_flag=True, hidden=True),  # Daemons never fork.
+        click.option(
+            "--member",
+            metavar="ENTRY",
+            help="Name this member as HAD_LIST or HAD_WITNESS_LIST does.",
+        ),
         click.option(
             "-p",
             "--port",
             type=click.IntRange(1, 65535),
-            help="This daemon's port in its list; with its own addresses it finds its entry.",
+            help="Name this daemon's port. The daemon then takes the entry that has this port and"
+            " an address of this machine.",
         ),
     ):
         command = option(command)
@@ -39,19 +47,24 @@ def daemon_options(command: Command) -> Command:
 @click.option(
     "--reset-membership",
     is_flag=True,
-    help="Put the voters' list of the file in force on this member, which must not run, and end."
-    " Only while no other member runs, or if all others run with that list. To change the members"
-    " of a pool, use `hadelect member`.",
+    help="Make this member use the list of members in its hadelect.conf, instead of the list"
+    " that the pool has agreed on, and exit. Stop this member first. Use this option only"
+    " while no other member runs, or if all others run with that list. To change the"
+    " members of a pool, use `hadelect member`.",
 )
 @daemon_options
 def had(
     source: ConfigSource, port: int | None, member: str | None, reset_membership: bool, **_: object
 ) -> None:
-    """Run this central manager's HAD in the foreground.
+    """Run this member's HAD in the foreground. HAD elects the leader, and starts the scheduler
+    there.
 
-    SIGTERM stops the scheduler, resigns and ends with 0; SIGHUP reloads the configuration. With
-    --reset-membership it starts nothing, unless systemd runs it.
-    Exit code 78: the configuration, with every error on a line of its own.
+    After SIGTERM, a leader stops the scheduler and hands over, and HAD exits with 0. After SIGHUP,
+    HAD reads its configuration again.
+
+    With --reset-membership, HAD is not started, unless systemd runs the command.
+
+    The exit code is 78 if the configuration has errors. Each error is printed on a line of its own.
     """
     if because := lacks():
         raise Failure(because, Exit.CONFIG)
@@ -62,33 +75,39 @@ def had(
         if not os.environ.get("NOTIFY_SOCKET"):
             print_next_steps(arguments)
             return
-    # As PID 1 of a container, it would lose signals that it does not handle yet: the supervisor
-    # unblocks them.
+    # As PID 1 of a container, this process would lose signals for which it has no handler yet. So
+    # they are blocked until the supervisor unblocks them.
     signal.pthread_sigmask(signal.SIG_BLOCK, (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT))
-    become("hadelect.supervisor", "--", *arguments)
+    exec_module("hadelect.supervisor", "--", *arguments)
 
 
 @click.command()
 @daemon_options
 def replication(source: ConfigSource, port: int | None, member: str | None, **_: object) -> None:
-    """Run this member's replication daemon in the foreground, beside `hadelect had`.
+    """Run this head node's replication daemon in the foreground. It copies the state from the
+    leader to the standbys.
 
-    SIGTERM ends it, SIGHUP reloads the configuration; neither moves the leader. Exit code 78: the
-    configuration, with every error on a line of its own.
+    After SIGTERM, the daemon exits. After SIGHUP, it reads its configuration again. Neither signal
+    moves the scheduler.
+
+    The exit code is 78 if the configuration has errors. Each error is printed on a line of its own.
     """
-    become("hadelect.replication", *_arguments(port, replace(source, member=member)))
+    exec_module("hadelect.replication", *_arguments(port, replace(source, member=member)))
 
 
 def _arguments(port: int | None, source: ConfigSource) -> tuple[str, ...]:
     return (*(("-p", str(port)) if port is not None else ()), *source.arguments)
 
 
-def become(module: str, *arguments: str) -> NoReturn:
-    """Replace this process by another program with the same pid. Raises Failure."""
+def exec_module(module: str, *arguments: str) -> NoReturn:
+    """Replace this process by `python -m MODULE ARGUMENTS`, which keeps the pid.
+
+    Raises Failure if exec fails.
+    """
     # -P: `python -m` would put the working directory first on the path, and any file there that is
     # named like a module of the library would run as root.
     argv = [sys.executable, "-P", "-m", module, *arguments]
-    if sys.stdout:  # It may be closed.
+    if sys.stdout:  # stdout may be closed.
         sys.stdout.flush()
     # A reload must not end a process that is only starting: SIGHUP stays ignored after the exec.
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
@@ -102,12 +121,17 @@ def become(module: str, *arguments: str) -> NoReturn:
 
 # --- hadelect had --reset-membership ---
 #
-# This process does it once, while no HAD runs on the state directory. The daemon does not know
-# the option: when it is started again after a crash, it keeps the list that it had.
+# This process resets the list once, while no HAD uses HAD_STATE_DIR. The option is not passed on to
+# the daemon, so a restart of the daemon after a crash does not reset the list again.
 
 
 def reset(source: ConfigSource, port: int | None) -> None:
-    """Raises Failure: 78 if somebody must correct something first, 75 if it may succeed later."""
+    """Make this member use the list of members in its file instead of the agreed list, and print
+    both lists.
+
+    Raises Failure with 78 if somebody must correct an error first, or with 75 if a later attempt
+    may succeed.
+    """
     from hadelect.config.errors import ConfigError  # noqa: PLC0415 - no start needs it
     from hadelect.config.load import load  # noqa: PLC0415 - no start needs it
     from hadelect.runtime import membership  # noqa: PLC0415 - no start needs it
@@ -120,7 +144,7 @@ def reset(source: ConfigSource, port: int | None) -> None:
         code = Exit.TEMPORARY if error.passing else Exit.CONFIG
         raise Failure("\n".join(error.lines), code) from error
     except StoreError as error:
-        from hadelect.runtime.startup_checks import is_passing  # noqa: PLC0415 - with gRPC
+        from hadelect.runtime.startup_checks import is_passing  # noqa: PLC0415 - It loads gRPC.
 
         raise Failure(str(error), Exit.TEMPORARY if is_passing(error) else Exit.CONFIG) from error
     for warning in warnings:
@@ -134,7 +158,10 @@ def reset(source: ConfigSource, port: int | None) -> None:
 
 
 def print_next_steps(arguments: tuple[str, ...]) -> None:
-    """`arguments`: those that this `hadelect had` was given."""
+    """Print what to do after --reset-membership.
+
+    `arguments` are the options with which to start HAD.
+    """
     from hadelect.config.commands import SYSTEMD_RUNS  # noqa: PLC0415 - no start needs it
     from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT  # noqa: PLC0415 - no start needs it
 

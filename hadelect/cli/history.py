@@ -1,7 +1,9 @@
-"""`hadelect history`: the changes that a member, or all members, recorded, with cause and reason.
+"""`hadelect history` shows the changes that one member or all members have recorded, with their
+reasons.
 
-A history is read from its file if possible, because the daemon may be down; else it is asked for.
-Each member stamps its lines with its own wall clock. Only --moves corrects for that.
+The history of this machine is read from its file if possible, because HAD may be down. Other
+histories are requested from their members. Each member stamps its lines with its own wall clock,
+and only --moves corrects the differences between these clocks.
 """
 
 import asyncio
@@ -9,7 +11,7 @@ import json
 import sys
 import time
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Awaitable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from itertools import chain
 from typing import Any
 
@@ -26,9 +28,8 @@ from hadelect.cli.client import (
 )
 from hadelect.cli.moves import Move, move_line, moves_in
 from hadelect.cli.options import TIME_HELP, ConfigSource, Time, config_options, format_option
-from hadelect.cli.output import Exit, Failure, counted, print_line
+from hadelect.cli.output import Exit, Failure, counted, print_line, print_wrapped
 from hadelect.cli.targets import pool_to_ask
-from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
 from hadelect.config.values import address
 from hadelect.core.texts.sentences import position
@@ -38,22 +39,40 @@ from hadelect.runtime.telemetry.history import entry_of as change_of
 from hadelect.runtime.telemetry.leaders import Answers, in_order
 from hadelect.runtime.telemetry.milestones import Milestone, Source, milestone_of
 
-FOLLOW_SECONDS = 0.5  # How often --follow looks for new lines.
-ANSWER_SECONDS = 2.0  # For one piece of a history.
-NOTABLE_SKEW = 0.5  # Seconds between two wall clocks.
-LATEST = 2.0**33  # A time of a working clock, in seconds since 1970.
+FOLLOW_SECONDS = 0.5  # --follow looks for new lines at this interval.
+ANSWER_SECONDS = 2.0  # A member has this long to send one piece of its history.
+NOTABLE_SKEW = 0.5  # Wall clocks that differ by this many seconds cause a warning.
+LATEST = 2.0**33  # No working clock shows more seconds since 1970 than this.
 CLOCKS_NOTE = "note: merged by each member's own wall clock; between members these may differ"
 
 Entry = dict[str, Any]
 
 
 @click.command()
-@click.option("--since", type=Time(), default="", help=f"From then on: {TIME_HELP}.")
-@click.option("--until", type=Time(), default="", help="To then, not included.")
-@click.option("--member", metavar="MEMBER", default="", help="Of that one.  [default: of this]")
-@click.option("--pool", "whole", is_flag=True, help="Of all members, merged by time.")
-@click.option("--moves", is_flag=True, help="Of all members: one line for each new leader.")
-@click.option("--follow", is_flag=True, help="Stay, and show what comes; Ctrl-C ends it.")
+@click.option(
+    "--since",
+    type=Time(),
+    default="",
+    help=f"Show only what happened from this time on. Write {TIME_HELP}.",
+)
+@click.option("--until", type=Time(), default="", help="Show only what happened before this time.")
+@click.option(
+    "--member",
+    metavar="MEMBER",
+    default="",
+    help="Show the history of this member.  [default: the member on this machine]",
+)
+@click.option(
+    "--pool", "whole", is_flag=True, help="Show the histories of all members, merged by time."
+)
+@click.option(
+    "--moves",
+    is_flag=True,
+    help="Read the histories of all members, and show one entry for each new leader.",
+)
+@click.option(
+    "--follow", is_flag=True, help="Keep running, and show new entries until you press Ctrl-C."
+)
 @format_option
 @config_options
 def history(  # noqa: PLR0913, PLR0917 - One parameter per option.
@@ -66,10 +85,12 @@ def history(  # noqa: PLR0913, PLR0917 - One parameter per option.
     follow: bool,
     form: str,
 ) -> None:
-    """Show what changed, when and why: role, term, cause, operator, reason.
+    """Show what has changed, when, and why.
 
-    Without --member or --pool: of this machine's member, also while it is down. Times are UTC, by
-    the wall clock of the member that wrote them. Exit code: 0, or 3 if no history could be read.
+    By default, the command shows the history of the member on this machine, even if HAD does not
+    run. Times are in UTC, by the clock of the member that wrote the entry.
+
+    The exit code is 0, or 3 if no history could be read.
     """
     if whole and member:
         raise click.UsageError("--pool is of all members; leave out --member")
@@ -89,13 +110,13 @@ def history(  # noqa: PLR0913, PLR0917 - One parameter per option.
         if moves:
             for move in await _moves(sources, since):
                 if not until or move["time"] < until:
-                    click.echo(json.dumps(move) if form == "json" else printable(move_line(move)))
+                    _print(move, move_line, form)
             return
         if whole:
             _warn(CLOCKS_NOTE)
         async for entry in merged_entries(sources, since, follow=follow):
             if not until or entry["time"] < until:
-                click.echo(json.dumps(entry) if form == "json" else printable(line_of(entry)))
+                _print(entry, line_of, form)
 
     try:
         asyncio.run(read())
@@ -103,10 +124,21 @@ def history(  # noqa: PLR0913, PLR0917 - One parameter per option.
         sys.exit(Exit.OK)
 
 
+def _print(entry: Entry, in_words: Callable[[Entry], str], form: str) -> None:
+    if form == "json":
+        click.echo(json.dumps(entry))
+    else:
+        print_wrapped(in_words(entry))
+
+
 async def merged_entries(
     sources: "Sequence[HistorySource]", since: str, *, follow: bool
 ) -> AsyncIterator[Entry]:
-    """Of all sources, by time; warnings go to stderr. Raises Failure (3) if nothing can be read."""
+    """Yield the entries of all these histories in the order of time, and print warnings on stderr.
+
+    With `follow`, wait for new entries for ever. Otherwise, raise Failure (3) if no history can be
+    read.
+    """
     while True:
         streams = [source.new_entries(since) for source in sources]
         firsts = await asyncio.gather(*(anext(stream, None) for stream in streams))
@@ -131,7 +163,11 @@ async def merged_entries(
 
 
 async def _moves(sources: "Sequence[HistorySource]", since: str) -> Iterator[Move]:
-    """Only the milestones stay in memory. Raises Failure (3) if nothing can be read."""
+    """Read these histories, and return the changes of the leader that they show.
+
+    Only the lines about leaders and schedulers stay in memory. Raises Failure (3) if no history can
+    be read.
+    """
 
     async def milestones(source: HistorySource) -> list[Milestone]:
         return [
@@ -159,7 +195,10 @@ def _warn(text: str) -> None:
 
 
 def line_of(entry: Entry) -> str:
-    """One change in the words of the log, with cause and operator, which the log does not have."""
+    """Return one entry of a history as a line of text.
+
+    Unlike the log, the line names the cause and the operator.
+    """
     where = position(entry["role"], entry.get("was"), entry["term"])
     cause, operator = entry.get("cause"), entry.get("operator")
     more = [f"cause {cause}"] if cause else []
@@ -170,38 +209,51 @@ def line_of(entry: Entry) -> str:
 
 # --- Where a history is read: the file on this machine, or a member ---
 #
-# A source that fails is tried again the next time and continues where it was. It reports a
-# trouble only when it has changed.
+# After an error, the next call tries again and continues at the same position. An error is
+# reported again only if its text has changed.
 
 
 class HistoryUnreadable(Exception):
-    """Why a history could not be read."""
+    """HistoryUnreadable is raised if a history cannot be read. Its text says why."""
 
 
 class HistorySource(ABC):
-    """One member's history, read piece by piece, from `cursor` on."""
+    """A HistorySource reads one member's history piece by piece, and remembers how far it has
+    read.
+    """
 
     def __init__(self, name: str, cursor: str = "") -> None:
         self.name = name
         self.cursor = cursor
-        self.was_read = False  # At least once.
-        self.trouble = ""  # Why it cannot be read now.
+        self.was_read = False  # `was_read` is true once any piece was read.
+        self.trouble = ""  # `trouble` says why the last read has failed, or is empty.
         self.half_written = False
-        self.ahead: float | None = None  # Seconds that its wall clock is ahead of ours.
+        # The member's wall clock is `ahead` seconds ahead of ours. None means not measured yet.
+        self.ahead: float | None = None
         self._damaged = 0
-        self._reported = ""  # The last trouble that was.
+        self._reported = ""  # This is the value of `trouble` that was reported last.
         self._clock_is_reported = False
 
     @abstractmethod
     async def piece(self, cursor: str, since: str) -> Excerpt | HistoryReply:
-        """Raises HistoryUnreadable."""
+        """Return the next lines after the position `cursor`, without those from before the time
+        `since`.
+
+        Raises HistoryUnreadable.
+        """
 
     async def new_lines(self, since: str) -> list[str]:
-        """All lines written since the last call."""
+        """Return the lines that were not read yet.
+
+        After an error, return what was read, and set `trouble`.
+        """
         return [line async for line in self._lines(since)]
 
     async def new_entries(self, since: str) -> AsyncIterator[Entry]:
-        """The same, parsed. Only one piece is in memory at a time."""
+        """Yield the lines that were not read yet as parsed entries.
+
+        Only one piece is in memory at a time.
+        """
         async for line in self._lines(since):
             if entry := change_of(line):
                 yield entry
@@ -222,7 +274,7 @@ class HistorySource(ABC):
                 yield line
 
     def new_warnings(self) -> Iterator[str]:
-        """What has not been reported yet."""
+        """Yield the warnings about read errors and damaged lines that were not yielded before."""
         if self.trouble != self._reported:
             self._reported = self.trouble
             yield self.trouble or f"{self.name}: its history is read again"
@@ -234,6 +286,9 @@ class HistorySource(ABC):
             self._damaged = 0
 
     def new_clock_warning(self) -> Iterator[str]:
+        """Yield one warning if the member's wall clock differs from ours, and nothing in later
+        calls.
+        """
         ahead, was_reported = self.ahead or 0.0, self._clock_is_reported
         self._clock_is_reported = self.ahead is not None
         if abs(ahead) >= NOTABLE_SKEW and not was_reported:
@@ -243,7 +298,12 @@ class HistorySource(ABC):
     async def ask(
         self, asked: Awaitable[HistoryReply | NoAnswer], trouble: str
     ) -> Excerpt | HistoryReply:
-        """A piece that a member was asked for. Raises HistoryUnreadable."""
+        """Wait for a member's reply with a piece of its history, and note how far its clock is
+        ahead.
+
+        If the member does not answer, raise HistoryUnreadable with a text that begins with
+        `trouble`.
+        """
         sent = time.time()
         reply = await asked
         took = time.time() - sent
@@ -256,7 +316,10 @@ class HistorySource(ABC):
 
 
 class LocalHistory(HistorySource):
-    """The file; if this user may not read it, the local member is asked through its socket."""
+    """A LocalHistory reads the history file on this machine.
+
+    If this user may not read the file, it asks the local member through the control socket.
+    """
 
     def __init__(self, pool: PoolView) -> None:
         self._path = pool.state_dir / FILE
@@ -280,7 +343,7 @@ class LocalHistory(HistorySource):
 
 
 class RemoteHistory(HistorySource):
-    """A member that is asked on its HAD_LIST port."""
+    """A RemoteHistory asks a member for its history, at that member's port in HAD_LIST."""
 
     def __init__(self, pool: PoolView, name: str, cursor: str = "") -> None:
         super().__init__(name, cursor)

@@ -1,7 +1,9 @@
-"""`hadelect pause`, `resume`, `disable`, `enable`: one member keeps the scheduler for a while.
+"""`hadelect pause`, `resume`, `disable` and `enable` stop failovers, and allow them again.
 
-A pause is for work on the scheduler, its configuration or the network: nothing is started, stopped
-or moved. `disable` is HTCondor's DisableHAD: one member runs the scheduler, even after a reboot.
+A pause is for work on the scheduler, its configuration or the network. hadelect then does not
+start, stop or move the scheduler. `disable` is like HTCondor's DisableHAD: one head node runs the
+scheduler, even after a reboot. The code calls both a hold, and the head node with the scheduler the
+holder.
 """
 
 import click
@@ -30,7 +32,7 @@ WITHOUT_DRY_RUN = ("0.1.", "0.2.")  # These releases would take a dry run for th
 
 
 class Length(click.ParamType[int]):
-    """`2h` in seconds."""
+    """A Length is an argument such as `2h` or `1h30m`, which becomes a number of seconds."""
 
     name = "LENGTH"
 
@@ -42,15 +44,26 @@ class Length(click.ParamType[int]):
 
 
 absent_option = click.option(
-    "--lost", multiple=True, metavar="MEMBER", help="Begin without it: it is off. May be repeated."
+    "--lost",
+    multiple=True,
+    metavar="MEMBER",
+    help="Begin without this member, which is switched off. You can repeat this option.",
 )
 lost_option = click.option(
-    "--lost", metavar="MEMBER", default="", help="It has the scheduler, and is dead."
+    "--lost",
+    metavar="MEMBER",
+    default="",
+    help="Go on without this head node, which had the scheduler and is switched off.",
 )
 
 
 @click.command()
-@click.option("--for", "seconds", type=Length(), help="It ends then by itself: 2h, 30m.")
+@click.option(
+    "--for",
+    "seconds",
+    type=Length(),
+    help="End the pause automatically after this time, such as 2h or 30m.",
+)
 @absent_option
 @dry_run_option
 @reason_option(required=True)
@@ -58,22 +71,29 @@ lost_option = click.option(
 async def pause(
     source: ConfigSource, seconds: int | None, lost: tuple[str, ...], dry_run: bool, reason: str
 ) -> CommandReply:
-    """Leave the scheduler alone: it is not restarted, probed or moved until `hadelect resume`.
+    """Leave the scheduler alone until you run `hadelect resume`.
 
-    For maintenance of the scheduler or the network. The leader keeps it, even if its own HAD
-    restarts. The pause begins only when all members and witnesses have it, but for those of --lost.
+    Use a pause for maintenance of the scheduler or the network. hadelect then does not restart,
+    probe or move the scheduler. The leader stays the same, even if its HAD restarts. The pause
+    begins only when all members have stored it, except those that you name with --lost.
 
-    If the leader's machine dies, nobody takes over until `hadelect resume --lost MEMBER`; with
-    --for, the others also end the pause by themselves after 1.2 times its length.
+    If the leader's machine fails, no other head node takes over until you run `hadelect resume
+    --lost MEMBER`. With --for, the other members also end the pause by themselves, after 1.2 times
+    its length.
     """
     pool = pool_to_change(source)
-    request = await _beginning(pool, lost, reason, dry_run=dry_run)
+    request = await _begin_request(pool, lost, reason, dry_run=dry_run)
     request.untouched, request.seconds = True, seconds or 0
     return await _hold(pool, request)
 
 
 @click.command()
-@click.option("--on", metavar="MEMBER", default="", help="Which one.  [default: the leader]")
+@click.option(
+    "--on",
+    metavar="MEMBER",
+    default="",
+    help="Run the scheduler on this head node.  [default: the leader]",
+)
 @absent_option
 @dry_run_option
 @reason_option(required=True)
@@ -81,15 +101,18 @@ async def pause(
 async def disable(
     source: ConfigSource, on: str, lost: tuple[str, ...], dry_run: bool, reason: str
 ) -> CommandReply:
-    """Run the scheduler on one member, without high availability, until `hadelect enable`.
+    """Run the scheduler on one head node, without failovers, until you run `hadelect enable`.
 
-    That member restarts it whatever happens, after a reboot, too. Nobody else ever starts it.
-    This begins only when all members and witnesses have it, but for those of --lost. With --on it
-    needs no leader: while the file server of the lock is gone, or half of the voters are. Make
-    sure then that the lost ones are switched off.
+    That head node always restarts the scheduler, even after a reboot. No other head node starts the
+    scheduler. This begins only when all members have stored it, except those that you name with
+    --lost.
+
+    With --on, the command also works without a leader, for example while the file server of the
+    lock is down, or half of the members are down. First make sure that the members which you name
+    with --lost are switched off.
     """
     pool = pool_to_change(source)
-    request = await _beginning(pool, lost, reason, dry_run=dry_run)
+    request = await _begin_request(pool, lost, reason, dry_run=dry_run)
     request.holder = await entry_of(pool, on)
     status = await _status(pool)
     if request.holder and status.leader not in ("", request.holder):
@@ -100,11 +123,15 @@ async def disable(
 async def _disable_elsewhere(
     pool: PoolView, status: StatusReply, request: HoldRequest
 ) -> CommandReply:
-    """Ask whether the hold could begin, hand over, then begin it."""
+    """Disable failovers with the scheduler on another head node than the leader.
+
+    First check in a dry run that this is possible. Then hand over to that head node, and send the
+    request.
+    """
     to, trial = request.holder, HoldRequest()
     trial.CopyFrom(request)
     trial.dry_run = True
-    if request.dry_run or not _too_old(status):
+    if request.dry_run or not _old_releases(status):
         possible = await _hold(pool, trial)
         if not possible.ok:
             return possible
@@ -122,11 +149,11 @@ async def _disable_elsewhere(
 @reason_option()
 @order
 async def resume(source: ConfigSource, lost: str, dry_run: bool, reason: str) -> CommandReply:
-    """End a pause: a scheduler that was stopped starts again, and others may take over.
+    """End a pause. A stopped scheduler starts again, and failovers are possible again.
 
-    If the machine that keeps it is dead, type on another one: hadelect resume --lost MEMBER. Make
-    sure that it is switched off: if it runs, two schedulers run. A pause with --for also ends
-    without that, after 1.2 times its length.
+    If the leader has failed during the pause, first make sure that its machine is switched off.
+    Otherwise two schedulers will run. Then run `hadelect resume --lost MEMBER` on another member. A
+    pause with --for also ends by itself, after 1.2 times its length.
     """
     return await _end(pool_to_change(source), lost, reason, dry_run=dry_run)
 
@@ -137,11 +164,15 @@ async def resume(source: ConfigSource, lost: str, dry_run: bool, reason: str) ->
 @reason_option()
 @order
 async def enable(source: ConfigSource, lost: str, dry_run: bool, reason: str) -> CommandReply:
-    """High availability again: the scheduler goes on where it runs, and others may take over."""
+    """Allow failovers again after `hadelect disable`. The scheduler stays where it runs.
+
+    If the head node with the scheduler has failed, first make sure that it is switched off.
+    Otherwise two schedulers will run. Then run `hadelect enable --lost MEMBER` on another member.
+    """
     return await _end(pool_to_change(source), lost, reason, dry_run=dry_run)
 
 
-async def _beginning(
+async def _begin_request(
     pool: PoolView, lost: tuple[str, ...], reason: str, *, dry_run: bool
 ) -> HoldRequest:
     absent = [await entry_of(pool, name) for name in lost]
@@ -154,20 +185,25 @@ async def _end(pool: PoolView, lost: str, reason: str, *, dry_run: bool) -> Comm
 
 
 async def _hold(pool: PoolView, request: HoldRequest) -> CommandReply:
-    if (request.dry_run or request.absent) and (old := _too_old(await _status(pool))):
+    """Send a request that begins or ends a pause or a `disable`, unless a member is too old for its
+    options.
+    """
+    if (request.dry_run or request.absent) and (old := _old_releases(await _status(pool))):
         return CommandReply(ok=False, text=f"{old}: upgrade it first")
     reply = await send(pool, request)
-    reply.paused = ""  # The answer says it.
+    reply.paused = ""  # The text of the reply already says that the pool is paused.
     return reply
 
 
 async def _status(pool: PoolView) -> StatusReply:
-    """By the member on this machine. Raises Failure."""
+    """Return the status from the member on this machine. Raises Failure if it does not answer."""
     status: StatusReply = await send_here(pool, StatusRequest(), STATUS_SECONDS)
     return status
 
 
-def _too_old(status: StatusReply) -> str:
-    """The members that know neither --dry-run nor --lost here, in words."""
+def _old_releases(status: StatusReply) -> str:
+    """Return a text that names the reachable members whose release is too old for --dry-run and
+    --lost, or "".
+    """
     old = [row for row in status.members if row.version.startswith(WITHOUT_DRY_RUN)]
     return ", ".join(f"{row.member} runs hadelect {row.version}" for row in old if row.reachable)

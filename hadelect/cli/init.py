@@ -1,4 +1,8 @@
-"""`hadelect init`: from the options, or from a file of the first machine, to a checked member."""
+"""`hadelect init` sets up a member, and checks the result.
+
+On the first head node, the settings come from the options. On each other member, they come from a
+file that the first head node has written.
+"""
 
 import json
 import sys
@@ -40,7 +44,7 @@ CORRECT_FIRST = Step(
 
 @dataclass(slots=True)
 class Report:
-    """The fields are keys of the JSON."""
+    """A Report is the result of `init`. Its fields are the keys of the JSON output."""
 
     dry_run: bool
     changed: bool = False
@@ -52,54 +56,83 @@ class Report:
 
 
 @click.command()
-@click.option("--scheduler", metavar="NAME", help=f"{NAMES}, or '/a/program ARGUMENTS'.")
+@click.option(
+    "--scheduler", metavar="NAME", help=f"Name the scheduler: {NAMES}, or '/a/program ARGUMENTS'."
+)
 @click.option(
     "--members",
     metavar="HOSTS",
-    help="The head nodes, highest priority first: cm1,cm2 or cm1:51450,cm2:51450."
-    "  [default: those in the scheduler's configuration]",
+    help="Name the head nodes, highest priority first, such as cm1,cm2 or cm1:51450,cm2:51450."
+    "  [default: the hosts in the scheduler's configuration]",
 )
-@click.option("--witness", metavar="HOSTS", help="Machines that vote and never lead.")
-@click.option("--address", metavar="IP/PREFIX", help="It moves with the scheduler: 10.0.0.100/24.")
+@click.option(
+    "--witness",
+    metavar="HOSTS",
+    help="Name the witnesses. A witness is a member that votes, but never runs the scheduler.",
+)
+@click.option(
+    "--address",
+    metavar="IP/PREFIX",
+    help="Set the service address, which only the leader has, such as 10.0.0.100/24.",
+)
 @click.option(
     "--state",
     metavar="PATHS",
-    help="The scheduler's files.  [default: those that its configuration names]",
+    help="Name the files or directories of the scheduler's state.  [default: the paths in the"
+    " scheduler's configuration]",
 )
 @click.option(
     "--state-is",
     type=click.Choice(["local", "shared"]),
-    help="A local state is replicated.  [default: by its file system]",
+    help="Say whether the state is on a local disk or on a shared one. hadelect replicates"
+    " only a local state.  [default: judged by the file system]",
 )
-@click.option("--lock-file", metavar="FILE", help="Mode lock, by a file that all members share.")
+@click.option(
+    "--lock-file",
+    metavar="FILE",
+    help="Use mode lock, with this file on a disk that all head nodes share.",
+)
 @click.option(
     "--set",
     "settings",
     multiple=True,
     type=Setting(),
-    help="One more line of hadelect.conf; may be repeated.",
+    help="Add this line to hadelect.conf. You can repeat this option.",
 )
 @click.option(
-    "--from", "carried_path", metavar="FILE", help="What the first machine wrote for this one."
+    "--from",
+    "carried_path",
+    metavar="FILE",
+    help="Set up this member from the file that the first head node has written for it.",
 )
-@click.option("--force", is_flag=True, help="Replace files that have another content.")
-@click.option("--dry-run", is_flag=True, help="Only say what it would write.")
-@click.option("--root", metavar="DIRECTORY", default="/", help="Write below it, to try this out.")
+@click.option("--force", is_flag=True, help="Replace existing files that have another content.")
+@click.option("--dry-run", is_flag=True, help="Only say which files would be written.")
+@click.option(
+    "--root",
+    metavar="DIRECTORY",
+    default="/",
+    help="Write all files below this directory, to try the command out.",
+)
 @format_option
 def init(
     carried_path: str | None, force: bool, dry_run: bool, root: str, form: str, **asked: Any
 ) -> NoReturn:
-    """Set up a member: hadelect.conf, TLS and the systemd drop-ins. It starts nothing.
+    """Set up a member: write hadelect.conf, the certificates and the settings for systemd.
 
-    Run it with options on one head node. That writes one file for each other machine; there, run
-    `hadelect init --from FILE`. It reads the scheduler's own configuration and never changes it.
-    It ends with `hadelect check config` and the next steps. On a terminal it asks for what is
-    missing. It refuses to found a pool if a hadelect of another authority answers at a member.
+    First run the command with its options on one head node. It writes one file for each other
+    member. Copy each file to its member, and run `hadelect init --from FILE` there.
 
-    With --pool-name it sets up one more pool on these machines, and chooses free ports for it. It
-    refuses a port, a path or an address that another pool of this machine is configured to use.
+    The command starts nothing. It reads the scheduler's configuration, but never changes it. On a
+    terminal, it asks for missing options. At the end, it checks the new configuration and prints
+    the next steps. It refuses to create a pool if a member already runs hadelect with certificates
+    from another authority.
 
-    Exit code: 0 done, 1 refused and nothing written, 2 written, but the check has found an error.
+    With --pool-name, the command sets up one more pool on the same machines, and chooses free ports
+    for it. It refuses a port, a path or an address that another pool of this machine is configured
+    to use.
+
+    The exit code is 0 if the command is done, 1 if it was refused and has written nothing, and 2 if
+    the files were written but the check has found an error.
     """
     if carried_path and any(asked.values()):
         raise click.UsageError("--from takes all settings from its file; leave the others out")
@@ -130,11 +163,13 @@ def init(
 
 
 def _conf(request: InitRequest, layout: Layout, report: Report) -> str:
-    """Raises SetupError."""
+    """Return the text of hadelect.conf for this request, and add the choices that were made to
+    `report`. Raises SetupError.
+    """
     choice = choose(request)
     report.choices = [
         f"mode {choice.mode}: {choice.mode_because}",
-        f"members: {', '.join(entry.host for entry in request.members)}; they talk by mutual TLS",
+        f"members: {_members_in_words(request)}; they talk by mutual TLS",
         f"state: {choice.state_because}",
     ]
     text = text_of(request, choice)
@@ -142,6 +177,11 @@ def _conf(request: InitRequest, layout: Layout, report: Report) -> str:
     if pool_name.chosen():
         report.choices.append(_ports_in_words(settings_in(text, layout.conf)))
     return text
+
+
+def _members_in_words(request: InitRequest) -> str:
+    hosts = [entry.host for entry in request.members]
+    return ", ".join([*hosts, *(f"{entry.host} (witness)" for entry in request.witnesses)])
 
 
 def _ports_in_words(settings: Settings) -> str:
@@ -158,7 +198,9 @@ def _ports_in_words(settings: Settings) -> str:
 
 
 def _require_below(root: Path, plan: Installation) -> None:
-    """Refuse a trial that would write outside its root through a link. Raises SetupError."""
+    """Raise SetupError if a symbolic link would make `init` write a file outside the directory of
+    --root.
+    """
     for file in plan.files:
         if not file.path.resolve().is_relative_to(root.resolve()):
             raise SetupError(
@@ -168,7 +210,10 @@ def _require_below(root: Path, plan: Installation) -> None:
 
 
 def _as_written(plan: Installation, layout: Layout) -> ConfigSource:
-    """Return the configuration to check. A trial is judged by its own certificate files."""
+    """Return the options with which the configuration that was just written is checked.
+
+    With --root, the check uses the TLS files below that directory.
+    """
     if plan.tls is None or layout.root == Path("/"):
         return ConfigSource(str(layout.conf))
     paths = {"CERT": plan.tls.cert, "KEY": plan.tls.key, "CA": plan.tls.ca}
@@ -177,14 +222,18 @@ def _as_written(plan: Installation, layout: Layout) -> ConfigSource:
 
 
 def _install(plan: Installation, layout: Layout, report: Report, *, force: bool) -> None:
-    """Raises SetupError."""
+    """Write the files of this plan unless this is a dry run, and list them in `report`.
+
+    Raises SetupError if writing fails, or if an existing file would be replaced without `force`.
+    """
     changes = {file: file.change for file in plan.files}
     lost = [one for one in changes if changes[one] is Change.REPLACED and not one.is_disposable]
     if lost and not force:
         names = ", ".join(str(file.path) for file in lost)
         raise SetupError(
-            f"these files have another content: {names}; --force replaces them\n"
-            f"to keep that pool and add another one, put `{OPTION} NAME` before `init`"
+            f"these files have another content: {names}\n"
+            f"to keep that pool and add another one, put `{OPTION} NAME` before `init`\n"
+            "if you do not need the old content, --force replaces these files"
         )
     report.files = {str(file.path): change.value for file, change in changes.items()}
     report.changed = any(change is not Change.UNCHANGED for change in changes.values())
@@ -197,7 +246,11 @@ def _install(plan: Installation, layout: Layout, report: Report, *, force: bool)
 
 
 def _request(asked: dict[str, Any], root: Path) -> InitRequest:
-    """Raises SetupError, click.UsageError."""
+    """Turn the options of `init` into a request.
+
+    On a terminal, ask for the options that are missing. Raises SetupError for an invalid value, and
+    click.UsageError if an option is missing and there is no terminal.
+    """
     for text in (*asked["settings"], *(one for one in asked.values() if isinstance(one, str))):
         if not text.isprintable():
             raise SetupError(f"{text!r} has a character that cannot be printed; type it again")
@@ -239,7 +292,11 @@ def _request(asked: dict[str, Any], root: Path) -> InitRequest:
 
 
 def _ports(members: str, root: Path) -> tuple[int, int | None]:
-    """Return the port of an entry that names none, and a named pool's port for HTTP."""
+    """Return the default port of HAD for this pool, and its port for HTTP.
+
+    Only a pool with a name gets an HTTP port of its own. For the pool without a name, the second
+    value is None.
+    """
     if not pool_name.chosen():
         return HAD_PORT, None
     typed = [entry_of(one).port for one in values.entries(members) if has_port(one)]
@@ -250,7 +307,11 @@ def _ports(members: str, root: Path) -> tuple[int, int | None]:
 def _ask(
     option: str, question: str, check: Callable[[str], object], *, optional: bool = False
 ) -> str:
-    """Again, until `check` raises no SetupError."""
+    """Ask the user for the value of a missing option, until `check` raises no SetupError for the
+    answer.
+
+    With `optional`, the answer may be empty. Raises click.UsageError if there is no terminal.
+    """
     if sys.stdin is None or not sys.stdin.isatty():
         raise click.UsageError(f"{option} is needed")
     while True:

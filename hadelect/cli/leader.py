@@ -1,7 +1,7 @@
-"""`hadelect leader`: the leader's name and nothing else, for scripts.
+"""`hadelect leader` prints only the name of the leader, for scripts.
 
-Scripts call it often. While the member on this machine knows a leader, its HTTP port says so,
-and neither gRPC nor asyncio is loaded.
+Scripts call it often, so it must be quick. It first asks the member on this machine by HTTP. gRPC
+and asyncio are imported only if that gives no leader.
 """
 
 import json
@@ -26,14 +26,15 @@ RETRY_SECONDS = 0.2
     type=click.FloatRange(min=0),
     metavar="SECONDS",
     default=0.0,
-    help="Wait so long for a leader.",
+    help="Wait up to this many seconds for a leader.",
 )
 @format_option
 @config_options
 def leader(source: ConfigSource, wait: float, form: str) -> None:
-    """Print the leader's HAD_LIST entry and nothing else.
+    """Print only the leader's entry of HAD_LIST, for scripts.
 
-    Exit code: 0, 1 if there is none (or more than one), 3 if nobody answered; stderr says why.
+    The exit code is 0 if there is one leader, 1 if there is none or more than one, and 3 if no
+    member has answered. The reason is printed on stderr.
     """
     pool = pool_to_ask(source)
     name, code, why = leader_by_http(pool), Exit.OK, ""
@@ -49,7 +50,10 @@ def leader(source: ConfigSource, wait: float, form: str) -> None:
 
 
 def leader_by_http(pool: PoolView) -> str:
-    """The leader that the member on this machine knows; "" = ask in another way."""
+    """Ask the member on this machine by HTTP who leads.
+
+    Return "" if it does not answer or knows no leader.
+    """
     if pool.http_address is None:
         return ""
     try:
@@ -63,11 +67,15 @@ def leader_by_http(pool: PoolView) -> str:
 
 
 def ask_for_leader(pool: PoolView, wait: float) -> tuple[str, Exit, str]:
-    """The name that the members say; or the exit code, and why there is none to name."""
-    import asyncio  # noqa: PLC0415 - the law
+    """Ask the members by gRPC who leads, and repeat that for up to `wait` seconds.
 
-    from hadelect.cli import client  # noqa: PLC0415 - the law
-    from hadelect.runtime.admin import health  # noqa: PLC0415 - the law
+    Return the leader's name, the exit code, and an error message. The name is "" unless there is
+    exactly one leader.
+    """
+    import asyncio  # noqa: PLC0415 - It is slow to import.
+
+    from hadelect.cli import client  # noqa: PLC0415 - It is slow to import.
+    from hadelect.runtime.admin import health  # noqa: PLC0415 - It is slow to import.
 
     until = client.boottime() + wait
     while True:

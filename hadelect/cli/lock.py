@@ -1,4 +1,6 @@
-"""`hadelect lock create`: make the lock of mode lock, where the members cannot do it themselves."""
+"""`hadelect lock create` creates the lock of mode lock, in cases where the members cannot do that
+themselves.
+"""
 
 import asyncio
 from pathlib import Path
@@ -17,18 +19,23 @@ from hadelect.runtime.lock_file import LockDirectory
 
 @click.group()
 def lock() -> None:
-    """The lock of HAD_ARBITRATION = lock."""
+    """Create the lock of a pool in mode lock (HAD_ARBITRATION = lock)."""
 
 
 @lock.command()
-@click.option("--exported", is_flag=True, help="It is a local disk, which the others mount.")
+@click.option(
+    "--exported",
+    is_flag=True,
+    help="Allow a lock on a local disk, because the other head nodes mount this disk.",
+)
 @reason_option()
 @order
 async def create(source: ConfigSource, exported: bool, reason: str) -> CommandReply:
-    """Make the lock at HAD_LOCK_FILE, or let this member use the one that is there.
+    """Create the lock, or use the one that exists.
 
-    For a first start while another member is off, and for a lock that is gone for good. Make sure
-    that the shared file system is mounted here, and that no other member runs a scheduler.
+    The lock is at HAD_LOCK_FILE. You need this command if the pool starts for the first time while
+    another head node is off, or if the lock is gone for good. First make sure that the shared file
+    system is mounted here, and that no other head node runs a scheduler.
     """
     pool = pool_to_change(source)
     await require_no_other_pool(pool)
@@ -46,6 +53,7 @@ async def create(source: ConfigSource, exported: bool, reason: str) -> CommandRe
 
 
 async def _refusal(pool: PoolView, lock_file: Path, *, exported: bool) -> str:
+    """Return why the lock must not be created from this machine now, or "" if it may."""
     if mount := unmounted(lock_file):
         return f"{mount} is not mounted: mount it"
     if not exported and (kind := is_private(lock_file, pool.members)):
@@ -58,7 +66,7 @@ async def _refusal(pool: PoolView, lock_file: Path, *, exported: bool) -> str:
     holds = answers.local and any(
         reply.answered_by == reply.paused.holder == leader for reply in answers.replies
     )
-    if leader and not holds:  # A holder leads without a lock.
+    if leader and not holds:  # In a pause or after `disable`, this member leads without a lock.
         return (
             f"{leader} leads: mount the file system of its lock; if that is gone, type this there"
         )

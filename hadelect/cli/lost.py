@@ -1,4 +1,9 @@
-"""`hadelect lost`: the job ids that are void after an unplanned end, and the jobs that had them."""
+"""`hadelect lost` shows the job ids that a start of the scheduler has skipped, and the lost jobs
+that had them.
+
+These ids are called void. They are skipped after a failover, a crash or a restore, so that no new
+job gets the id of a lost one.
+"""
 
 import asyncio
 import json
@@ -9,9 +14,8 @@ import click
 
 from hadelect.cli.history import Entry, RemoteHistory, merged_entries
 from hadelect.cli.options import TIME_HELP, ConfigSource, Time, config_options, format_option
-from hadelect.cli.output import counted
+from hadelect.cli.output import counted, print_wrapped
 from hadelect.cli.targets import pool_to_ask
-from hadelect.config.errors import printable
 from hadelect.core.texts.log_events import Kind
 from hadelect.runtime.telemetry.milestones import event_of
 
@@ -20,14 +24,21 @@ KINDS = (Kind.IDS_VOID, Kind.JOB_LOST)
 
 
 @click.command()
-@click.option("--since", type=Time(), default="", help=f"From then on: {TIME_HELP}.")
+@click.option(
+    "--since",
+    type=Time(),
+    default="",
+    help=f"Show only what happened from this time on. Write {TIME_HELP}.",
+)
 @format_option
 @config_options
 def lost(source: ConfigSource, since: str, form: str) -> None:
-    """Show which jobs were lost when the scheduler ended unplanned, or its state was restored.
+    """Show which jobs were lost in a failover, in a crash of the scheduler, or in a restore.
 
-    A job whose id is in a void range was lost, also if it is not named. This needs HAD_SCHEDULER.
-    Exit code: 0, or 3 if no member's history could be read.
+    The command shows ranges of void job ids. A job whose id is in such a range was lost, even if
+    the command does not list that job. hadelect records losses only if HAD_SCHEDULER is set.
+
+    The exit code is 0, or 3 if no history could be read.
     """
     pool = pool_to_ask(source)
 
@@ -41,11 +52,13 @@ def lost(source: ConfigSource, since: str, form: str) -> None:
         click.echo(json.dumps({"losses": losses}))
         return
     for line in [line for loss in losses for line in lines_of(loss)] or ["no loss is recorded"]:
-        click.echo(printable(line))
+        print_wrapped(line)
 
 
 def losses_in(entries: Iterable[Entry]) -> list[Loss]:
-    """Return one loss for each start that skipped ids, in the form of the JSON output."""
+    """Return one loss for each start in these history entries that has skipped job ids, with the
+    keys of the JSON output.
+    """
     losses: list[Loss] = []
     for entry in entries:
         kind, fields = event_of(entry)
@@ -61,7 +74,12 @@ def losses_in(entries: Iterable[Entry]) -> list[Loss]:
 
 
 def _add_job(losses: list[Loss], member: str, job: dict[str, Any]) -> None:
-    """The old leader may name a job later, and again after each start of its daemon."""
+    """Add a lost job to the last loss whose void ids include it, or else to the last loss of
+    `member`.
+
+    A job that is already listed is not added again. The old leader may report a job late, and again
+    after each start of its daemon.
+    """
     own = [loss for loss in losses if loss["member"] == member]
     void = [loss for loss in losses if _is_void(job["id"], loss)]
     for loss in (void or own)[-1:]:
@@ -80,9 +98,10 @@ def _is_void(job: object, loss: Loss) -> bool:
 
 
 def _bring_back(loss: Loss, first_void: object) -> None:
-    """A later start may have had jobs of this loss again, because a saved copy was restored.
+    """Remove from this loss the jobs that a later restore of a saved copy has brought back.
 
-    Its own void range then begins inside this one, just after the last job that came back.
+    `first_void` is the first void id of a later start. If it lies inside the void ids of this loss,
+    the jobs before it exist again.
     """
     first, last = loss["first_void_id"], loss["last_void_id"]
     is_known = isinstance(first, int) and isinstance(last, int)

@@ -1,8 +1,9 @@
-"""`hadelect replay FILE…`: pass what a flight recorder kept through the real core again.
+"""`hadelect replay` passes the events from a member's flight recorder through the election again.
 
-1. The core of this installation decides. The first decision that differs from the recorded one
-   is shown and ends the replay with 1.
-2. A decision of another release may differ: from there on, the recorded decisions are shown.
+1. The installed core computes each decision. The first decision that differs from the recorded one
+   is shown, and the command exits with 1.
+2. A decision that another release has recorded may differ. From there on, the recorded decisions
+   are shown.
 """
 
 import json
@@ -39,11 +40,19 @@ AMBIGUOUS_VERSION = "0.1.0"
 
 @click.command()
 @click.argument("files", nargs=-1, type=click.Path(path_type=Path), metavar="[FILE…]")
-@click.option("--from", "start", type=Time(), default="", help=f"Show from then on: {TIME_HELP}.")
-@click.option("--until", type=Time(), default="", help="Show to then, not included.")
-@click.option("--verbose", is_flag=True, help="Show every event and everything that was decided.")
 @click.option(
-    "--strict", is_flag=True, help="What another release decided must be decided the same, too."
+    "--from",
+    "start",
+    type=Time(),
+    default="",
+    help=f"Show only what happened from this time on. Write {TIME_HELP}.",
+)
+@click.option("--until", type=Time(), default="", help="Show only what happened before this time.")
+@click.option("--verbose", is_flag=True, help="Show every event and every decision.")
+@click.option(
+    "--strict",
+    is_flag=True,
+    help="Stop at the first different decision, even if another release has written the file.",
 )
 @format_option
 @config_options
@@ -56,13 +65,17 @@ def replay(  # noqa: PLR0913, PLR0917 - One parameter per option.
     strict: bool,
     form: str,
 ) -> None:
-    """Replay flight records (files, or directories of them) through the real core.
+    """Show what a member has received and decided in elections.
 
-    Without FILE: those of the member on this machine, HAD_STATE_DIR/flight.
+    Each member records these events in the directory HAD_STATE_DIR/flight. FILE is such a
+    directory, or a file from it. Without FILE, the command reads the records of the member on this
+    machine.
 
-    Shows the decisions in words; those of another release as they were recorded, where this one
-    would decide otherwise. Exit code: 0 all is shown, 1 this release decides otherwise than it did
-    itself, or with --strict than any did (the first difference is shown), 66 a file cannot be read.
+    The command computes each decision again, and compares it with the recorded one. If another
+    release has written the file and decided differently, the rest is shown as it was recorded.
+
+    The exit code is 0 if everything was shown, 1 if the command has stopped at a different
+    decision, and 66 if a file cannot be read.
     """
     printer = ReplayPrinter(start, until, verbose=verbose, as_json=form == "json")
     own = () if files else (pool_of(source).state_dir / DIRECTORY,)
@@ -72,6 +85,10 @@ def replay(  # noqa: PLR0913, PLR0917 - One parameter per option.
 
 
 def _expanded(given: Path) -> list[Path]:
+    """Return the flight records in this directory, or the path itself if it is no directory.
+
+    Raises Failure (66) if there are none.
+    """
     if not given.is_dir():
         return [given]
     found = files_in(given)
@@ -83,7 +100,7 @@ def _expanded(given: Path) -> list[Path]:
 def _replay(files: list[Path], printer: "ReplayPrinter", new_player: Callable[[], Replay]) -> Exit:
     player, before = new_player(), Path()
     for path in files:
-        if not follows(path, before):
+        if not is_next_file(path, before):
             player = new_player()
         flight, before = Flight(path), path
         try:
@@ -101,7 +118,7 @@ def _replay(files: list[Path], printer: "ReplayPrinter", new_player: Callable[[]
         except Unreadable as error:
             raise Failure(str(error), Exit.NO_INPUT) from error
         except BrokenPipeError:
-            raise  # It is stdout, not the file.
+            raise  # This error comes from stdout, not from the file.
         except OSError as error:
             raise Failure(f"{path}: {error.strerror}", Exit.NO_INPUT) from error
         if flight.torn:
@@ -110,8 +127,10 @@ def _replay(files: list[Path], printer: "ReplayPrinter", new_player: Callable[[]
     return Exit.OK
 
 
-def follows(path: Path, before: Path) -> bool:
-    """Whether it is the next file of the same recorder: then their states must fit together."""
+def is_next_file(path: Path, before: Path) -> bool:
+    """Return whether the same recorder has written `path` directly after `before`, so that `path`
+    continues that file.
+    """
     numbers = [name.partition(".")[0] for name in (path.name, before.name)]
     if path.parent != before.parent or not all(number.isdecimal() for number in numbers):
         return False
@@ -119,15 +138,18 @@ def follows(path: Path, before: Path) -> bool:
 
 
 class ReplayPrinter:
-    """Prints the decisions, or with --verbose everything."""
+    """A ReplayPrinter prints the log lines of a replay.
+
+    With --verbose, it prints every event and every effect.
+    """
 
     def __init__(self, start: str, until: str, *, verbose: bool, as_json: bool) -> None:
         self._start, self._until = start, until
         self._verbose = verbose
         self._json = as_json
-        self._boot: datetime | None = None  # When the recorder's CLOCK_BOOTTIME was 0.
+        self._boot: datetime | None = None  # At this time, the recorder's CLOCK_BOOTTIME was 0.
         self._events = 0
-        self._as_recorded = False  # Some of it, which is noted once.
+        self._as_recorded = False  # Some decisions were shown as recorded, not as computed.
 
     def played(self, played: Played) -> None:
         if isinstance(played.line, Head):
@@ -182,7 +204,10 @@ class ReplayPrinter:
             print_line(f"DIFFERENT: {text}")
 
     def note_other_release(self, path: Path, number: int, played: Played) -> None:
-        """This release would decide otherwise than the one that recorded; noted once."""
+        """Print a note that this release decides differently from the release that wrote the file.
+
+        Print it only once.
+        """
         if not self._as_recorded:
             self._as_recorded = True
             self.note(

@@ -1,14 +1,15 @@
-"""`hadelect state`: the replicated state of this machine's member, and decisions about it.
+"""`hadelect state` shows the versions and saved copies on this head node, and passes on decisions
+about them.
 
-Everything goes through the replication daemon's Unix socket, where owner and group decide who
-may use it. A restore goes to the leader's HAD instead, if there is one.
+The commands talk to the replication daemon through its Unix socket, whose owner and group decide
+who may use them. A restore goes to the leader's HAD instead, if there is a leader.
 """
 
 import asyncio
 import json
 import signal
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from typing import Any
 
@@ -24,7 +25,7 @@ from rich.progress import (
     TransferSpeedColumn,
 )
 
-from hadelect.cli.admin import goes_on, if_interrupted, operator, order, send
+from hadelect.cli.admin import if_interrupted, may_still_be_done, operator, order, send
 from hadelect.cli.client import call, channel_here, entry_of, warn_of_hold
 from hadelect.cli.options import (
     ConfigSource,
@@ -34,7 +35,8 @@ from hadelect.cli.options import (
     reason_option,
 )
 from hadelect.cli.output import Exit, Failure, age, print_line
-from hadelect.cli.status import Text, console, table_of
+from hadelect.cli.status import Text, console
+from hadelect.cli.tables import Row, Table
 from hadelect.cli.targets import check_socket, pool_of, pool_to_change, require_same_pool
 from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
@@ -52,20 +54,29 @@ RESTORE_SECONDS = 3600.0  # The leader limits each of its steps.
 
 @click.group(cls=ListByDefault)
 def state() -> None:
-    """See the replicated state of this member, and decide about it. Alone: `list`.
+    """List or restore the versions and the saved copies of the state. The default command is
+    `list`.
 
-    Exit code: 0 done, 1 refused with the reason, 3 no replication daemon runs here.
+    The exit code is 0 if the command is done, 1 if it was refused, and 3 if no replication daemon
+    runs on this machine.
     """
 
 
 @state.command("list")
-@click.option("--watch", is_flag=True, help="Stay, show what changes and how transfers go on.")
+@click.option(
+    "--watch",
+    is_flag=True,
+    help="Keep running, and show every change and the progress of each transfer.",
+)
 @format_option
 @config_options
 def list_(source: ConfigSource, watch: bool, form: str) -> None:
-    """Show the versions kept here, who has which, and the saved copies.
+    """List the versions and the saved copies on this head node.
 
-    Exit code: 0, or 1 if no scheduler could start on this copy, or 3 if no daemon runs here.
+    The command also shows which version each other head node has.
+
+    The exit code is 0 if this head node's copy has no problem, 1 if no scheduler could start on
+    this copy, and 3 if no replication daemon runs on this machine.
     """
     if watch:
         try:
@@ -82,29 +93,43 @@ def list_(source: ConfigSource, watch: bool, form: str) -> None:
 @format_option
 @config_options
 def show(source: ConfigSource, version: str, form: str) -> None:
-    """Show what is in VERSION (TERM.SEQUENCE): names, kinds, modes, owners, sizes."""
+    """List the files in VERSION.
+
+    Write VERSION as `hadelect state list` shows it, such as 64.42. The command prints the kind,
+    mode, owner, size and name of each file.
+    """
     entries = asyncio.run(_entries(source, version))
     if form == "json":
         click.echo(json.dumps([entry_dict(entry) for entry in entries], indent=2))
     else:
-        console().print(table_of([_entry_row(entry) for entry in entries]))
+        console().print(Table([_entry_row(entry) for entry in entries]))
 
 
 @state.command()
 @click.argument("name", default="")
-@click.option("--from", "member", metavar="MEMBER", default="", help="Take this member's copy.")
+@click.option(
+    "--from",
+    "member",
+    metavar="MEMBER",
+    default="",
+    help="Restore the copy that this head node has.",
+)
 @click.option("--yes", is_flag=True, help="Do not ask before the scheduler is stopped.")
-@click.option("--cancel", is_flag=True, help="Give up a restore that is not finished.")
+@click.option("--cancel", is_flag=True, help="Cancel a restore that is not finished.")
 @reason_option(required=True)
 @order
 async def restore(  # noqa: PLR0913, PLR0917 - One parameter per option.
     source: ConfigSource, name: str, member: str, yes: bool, cancel: bool, reason: str
 ) -> CommandReply | pb.OrderReply:
-    """Make NAME the state again: a saved copy, or a kept version. Type it on any member.
+    """Make a saved copy or an older version the state again.
 
-    The leader fetches and verifies the copy, stops the scheduler, restores, and starts the
-    scheduler again. In a pause, the scheduler stays stopped until `hadelect resume`. What the copy
-    replaces is saved. If the restore fails, no scheduler starts until you repeat or cancel it.
+    NAME is a saved copy or a version from `hadelect state list`. You can run the command on any
+    member.
+
+    The leader fetches and verifies the copy, stops the scheduler, replaces the state, and starts
+    the scheduler again. The files that are replaced become a saved copy. In a pause, the scheduler
+    stays stopped until you run `hadelect resume`. If the restore fails, no scheduler starts until
+    you repeat or cancel the restore.
     """
     if bool(name) == cancel:
         raise click.UsageError("name a saved copy or a version, or say --cancel without a name")
@@ -126,7 +151,11 @@ async def restore(  # noqa: PLR0913, PLR0917 - One parameter per option.
 
 
 async def _ask_leader(pool: PoolView, request: RestoreStateRequest) -> CommandReply:
-    """The reply lacks `needs_consent` if no leader has taken the request. Raises Failure."""
+    """Send a restore to the leader, through the member on this machine, and return the reply.
+
+    The reply lacks the field `needs_consent` if no leader has taken the request. Raises Failure if
+    the call fails.
+    """
     if problem := check_socket(pool.control_socket):
         return CommandReply(text=f"{problem.text}; {problem.remedy}")
     try:
@@ -138,11 +167,14 @@ async def _ask_leader(pool: PoolView, request: RestoreStateRequest) -> CommandRe
 
 
 def _confirm(what: str) -> None:
-    """Raises Failure unless the operator agrees."""
+    """Show `what`, and ask whether to go on.
+
+    Raises Failure if the user says no, or there is no terminal.
+    """
     if sys.stdin is None or not sys.stdin.isatty():
         raise Failure(f"refused: {what}; without a terminal, add --yes", Exit.REFUSED)
     print_line(f"{what}.", err=True)
-    # asyncio's own handler would put Ctrl-C off until the question is answered.
+    # asyncio's own handler would delay Ctrl-C until the question is answered.
     handler = signal.signal(signal.SIGINT, signal.default_int_handler)
     try:
         agrees = click.confirm("Go on?", err=True)
@@ -155,7 +187,11 @@ def _confirm(what: str) -> None:
 
 
 async def _restore_here(source: ConfigSource, request: RestoreStateRequest) -> pb.OrderReply:
-    """Without a leader, this member's replication daemon restores. It refuses under a scheduler."""
+    """Let the replication daemon on this machine restore a copy, because no leader has taken the
+    request.
+
+    The daemon refuses while a scheduler runs.
+    """
     pool, name = pool_of(source), request.name
     if check_socket(pool.state_dir / SOCKET) and not check_socket(pool.control_socket):
         raise Failure(
@@ -184,17 +220,22 @@ async def _restore_here(source: ConfigSource, request: RestoreStateRequest) -> p
 @reason_option(required=True)
 @order
 async def adopt(source: ConfigSource, reason: str) -> pb.OrderReply:
-    """Make the files of this member the newest state.
+    """Make the files on this head node the newest state.
 
-    For a restored backup, a move to another disk, and a pool's first start. What they replace is
-    saved. The scheduler must not run.
+    Use this command for the first start of a pool, after you have put a backup in place, or after
+    you have moved the state to another disk. The scheduler must not run. The state that these files
+    replace becomes a saved copy.
     """
     await _daemon_has_started(source)
     return await _send(source, pb.AdoptRequest(reason=reason))
 
 
 async def adoption_at_start(source: ConfigSource) -> pb.OrderReply:
-    """Return the result of the adoption that `activate` has ordered. Raises Failure."""
+    """Return whether the replication daemon, at its start, has made this machine's files the state.
+
+    `activate` orders this before it starts the daemon. Raises Failure if the daemon does not
+    answer.
+    """
     await _daemon_has_started(source)
     return await _send(source, pb.AdoptRequest(at_start=True))
 
@@ -208,14 +249,30 @@ ACCEPTANCES = {
 
 
 @state.command()
-@click.option("--accept-loss", is_flag=True, help="Give up changes that are out of reach.")
-@click.option("--accept-empty-state", is_flag=True, help="Start on nothing.")
-@click.option("--accept-unsaved", is_flag=True, help="Replace files that there is no room to save.")
-@click.option("--accept-directory", is_flag=True, help="The state has moved to another disk.")
+@click.option(
+    "--accept-loss",
+    is_flag=True,
+    help="Accept the loss of changes that are out of reach.",
+)
+@click.option(
+    "--accept-empty-state", is_flag=True, help="Let the scheduler start with an empty state."
+)
+@click.option(
+    "--accept-unsaved",
+    is_flag=True,
+    help="Replace files although there is no room for a saved copy of them.",
+)
+@click.option(
+    "--accept-directory", is_flag=True, help="Confirm that the state has moved to another disk."
+)
 @reason_option(required=True)
 @order
 async def accept(source: ConfigSource, reason: str, **flags: bool) -> pb.OrderReply:
-    """Consent, once and on this member, to what `hadelect status` asks about."""
+    """Agree to a risk that `hadelect status` asks about.
+
+    Give exactly one of the --accept options. Your consent is valid only once, and only on this head
+    node.
+    """
     given = [ACCEPTANCES[name] for name, is_given in flags.items() if is_given]
     if len(given) != 1:
         names = ", ".join(f"--{name.replace('_', '-')}" for name in ACCEPTANCES)
@@ -228,7 +285,11 @@ async def accept(source: ConfigSource, reason: str, **flags: bool) -> pb.OrderRe
 @reason_option()
 @order
 async def forget(source: ConfigSource, aside: str, reason: str) -> pb.OrderReply:
-    """Delete the saved copy NAME; `hadelect state list` names it. There is no way back."""
+    """Delete the saved copy NAME, and end its alarm.
+
+    `hadelect state list` shows the names. Look at the saved copy first, because you cannot undo
+    this command.
+    """
     return await _send(source, pb.ForgetRequest(aside=aside, reason=reason))
 
 
@@ -240,7 +301,10 @@ START_SECONDS = 10
 
 @asynccontextmanager
 async def daemon_of(source: ConfigSource) -> AsyncIterator[StateStub]:
-    """The replication daemon on this machine. Raises Failure."""
+    """Connect to the replication daemon on this machine.
+
+    Raises Failure if the daemon does not answer, or belongs to another pool.
+    """
     pool = pool_of(source)
     await warn_of_hold(pool)
     socket = pool.state_dir / SOCKET
@@ -260,7 +324,10 @@ async def daemon_of(source: ConfigSource) -> AsyncIterator[StateStub]:
 
 
 async def _daemon_has_started(source: ConfigSource) -> None:
-    """`systemctl start` returns before the daemon listens."""
+    """Wait up to START_SECONDS until the replication daemon listens on its socket.
+
+    `systemctl start` may return before the daemon listens.
+    """
     socket = pool_of(source).state_dir / SOCKET
     for _ in range(START_SECONDS * 10):
         problem = check_socket(socket)
@@ -272,7 +339,7 @@ async def _daemon_has_started(source: ConfigSource) -> None:
 async def _send(source: ConfigSource, request: Any) -> pb.OrderReply:
     request.operator = operator()
     async with daemon_of(source) as daemon:
-        with if_interrupted(goes_on()):
+        with if_interrupted(may_still_be_done()):
             reply: pb.OrderReply = await call(daemon, request, COMMAND_SECONDS)
     return reply
 
@@ -290,7 +357,10 @@ async def _entries(source: ConfigSource, version: str) -> list[pb.ShownEntry]:
 
 
 async def _watch(source: ConfigSource, form: str) -> None:
-    """Until Ctrl-C: print every change, and show a bar while a transfer runs."""
+    """Print the list of versions after each change, and show a bar during a transfer.
+
+    Run until Ctrl-C.
+    """
     printed = pb.StateReply()
     async with daemon_of(source) as daemon:
         with TransferBar(quiet=form == "json") as bar:
@@ -303,7 +373,7 @@ async def _watch(source: ConfigSource, form: str) -> None:
 
 
 def _without_ages(reply: pb.StateReply) -> pb.StateReply:
-    """Without the age of each copy, which changes all the time."""
+    """Return a copy of this reply without the lags, which change all the time."""
     news = pb.StateReply()
     news.CopyFrom(reply)
     for replica in (news.replica, *(peer.replica for peer in news.peers)):
@@ -322,7 +392,10 @@ def _print_state(reply: pb.StateReply, form: str) -> None:
 
 
 def state_dict(reply: pb.StateReply) -> dict[str, Any]:
-    """Every field, also those that are empty; numbers as numbers."""
+    """Return the JSON output of `state list`.
+
+    Empty fields are included, and numbers are not strings.
+    """
     fields: dict[str, Any] = _numbers(
         MessageToDict(
             reply, preserving_proto_field_name=True, always_print_fields_with_no_presence=True
@@ -335,7 +408,10 @@ _NUMBERS = ("term", "sequence", "lag_ms", "entries", "bytes", "of_bytes", "size"
 
 
 def _numbers(value: Any, name: str = "") -> Any:
-    """Protobuf's JSON has 64-bit numbers as text: make them numbers."""
+    """Return this JSON value with its 64-bit numbers as integers.
+
+    Protobuf writes them as strings.
+    """
     if isinstance(value, dict):
         return {key: _numbers(inner, key) for key, inner in value.items()}
     if isinstance(value, list):
@@ -367,29 +443,36 @@ def state_table(reply: pb.StateReply) -> RenderableType:
     parts += [Text(f"warning: {text}", style="yellow") for text in warnings]
     if reply.HasField("progress"):
         parts.append(Text(_progress_text(reply.progress)))
-    tables = (
-        [_peer_row(peer) for peer in reply.peers],
-        [_version_row(kept) for kept in reply.versions],
-        [_aside_row(aside) for aside in reply.asides],
-    )
-    return Group(*parts, *(table_of(rows) for rows in tables if rows))
+    tables: dict[str, Sequence[Row]] = {
+        "other head nodes:": [_peer_row(peer, reply.leader) for peer in reply.peers],
+        "versions that are stored here:": [_version_row(kept) for kept in reply.versions],
+        "saved copies that are stored here:": [_aside_row(aside) for aside in reply.asides],
+    }
+    for title, rows in tables.items():
+        parts += [Text(), Text(title), Table(rows)] if rows else []
+    return Group(*parts)
 
 
 def _headline(reply: pb.StateReply) -> str:
-    version = _version(reply.replica)
-    text = f"{reply.member} holds version {version}"
-    if version == "-":
-        text = f"{reply.member} has none"
-    ready = "ready" if reply.replica.ready else "not ready"
+    """Return the first line of `state list`: this member's version, its lag, and the leader.
+
+    The line leaves out `Replica.ready`, which is false on a healthy standby whenever a newer
+    version is on its way. `status` judges a copy only by its problem and its lag.
+    """
+    has_copy = reply.replica.HasField("version")
+    text = f"{reply.member} has no copy"
+    if has_copy:
+        text = f"{reply.member} holds version {_version(reply.replica)}"
     if reply.leads:
         return f"{text}, leads term {reply.term}"
-    behind = _behind(reply.replica) if reply.replica.lag_ms else "current"
-    return f"{text}, {ready}, {behind}; leader: {reply.leader or 'none'}"
+    lag = f", {_lag(reply.replica)}" if has_copy else ""
+    return f"{text}{lag}; leader: {reply.leader or 'none'}"
 
 
-def _behind(replica: pb.Replica) -> str:
+def _lag(replica: pb.Replica) -> str:
+    """Return the lag of a copy in words. As in `status`, a lag below one second is not shown."""
     seconds = replica.lag_ms / 1000
-    return lag_in_words(seconds, age(seconds))
+    return lag_in_words(seconds, age(seconds)) if seconds >= 1 else "current"
 
 
 def _progress_text(progress: pb.Progress) -> str:
@@ -408,13 +491,14 @@ def _version(replica: pb.Replica) -> str:
     return f"{replica.version.term}.{replica.version.sequence}"
 
 
-def _peer_row(peer: pb.PeerState) -> dict[str, str | Text]:
+def _peer_row(peer: pb.PeerState, leader: str) -> dict[str, str | Text]:
     version = _version(peer.replica)
     known = version != "-" and peer.reachable
+    lag = "leader" if peer.member == leader else _lag(peer.replica)
     return {
         "MEMBER": peer.member,
         "VERSION": version,
-        "LAG": _behind(peer.replica) if known else "-",
+        "LAG": lag if known else "-",
         "CONNECTED": Text(peer.trouble or "yes", style="red" if peer.trouble else ""),
     }
 
@@ -453,7 +537,7 @@ def _entry_row(entry: pb.ShownEntry) -> dict[str, str]:
 
 
 def size(number: float) -> str:
-    """Bytes, short enough for a column."""
+    """Return a number of bytes in a short form for a table, such as "2.0 KiB"."""
     for unit in ("B", "KiB", "MiB", "GiB"):
         if number < 1024:
             return f"{number:.0f} {unit}" if unit == "B" else f"{number:.1f} {unit}"
@@ -462,7 +546,7 @@ def size(number: float) -> str:
 
 
 class TransferBar(Progress):
-    """The progress of a transfer; nothing unless stdout is a terminal."""
+    """A TransferBar shows the progress of a transfer of the state. It draws only on a terminal."""
 
     def __init__(self, *, quiet: bool) -> None:
         target = console()
@@ -478,7 +562,7 @@ class TransferBar(Progress):
         )
 
     def show(self, reply: pb.StateReply) -> None:
-        """There is one transfer at most."""
+        """Show the transfer that this reply reports, and remove the bar of any earlier transfer."""
         now = reply.progress
         transfer = printable(_transfer(now)) if reply.HasField("progress") else ""
         for task in self.tasks:
