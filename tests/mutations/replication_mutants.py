@@ -78,7 +78,7 @@ REPLICATION = (
     Mutant(
         "a copy of what was there before is used",
         "replication/store/snapshot.py",
-        "        if self.early_copies is not None:\n            self.early_copies.drop(spot)\n",
+        "        if self.early_copies is not None:\n            self.early_copies.drop(entry)\n",
         "        if self.early_copies is not None:\n",
         "a version whose shadow is not what its digests say",
         test("replication/test_early_copies.py::test_it_changes_meanwhile"),

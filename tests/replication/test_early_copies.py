@@ -59,8 +59,8 @@ def test_it_changes_meanwhile(pair: tuple[Member, Member], monkeypatch: pytest.M
     leader, other = pair
     looked = Snapshot.collect
 
-    def and_written(snapshot: Snapshot, spots: PathsToCheck) -> bool:
-        changed = looked(snapshot, spots)
+    def and_written(snapshot: Snapshot, to_check: PathsToCheck) -> bool:
+        changed = looked(snapshot, to_check)
         monkeypatch.setattr(Snapshot, "collect", looked)
         with (leader.spool / "deep" / "large").open("r+b") as file:
             file.write(b"changed")

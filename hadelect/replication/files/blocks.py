@@ -226,7 +226,7 @@ class Packs:
         self._added_bytes = self._total_bytes()  # Bytes added since then.
         self._first = 0
         # Versions before this one have lost blocks, because room was short or a pack was deleted.
-        self.whole_from = self._last_missing()
+        self.restorable_from = self._last_missing()
         self._writing: tuple[int, int, int] | None = None  # Number, descriptor, where it ends.
 
     def close(self) -> None:
@@ -330,7 +330,7 @@ class Packs:
             if not holes:
                 self.drop(pack)
                 continue
-            if pack <= self.whole_from:  # It may have been deleted for lack of room.
+            if pack <= self.restorable_from:  # It may have been deleted for lack of room.
                 continue
             fd = os.open(b"%d" % pack, disk.WRITE, dir_fd=self.directory)
             try:
@@ -355,7 +355,7 @@ class Packs:
 
     def give_up_before(self, number: int) -> None:
         """Record that the versions before `number` cannot be restored any more."""
-        self.whole_from = max(self.whole_from, number)
+        self.restorable_from = max(self.restorable_from, number)
 
     def drop(self, number: int) -> None:
         disk.remove_tree(self.directory, b"%d" % number)
@@ -598,10 +598,10 @@ class EarlyCopies:
         self.close()
         self._needed = needed
 
-    def begin(self, spot: EntryPath, source: int) -> Copy | None:
+    def begin(self, entry: EntryPath, source: int) -> Copy | None:
         """Start a copy of this new file; None if it is cheaper to copy it later."""
         size = os.fstat(source).st_size
-        root, path = self._roots[spot[0]], spot[1]
+        root, path = self._roots[entry[0]], entry[1]
         if (
             size <= EARLY_COPY_BYTES
             or len(self._copies) >= MAX_EARLY_COPIES
@@ -612,23 +612,23 @@ class EarlyCopies:
         if room.f_bavail * room.f_frsize < 2 * size + self._needed + MOST_RESERVE:
             return None
         try:
-            copy = self._copies[spot] = Copy(disk.create_nameless(root.parent))
+            copy = self._copies[entry] = Copy(disk.create_nameless(root.parent))
             disk.copy_label(source, copy.fd)
             if not disk.clone(source, copy.fd, 0, BLOCK):
                 return copy
         except OSError:  # The file system does not support it.
             pass
-        self.drop(spot)
+        self.drop(entry)
         return None
 
-    def drop(self, spot: EntryPath) -> None:
-        copy = self._copies.pop(spot, None)
+    def drop(self, entry: EntryPath) -> None:
+        copy = self._copies.pop(entry, None)
         if copy is not None:
             os.close(copy.fd)
 
     def close(self) -> None:
-        for spot in [*self._copies]:
-            self.drop(spot)
+        for entry in [*self._copies]:
+            self.drop(entry)
 
     def put(self, row: Row, place: Place) -> bool:
         """Link the copy of `row` at `place`. False if there is no copy or the name is taken."""

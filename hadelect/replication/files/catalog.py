@@ -557,9 +557,9 @@ class Rows:
 
     def chunk(self, file: int, number: int, chunk: int) -> bytes:
         """The digests of up to 1024 blocks of a file; none: b""."""
-        return self.summed(file, number, chunk)[0]
+        return self.digests_and_sums(file, number, chunk)[0]
 
-    def summed(self, file: int, number: int, chunk: int) -> tuple[bytes, bytes]:
+    def digests_and_sums(self, file: int, number: int, chunk: int) -> tuple[bytes, bytes]:
         """As chunk(), with the sums of the blocks (blocks.py)."""
         digests, sums = self.db.execute(
             "SELECT digests, sums FROM chunks "
@@ -571,9 +571,9 @@ class Rows:
     def expected(self, file: int, number: int, first: int, count: int) -> tuple[bytes, bytes]:
         """The digests and sums of up to 1024 consecutive blocks, which may be in two chunks."""
         chunk, at = divmod(first, CHUNK)
-        digests, sums = self.summed(file, number, chunk)
+        digests, sums = self.digests_and_sums(file, number, chunk)
         if at + count > CHUNK:
-            more = self.summed(file, number, chunk + 1)
+            more = self.digests_and_sums(file, number, chunk + 1)
             digests, sums = digests + more[0], sums + more[1]
         return digests[at * DIGEST : (at + count) * DIGEST], sums[at * SUM : (at + count) * SUM]
 
@@ -738,7 +738,7 @@ class PendingVersion:
         self._files += 1
         return self.number << 32 | self._files
 
-    def back_to(self, base: int) -> None:
+    def rewind_to(self, base: int) -> None:
         """Begin from an older version than the head."""
         head = self._head
         for row in self.rows.only_in(head, base):
@@ -798,14 +798,14 @@ class PendingVersion:
         self.catalog.set_lineage(self.number, lineage, self.entries, self.size)
 
 
-class FileDraft:
+class PendingFile:
     """The blocks of one file in a draft. Put them in ascending order; all others are kept."""
 
-    def __init__(self, draft: PendingVersion, root: int, path: bytes) -> None:
-        self.draft = draft
-        self.old = draft.at(root, path)
+    def __init__(self, pending: PendingVersion, root: int, path: bytes) -> None:
+        self.pending = pending
+        self.old = pending.at(root, path)
         known = self.old is not None and self.old.kind == Kind.FILE
-        self.file = self.old.file if self.old is not None and known else draft.new_file()
+        self.file = self.old.file if self.old is not None and known else pending.new_file()
         self.fresh = not known  # The catalog has no blocks of it.
         self._chunk = -1
         self._had = b"", b""
@@ -833,7 +833,7 @@ class FileDraft:
         self._chunk = chunk
         self._had = b"", b""
         if not self.fresh:
-            self._had = self.draft.rows.summed(self.file, self.draft.number, chunk)
+            self._had = self.pending.rows.digests_and_sums(self.file, self.pending.number, chunk)
         self._now, self._sums = bytearray(self._had[0]), bytearray(self._had[1])
 
     def _flush(self) -> None:
@@ -842,10 +842,10 @@ class FileDraft:
             return
         if now[0] != self._had[0]:
             if not self.fresh:
-                self.draft.end_chunks(self.file, self._chunk, self._chunk)
-            self.draft.set_chunk(self.file, self._chunk, *now)
+                self.pending.end_chunks(self.file, self._chunk, self._chunk)
+            self.pending.set_chunk(self.file, self._chunk, *now)
         else:
-            self.draft.set_sums(self.file, self._chunk, now[1])
+            self.pending.set_sums(self.file, self._chunk, now[1])
         self._had = now
 
     def end(self, change: EntryChange, sign: Sign) -> bool:
@@ -858,7 +858,7 @@ class FileDraft:
             del self._sums[(count - last * CHUNK) * SUM :]
         self._flush()
         if not self.fresh:
-            self.draft.end_chunks(self.file, -(-count // CHUNK))
+            self.pending.end_chunks(self.file, -(-count // CHUNK))
         named = 0
         hasher = header_hash(change)
         for first, digests in self._all(count):
@@ -868,11 +868,11 @@ class FileDraft:
             hasher.update(digests)
         if named != count:
             raise Refused(f"{change.path[:200]!r}: {named} of {count} blocks are named")
-        return self.draft.put(change, hasher.digest(), self.file, sign)
+        return self.pending.put(change, hasher.digest(), self.file, sign)
 
     def _all(self, count: int) -> Iterable[tuple[int, bytes]]:
         if count > CHUNK:
-            return self.draft.rows.digests(self.file, self.draft.number)
+            return self.pending.rows.digests(self.file, self.pending.number)
         return ((0, bytes(self._now)),) if count else ()
 
 

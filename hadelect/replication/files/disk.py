@@ -186,7 +186,7 @@ def set_link_owner(directory: int, name: bytes, uid: int, gid: int) -> None:
             raise
 
 
-def unlock(directory: int, name: bytes, bits: int) -> None:
+def add_permissions(directory: int, name: bytes, bits: int) -> None:
     """Add these permission bits to a file or directory of a shadow, if we are its owner."""
     step("chmod")
     fd = os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=directory)
@@ -254,11 +254,11 @@ def _empty_directory(directory: int, name: bytes) -> None:
         while left or above:
             if left:
                 above.append((os.fstat(fd), left))
-                fd = _instead_of(fd, _open_to_empty(fd, left[-1]))
+                fd = _close_old_and_return_new(fd, _open_to_empty(fd, left[-1]))
                 left = _unlink_files(fd)
                 continue
             parent, left = above.pop()
-            fd = _instead_of(fd, open_directory(fd, b".."))
+            fd = _close_old_and_return_new(fd, open_directory(fd, b".."))
             if not os.path.samestat(parent, os.fstat(fd)):
                 raise OSError(errno.ESTALE, "a directory was moved while it was being removed")
             remove_directory(fd, left.pop())
@@ -266,14 +266,14 @@ def _empty_directory(directory: int, name: bytes) -> None:
         os.close(fd)
 
 
-def _instead_of(old: int, new: int) -> int:
+def _close_old_and_return_new(old: int, new: int) -> int:
     os.close(old)
     return new
 
 
 def _open_to_empty(directory: int, name: bytes) -> int:
-    if not may(directory, name, os.R_OK | os.W_OK | os.X_OK):
-        unlock(directory, name, stat.S_IRWXU)
+    if not has_access(directory, name, os.R_OK | os.W_OK | os.X_OK):
+        add_permissions(directory, name, stat.S_IRWXU)
     return open_directory(directory, name)
 
 
@@ -287,7 +287,7 @@ def _unlink_files(directory: int) -> list[bytes]:
     return [name for name, is_directory in found if is_directory]
 
 
-def may(directory: int, name: bytes, wanted: int) -> bool:
+def has_access(directory: int, name: bytes, wanted: int) -> bool:
     """Whether this process has the access `wanted` (os.R_OK and so on) to an entry."""
     return os.access(name, wanted, dir_fd=directory, effective_ids=True)
 

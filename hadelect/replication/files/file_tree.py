@@ -94,22 +94,22 @@ class Tree:
     Keeps the directories of the last path open: neighbours are found without walking again.
     """
 
-    def __init__(self, directory: int, location: Path, *, ours: bool = False) -> None:
+    def __init__(self, directory: int, location: Path, *, is_shadow: bool = False) -> None:
         """`directory`: the open parent of `location`. `ours`: a shadow."""
         self.top = Place(directory, os.fsencode(location.name))
         # Directories of a shadow whose mode locked us out. Shadow.finish() sets it again.
         self.unlocked: set[bytes] = set()
         self._location = os.fsencode(location)
-        self._ours = ours
+        self._is_shadow = is_shadow
         self._names: list[bytes] = []  # The top's own name, then its descendants'.
         self._fds: list[int] = []  # Of the last of these names.
         self._path: bytes | None = None  # The path of the last open directory.
 
     def forget(self) -> None:
         """Close cached descriptors: directories may have been renamed."""
-        self._keep(0)
+        self._close_deeper_than(0)
 
-    def _keep(self, count: int) -> None:
+    def _close_deeper_than(self, count: int) -> None:
         """Go up to the first `count` names; to none, if that directory is not open any more."""
         self._path = None
         while self._fds and len(self._names) > count:
@@ -121,9 +121,9 @@ class Tree:
     def full_path(self, path: bytes) -> bytes:
         return joined(self._location, path) if path else self._location
 
-    def naming(self, path: bytes) -> "Naming":
+    def path_in_errors(self, path: bytes) -> "PathInErrors":
         """A context that puts the full path of this entry into an OSError."""
-        return Naming(self, path)
+        return PathInErrors(self, path)
 
     def place(self, path: bytes) -> Place:
         """The parent directory and the name of a path. Raises OSError: a part is no directory."""
@@ -135,9 +135,9 @@ class Tree:
     def place_to_change(self, path: bytes) -> Place:
         """As place(), to make or remove that name in a shadow: even in a read-only directory."""
         place = self.place(path)
-        if path and not disk.may(place.directory, b".", os.W_OK):
+        if path and not disk.has_access(place.directory, b".", os.W_OK):
             self.unlocked.add(parent_of(path))
-            disk.unlock(place.directory, b".", stat.S_IRWXU)
+            disk.add_permissions(place.directory, b".", stat.S_IRWXU)
         return place
 
     def directory(self, path: bytes) -> int:
@@ -148,7 +148,7 @@ class Tree:
         same = min(len(names), len(self._names))
         while names[:same] != self._names[:same]:
             same -= 1
-        self._keep(same)
+        self._close_deeper_than(same)
         for name in names[len(self._names) :]:
             self._enter(name)
         self._path = path
@@ -156,9 +156,9 @@ class Tree:
 
     def _enter(self, name: bytes) -> None:
         above = self._fds[-1] if self._fds else self.top.directory
-        if self._ours and _is_locked_directory(above, name):
+        if self._is_shadow and _is_locked_directory(above, name):
             self.unlocked.add(b"/".join([*self._names, name][1:]))
-            disk.unlock(above, name, stat.S_IRWXU)
+            disk.add_permissions(above, name, stat.S_IRWXU)
         self._fds.append(disk.open_directory(above, name))
         self._names.append(name)
         if len(self._fds) > MAX_OPEN:
@@ -176,7 +176,7 @@ class Tree:
         waiting = [b""]
         while waiting:
             path = waiting.pop()
-            with self.naming(path):
+            with self.path_in_errors(path):
                 found = self.stat(path)
                 if found is not None and stat.S_ISDIR(found.st_mode):
                     waiting += [joined(path, name) for name in self.names(path)]
@@ -210,7 +210,7 @@ class Tree:
 
 
 @frozen_struct
-class Naming:
+class PathInErrors:
     """Not a generator: it is entered several times for each file of a copy."""
 
     tree: Tree
@@ -225,7 +225,7 @@ class Naming:
 
 
 def _is_locked_directory(directory: int, name: bytes) -> bool:
-    if disk.may(directory, name, os.R_OK | os.X_OK):
+    if disk.has_access(directory, name, os.R_OK | os.X_OK):
         return False
     return stat.S_ISDIR(os.stat(name, dir_fd=directory, follow_symlinks=False).st_mode)
 
@@ -247,7 +247,7 @@ class Root:
         self.parent = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         self.live = Tree(self.parent, path)
         self.shadow_path = path.with_name(f".{path.name}.hadelect")
-        self.shadow = Tree(self.parent, self.shadow_path, ours=True)
+        self.shadow = Tree(self.parent, self.shadow_path, is_shadow=True)
 
     def close(self) -> None:
         self.forget()

@@ -120,7 +120,9 @@ class Uploads:
 
     async def changes(self, request: pb.ChangesRequest, context: Any) -> AsyncIterator[bytes]:
         """Yields serialized messages."""
-        async with self._admitted(request.asker, request.version, context, hold=True) as version:
+        async with self._admitted(
+            request.asker, request.version, context, keep_pin=True
+        ) as version:
             asked = take_version(request.base) if request.HasField("base") else None
             async with PartsAhead(self._deps, self._entries(version, asked)) as parts:
                 async for part in parts:
@@ -166,7 +168,7 @@ class Uploads:
 
     @contextlib.asynccontextmanager
     async def _admitted(
-        self, asker: pb.Asker, asked: pb.Version, context: Any, *, hold: bool = False
+        self, asker: pb.Asker, asked: pb.Version, context: Any, *, keep_pin: bool = False
     ) -> AsyncIterator[Version]:
         """Admit a request, pin its version, and turn errors into the call's status.
 
@@ -177,7 +179,7 @@ class Uploads:
             name = self._local.answerable(asker)
             self._local.admit(name, context, self._host(name))
             version = take_version(asked)
-            async with self._upload_slot(name), self._pinned(version, name if hold else None):
+            async with self._upload_slot(name), self._pinned(version, name if keep_pin else None):
                 async with asyncio.timeout(self._deps.lifetime()):
                     yield version
         except HandshakeRefused as error:
@@ -330,7 +332,7 @@ class Downloads:
         self.progress = Progress(source, lineage.version, began)
         result = "failed"
         try:
-            await self._bounded(source, lineage)
+            await self._fetch_within_lifetime(source, lineage)
             result = "ok"
         except (Refused, ProtocolError) as error:
             self._deps.metrics.refused("transfer")
@@ -353,7 +355,7 @@ class Downloads:
             self._deps.metrics.transfer("in", result)
             self.changed()
 
-    async def _bounded(self, source: Name, lineage: Lineage) -> None:
+    async def _fetch_within_lifetime(self, source: Name, lineage: Lineage) -> None:
         limit = self._deps.lifetime()
         try:
             async with asyncio.timeout(limit):
@@ -376,7 +378,7 @@ class Downloads:
         async with await self._peers.channel(source) as channel:
             incoming = await self._entries(channel, asker, lineage)
             try:
-                await self._missing(channel, asker, incoming, lineage)
+                await self._fetch_missing_blocks(channel, asker, incoming, lineage)
                 await worker.do(incoming.complete)
             finally:
                 await asyncio.shield(worker.do(incoming.close))
@@ -433,7 +435,7 @@ class Downloads:
 
     # --- Blocks ---
 
-    async def _missing(
+    async def _fetch_missing_blocks(
         self,
         channel: grpc.aio.Channel,
         asker: pb.Asker,

@@ -113,7 +113,7 @@ class BackgroundComparison:
 
     def _report(self, side: int, entry: EntryPath, *, is_rot: bool = False) -> None:
         """The sides may change places before the report is read, so it is also filed by side."""
-        if not self._is_schedulers(side):
+        if not self._is_used_by_scheduler(side):
             self._parts.rot_check.add(side, entry, is_rot=is_rot)
         if side == self._live:
             self._parts.watches.unseen.add([entry])
@@ -123,12 +123,12 @@ class BackgroundComparison:
 
     # --- Content ---
 
-    def _is_schedulers(self, side: int) -> bool:
+    def _is_used_by_scheduler(self, side: int) -> bool:
         return self.is_written and side == self._live
 
     def _must_read(self, side: int, entry: EntryPath, *, is_same: bool) -> bool:
         """A snapshot reads a reported file anyway, but of a journal only the end."""
-        if self._is_schedulers(side):
+        if self._is_used_by_scheduler(side):
             return is_same or self._journals.is_declared(entry)
         return is_same and bool(self._journals.names)
 

@@ -57,7 +57,7 @@ def refill_emptied(parts: StoreParts) -> None:
     filled = []
     for row in parts.reader.rows.of(parts.catalog.live_number):
         tree = parts.roots[row.root].live
-        with contextlib.suppress(PermissionError), tree.naming(row.path):
+        with contextlib.suppress(PermissionError), tree.path_in_errors(row.path):
             if found := _emptied(tree, row):
                 _refill(parts, row, found)
                 filled.append((row, found))
@@ -83,7 +83,7 @@ def _refill(parts: StoreParts, row: Row, found: os.stat_result) -> None:
     """All of the content, or none."""
     tree = parts.roots[row.root].live
     place = tree.place(row.path)
-    disk.unlock(place.directory, place.name, UNFINISHED | stat.S_IRUSR | stat.S_IWUSR)
+    disk.add_permissions(place.directory, place.name, UNFINISHED | stat.S_IRUSR | stat.S_IWUSR)
     fd = tree.open(row.path, disk.WRITE)
     try:
         disk.truncate(fd, 0)

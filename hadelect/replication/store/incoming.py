@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator
 from hadelect.core.frozen import replace
 from hadelect.core.replication.versions import Lineage
 from hadelect.replication.files import disk
-from hadelect.replication.files.catalog import CHUNK, NOTHING, FileDraft, PendingVersion, Row
+from hadelect.replication.files.catalog import CHUNK, NOTHING, PendingFile, PendingVersion, Row
 from hadelect.replication.files.disk import StoreError, store_error
 from hadelect.replication.files.manifest import (
     BLOCK,
@@ -149,10 +149,10 @@ class IncomingVersion:
             "root, path, first, count, here, PRIMARY KEY(root, path, first))"
         )
         parts.catalog.begin()
-        self._draft = PendingVersion(parts.catalog)
+        self._pending = PendingVersion(parts.catalog)
         if base is not None:
-            self._draft.back_to(base)
-        self._file: tuple[FileDraft, EntryChange] | None = None
+            self._pending.rewind_to(base)
+        self._file: tuple[PendingFile, EntryChange] | None = None
         self._shadow: Shadow | None = None  # Set when the manifest is complete.
         self._local: LocalBlocks | None = None
         self._open: tuple[int, bytes, int] | None = None  # The file that is written to.
@@ -177,19 +177,19 @@ class IncomingVersion:
             case Kind.GONE:
                 self._gone(change)
             case Kind.FILE:
-                file = FileDraft(self._draft, change.root, change.path)
+                file = PendingFile(self._pending, change.root, change.path)
                 file.blocks(change.first, change.blocks)
                 self._file = file, change
                 if not change.more:
                     self._end_file()
             case _:
-                self._draft.put(change, header_hash(change).digest(), 0, None)
+                self._pending.put(change, header_hash(change).digest(), 0, None)
 
     def _gone(self, change: EntryChange) -> None:
-        row = self._draft.at(change.root, change.path)
+        row = self._pending.at(change.root, change.path)
         if row is None or not self._relative:
             raise Refused(f"entry {change.path[:200]!r} is gone, and was never here")
-        self._draft.drop(row)
+        self._pending.drop(row)
 
     def _continue_file(self, change: EntryChange) -> None:
         assert self._file is not None
@@ -235,14 +235,14 @@ class IncomingVersion:
 
     def _plan(self) -> None:
         self._check()
-        shadow = self._parts.survey(self._draft.number)
+        shadow = self._parts.survey(self._pending.number)
         if self._only_journals_grow(shadow):
             self._parts.extended.add(shadow.have)
         else:
             self._parts.extended.discard(shadow.have)
             self._parts.rot_check.walk(shadow)
         shadow.preserve(self._parts.packs, self._parts.room.for_pack)
-        self._draft.set_lineage(self.lineage)
+        self._pending.set_lineage(self.lineage)
         self._parts.catalog.commit()
         self._parts.watches.surveyed()
         self._parts.room.for_patch(shadow, Patch.FETCH)
@@ -271,12 +271,12 @@ class IncomingVersion:
         if self._file is not None:
             raise Refused(f"entry {self._file[1].path[:200]!r} breaks off")
         if not self._relative:
-            for row in self._parts.reader.rows.unlisted(self._draft.number):
-                self._draft.drop(row)
-        orphan = self._draft.orphan()
+            for row in self._parts.reader.rows.unlisted(self._pending.number):
+                self._pending.drop(row)
+        orphan = self._pending.orphan()
         if orphan is not None:
             raise Refused(f"entry {orphan[:200]!r} is not in a directory")
-        digest = self._draft.digest()
+        digest = self._pending.digest()
         wanted = self.lineage.version
         if digest != wanted.digest:
             raise Refused(
@@ -325,12 +325,12 @@ class IncomingVersion:
             raise Refused(f"blocks of {ref.path[:200]!r} that nobody asked for")
         if found[1]:
             return
-        row = self._parts.reader.rows.at(self._draft.number, ref.root, ref.path)
+        row = self._parts.reader.rows.at(self._pending.number, ref.root, ref.path)
         assert row is not None
         length = length_of(ref, row.size)
         if len(data) != length:
             raise Refused(f"{len(data)} bytes of {ref.path[:200]!r}, {length} were asked for")
-        wanted = self._parts.reader.wanted(row, self._draft.number, ref)
+        wanted = self._parts.reader.wanted(row, self._pending.number, ref)
         if wanted is None or digests_of(data) != wanted.digests:
             raise Refused(f"a block of {ref.path[:200]!r} has the wrong digest")
         try:
@@ -371,7 +371,7 @@ class IncomingVersion:
         try:
             with self._parts.catalog.transaction():
                 self._shadow.finish()
-                self._parts.catalog.finish(self._draft.number, (self._shadow.side,))
+                self._parts.catalog.finish(self._pending.number, (self._shadow.side,))
         except OSError as error:
             raise store_error("the shadow of STATE_FILE", error) from error
         self._closed = True
@@ -387,4 +387,4 @@ class IncomingVersion:
         if self._db.in_transaction:
             self._parts.catalog.rollback()
         else:
-            self._parts.abandon(self._draft.number)
+            self._parts.abandon(self._pending.number)

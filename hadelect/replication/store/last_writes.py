@@ -35,7 +35,7 @@ class LastWrites:
         self._parts.watches.read()
         return self._parts.watches.gaps
 
-    def all_known(self, gaps: int) -> None:
+    def mark_content_known(self, gaps: int) -> None:
         self._gaps = max(self._gaps, gaps)
 
     def compare(self) -> None:

@@ -15,12 +15,12 @@ from hadelect.replication.store.store_parts import StoreParts
 from hadelect.replication.watching.watches import EVERYWHERE
 
 
-def before_save(parts: StoreParts) -> frozenset[int]:
+def fingerprints_of_changes(parts: StoreParts) -> frozenset[int]:
     """A fingerprint of each live file that differs from the held version. Raises OSError."""
     return frozenset(map(_fingerprint, filter(_has_content, parts.differences(EVERYWHERE))))
 
 
-def has_happened(parts: StoreParts, before: frozenset[int]) -> bool:
+def has_late_write(parts: StoreParts, before: frozenset[int]) -> bool:
     """Whether a switched-out file has content that is not of its version, the new one or `before`.
 
     Raises OSError.

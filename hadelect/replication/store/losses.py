@@ -95,12 +95,12 @@ class Inodes:
         self._parts = parts
         self._known: deque[tuple[tuple[int, int, bytes], int]] = deque(maxlen=16)
 
-    def note(self, draft: PendingVersion) -> None:
+    def note(self, pending: PendingVersion) -> None:
         """Remember the changed files of a draft that have a notable share of its bytes."""
-        least = int(NOTABLE_SHARE * draft.size)
+        least = int(NOTABLE_SHARE * pending.size)
         query = "SELECT root, path FROM entries WHERE born = ? AND size > ? LIMIT 4"
-        for root, path in draft.db.execute(query, (draft.number, least)).fetchall():
-            self._known.append(((draft.number, root, path), self._now(root, path)))
+        for root, path in pending.db.execute(query, (pending.number, least)).fetchall():
+            self._known.append(((pending.number, root, path), self._now(root, path)))
 
     def is_replaced(self, row: Row) -> bool:
         """Return whether another file is in the place of this one, or may be."""
@@ -118,8 +118,8 @@ class Inodes:
 class LossFinder:
     """Compares a draft with the recent versions. A version must be held. Raises OSError."""
 
-    def __init__(self, parts: StoreParts, draft: PendingVersion, inodes: Inodes) -> None:
-        self._parts, self._draft, self._rows = parts, draft, draft.rows
+    def __init__(self, parts: StoreParts, pending: PendingVersion, inodes: Inodes) -> None:
+        self._parts, self._pending, self._rows = parts, pending, pending.rows
         self._inodes = inodes
         self._recent = recent_versions(parts)
         self._held = self._recent[0]
@@ -127,7 +127,7 @@ class LossFinder:
 
     def losses(self) -> Losses:
         largest = max(self._recent, key=lambda version: version.entries)
-        gone = largest.entries - self._draft.entries
+        gone = largest.entries - self._pending.entries
         return Losses(
             entries=largest.entries,
             gone=gone,
@@ -139,8 +139,8 @@ class LossFinder:
     def lost_rows(self) -> Iterator[Row]:
         """Yield the files of recent versions that are gone or have shrunk in the draft."""
         for version in self._recent:
-            for row in self._rows.only_in(version.id, self._draft.number):
-                now = self._draft.at(row.root, row.path)
+            for row in self._rows.only_in(version.id, self._pending.number):
+                now = self._pending.at(row.root, row.path)
                 if row.size and (now is None or 2 * now.size < row.size):
                     yield row
 
@@ -148,7 +148,7 @@ class LossFinder:
         top = gone = 0
         for root in range(len(self._parts.roots)):
             for row in self._rows.below(before.id, root, b""):
-                now = self._draft.at(row.root, row.path)
+                now = self._pending.at(row.root, row.path)
                 is_gone = now is None or now.kind != row.kind
                 if is_gone and row.kind == Kind.DIRECTORY:
                     return True
@@ -170,12 +170,12 @@ class LossFinder:
 
     def _changed(self, condition: str) -> Iterator[Row]:
         """Yield the files of the held version whose change in the draft meets the condition."""
-        found = self._draft.db.execute(
+        found = self._pending.db.execute(
             "SELECT new.root, new.path FROM entries new CROSS JOIN entries old "
             "ON new.root = old.root AND new.path = old.path "
             "WHERE new.born = ?1 AND old.born <= ?2 AND old.died > ?2 AND new.kind = ?3 "
             f"AND old.kind = ?3 AND {condition}",
-            (self._draft.number, self._held.id, Kind.FILE),
+            (self._pending.number, self._held.id, Kind.FILE),
         )
         for root, path in found.fetchall():
             if row := self._rows.at(self._held.id, root, path):
@@ -189,22 +189,22 @@ class LossFinder:
         A busy scheduler appends to an emptied journal before we see it empty. So a file with a
         notable share of the state may also count if it has lost more than half of its length.
         """
-        for root, path, number in _emptied(self._parts, self._recent[-1].id, self._draft.number):
+        for root, path, number in _emptied(self._parts, self._recent[-1].id, self._pending.number):
             if row := self._rows.at(number, root, path):
                 yield row
         halved = f"new.size > 0 AND 2 * new.size < old.size AND old.size >= {self._notable}"
         yield from filter(self._is_cut, self._changed(halved))
 
     def _is_cut(self, old: Row) -> bool:
-        now = self._draft.at(old.root, old.path)
+        now = self._pending.at(old.root, old.path)
         query = "SELECT 1 FROM entries WHERE born <= ?1 AND died > ?1 AND kind = ?2 LIMIT 2"
-        is_only = len(self._draft.db.execute(query, (self._held.id, Kind.FILE)).fetchall()) == 1
+        is_only = len(self._pending.db.execute(query, (self._held.id, Kind.FILE)).fetchall()) == 1
         size = now.size if now else 0
         return has_collapsed(old.size, size, is_only=is_only) or self._is_journal(old)
 
     def _is_journal(self, row: Row) -> bool:
         """Return whether the last change that we know of has appended to this file."""
-        number = self._draft.db.execute(
+        number = self._pending.db.execute(
             "SELECT max(born) FROM entries WHERE root = ? AND path = ? AND died <= ? AND size != ?",
             (row.root, row.path, row.born, row.size),
         ).fetchone()[0]
@@ -212,7 +212,7 @@ class LossFinder:
         return before is not None and before.size < row.size and self._begin_alike(before, row)
 
     def _described(self, old: Row) -> Shrunk:
-        now = self._draft.at(old.root, old.path)
+        now = self._pending.at(old.root, old.path)
         return Shrunk(
             share=old.size / max(self._held.size, old.size),
             is_new=old.died > self._held.id,
@@ -235,7 +235,7 @@ class LossFinder:
     @cached_property
     def _written(self) -> list[Row]:
         """The files that got their content in the last seconds, sorted by name."""
-        rows = self._rows.only_in(self._draft.number, self._recent[-1].id)
+        rows = self._rows.only_in(self._pending.number, self._recent[-1].id)
         return sorted((row for row in rows if row.size), key=_name_of)
 
     def _begin_alike(self, one: Row, other: Row) -> bool:

@@ -115,7 +115,7 @@ def _items_of_version(store: Store, version: Version) -> Iterator[Item]:
 
 
 def _file(tree: Tree, entry: EntryChange) -> Iterator[Item]:
-    with tree.naming(entry.path):
+    with tree.path_in_errors(entry.path):
         fd = tree.open(entry.path, disk.READ)
     try:
         size = os.fstat(fd).st_size

@@ -140,7 +140,7 @@ class ProvenanceFile:
         )
         self._write()
 
-    def held_is_here(self, *, for_good: bool = False) -> None:
+    def note_held_version_here(self, *, for_good: bool = False) -> None:
         """The live files equal the held version. `for_good`: an operator means this directory."""
         self._mark_again()
         home = self._here if for_good else self.stored.home or self._here

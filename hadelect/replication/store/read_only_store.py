@@ -26,9 +26,9 @@ class ServedRows(Rows):
 
     def __init__(self, catalog: Catalog) -> None:
         super().__init__(catalog)
-        self._recent = lru_cache(maxsize=8)(super().summed)
+        self._recent = lru_cache(maxsize=8)(super().digests_and_sums)
 
-    def summed(self, file: int, number: int, chunk: int) -> tuple[bytes, bytes]:
+    def digests_and_sums(self, file: int, number: int, chunk: int) -> tuple[bytes, bytes]:
         return self._recent(file, number, chunk)
 
 

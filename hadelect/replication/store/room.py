@@ -23,8 +23,8 @@ from hadelect.replication.store.saved_copies import (
     SavedCopies,
     SavedCopy,
     Source,
+    bytes_on_disk,
     room_for,
-    taken_by,
 )
 from hadelect.replication.store.shadow import PACK_STEP, Shadow
 
@@ -135,12 +135,14 @@ class Room:
         """`shares` means that large files will share their blocks with the live ones."""
         here = [_device(root.parent) == device for root in self._roots]
         growth = -sum(
-            taken_by(shadow.trees[root], path) for root, path, _ in shadow.unwanted() if here[root]
+            bytes_on_disk(shadow.trees[root], path)
+            for root, path, _ in shadow.unwanted()
+            if here[root]
         )
         for row in shadow.wanted():
             if here[row.root] and not (shares and row.size >= RUN * BLOCK):
                 needed = room_for(shadow.rows, shadow.number, row)
-                growth += max(0, needed - taken_by(shadow.trees[row.root], row.path))
+                growth += max(0, needed - bytes_on_disk(shadow.trees[row.root], row.path))
         return growth
 
     # --- From time to time: others fill the disk, too ---
@@ -178,7 +180,9 @@ class Room:
             return True
         first = self._first_needed()
         numbers = [one.id for one in reversed(self._catalog.versions()) if one.id <= first]
-        for following in [number for number in numbers if number >= self._packs.whole_from][1:]:
+        for following in [number for number in numbers if number >= self._packs.restorable_from][
+            1:
+        ]:
             self._drop_before(following)
             if not lacking(self._measure(self._store)):
                 return True
@@ -202,7 +206,7 @@ class Room:
         return sorted(copies, key=lambda copy: copy.series is None)
 
     def _freeable(self, needed: int) -> int:
-        copies = sum(map(self._copies.taken_by, self._deletable()))
+        copies = sum(map(self._copies.bytes_on_disk, self._deletable()))
         return copies + self._packs.bytes_before(needed)
 
     # --- Measuring ---

@@ -92,7 +92,7 @@ def files_in(trees: list[Tree], name: str) -> Source:
     return Source(name, sum(sizes), entries, count=len(sizes))
 
 
-def taken_by(tree: Tree, path: bytes) -> int:
+def bytes_on_disk(tree: Tree, path: bytes) -> int:
     """Return the bytes that one entry takes on its disk, or 0 if that cannot be seen."""
     with contextlib.suppress(OSError):
         if found := tree.stat(path):
@@ -117,7 +117,7 @@ def _entries_of(root: int, tree: Tree) -> Iterator[tuple[EntryChange, Fill]]:
 
 
 def _copy_file(tree: Tree, path: bytes, into: int) -> None:
-    with tree.naming(path):
+    with tree.path_in_errors(path):
         source = tree.open(path, disk.READ)
     try:
         if disk.clone(source, into, 0, 0):
@@ -227,7 +227,7 @@ class SavedCopies:
 
     def all(self) -> list[SavedCopy]:
         """Oldest first."""
-        found = [_described(path) for path in self.path.iterdir() if path.name != PARTIAL]
+        found = [_read_saved_copy(path) for path in self.path.iterdir() if path.name != PARTIAL]
         return sorted(found, key=lambda copy: (copy.taken_at, copy.name))
 
     def named(self, name: str) -> SavedCopy:
@@ -264,7 +264,7 @@ class SavedCopies:
         except OSError:
             return False
 
-    def taken_by(self, copy: SavedCopy) -> int:
+    def bytes_on_disk(self, copy: SavedCopy) -> int:
         """Return the bytes that it takes on the disk, as far as we may look."""
         with contextlib.suppress(OSError), self.trees_of(copy.path) as trees:
             return files_in(trees, copy.name).size
@@ -285,7 +285,7 @@ class SavedCopies:
         finally:
             self._remove_partial()
         disk.sync(self._fd)
-        return _described(self.path / name)
+        return _read_saved_copy(self.path / name)
 
     def _no_room(self, source: Source, why: str) -> NoRoomToSaveError:
         return NoRoomToSaveError(f"{source.name} cannot be saved in {self.path} ({why})")
@@ -354,7 +354,7 @@ def _make(tree: Tree, entry: EntryChange, fill: Fill) -> None:
             os.close(fd)
 
 
-def _described(path: Path) -> SavedCopy:
+def _read_saved_copy(path: Path) -> SavedCopy:
     """A copy that does not say what it is alarms: nobody knows what it holds."""
     try:
         why = json.loads((path / WHY).read_text())

@@ -80,15 +80,15 @@ class Saver:
     # --- Before each kind of work ---
 
     def before_version(
-        self, draft: PendingVersion, lineage_of: LineageOf, gap: BreakCause | None
+        self, pending: PendingVersion, lineage_of: LineageOf, gap: BreakCause | None
     ) -> Lineage:
         """Save what a stable draft does not continue, and return the draft's line."""
-        lineage, held = lineage_of(draft.digest()), self._held()
-        self._inodes.note(draft)
+        lineage, held = lineage_of(pending.digest()), self._held()
+        self._inodes.note(pending)
         if held is None or held.lineage.version.digest == lineage.version.digest:
             return as_break(lineage, gap if gap is BreakCause.ADOPTED else None)
         if gap in {None, BreakCause.UNWATCHED}:
-            gap = self._accident_in(draft, held) or gap
+            gap = self._accident_in(pending, held) or gap
         if gap is not None:
             self._held_version(held, saving.before_break(gap), gap)
         return as_break(lineage, gap)
@@ -125,9 +125,9 @@ class Saver:
 
     # --- Changes under a running scheduler ---
 
-    def _accident_in(self, draft: PendingVersion, held: VersionRow) -> BreakCause | None:
+    def _accident_in(self, pending: PendingVersion, held: VersionRow) -> BreakCause | None:
         """Return the cause if the draft must be a break. Otherwise save a precaution, if needed."""
-        finder = LossFinder(self._parts, draft, self._inodes)
+        finder = LossFinder(self._parts, pending, self._inodes)
         losses = finder.losses()
         cause = accidents.accident_in(losses)
         if cause is BreakCause.VANISHED and self._is_same_deletion(finder, held):
@@ -191,11 +191,11 @@ class Saver:
 
     def version(self, version: VersionRow, how: Save, cause: BreakCause | None = None) -> bool:
         """Whether it is saved: of a version that this disk has lost, only peers have a copy."""
-        how, digest = self._judged(how), version.lineage.version.digest
+        how, digest = self._with_final_concern(how), version.lineage.version.digest
         if not version.size or any(copy.digest == digest for copy in self.saved):
             return True
         copies = self._copies.all()
-        if self._is_among([copy for copy in copies if copy.digest == digest], version.id, how):
+        if self._reuse_copy([copy for copy in copies if copy.digest == digest], version.id, how):
             return True
         is_habit = accidents.is_habit(cause, (copy.cause for copy in copies if copy.alarms))
         if is_habit and self._precaution(version, replace(how, concern=Concern.KEPT), cause):
@@ -213,20 +213,20 @@ class Saver:
 
     def live(self, how: Save, *, others: tuple[int, ...]) -> None:
         """Save the live files, unless these versions or a saved copy have all that is in them."""
-        how, catalog = self._judged(how), self._parts.catalog
+        how, catalog = self._with_final_concern(how), self._parts.catalog
         name = self._name_of_files(catalog.live_number)
-        self._compared = late_writes.before_save(self._parts)
+        self._compared = late_writes.fingerprints_of_changes(self._parts)
         alike = [copy for copy in self._copies.all() if copy.name.startswith(name)]
         with catalog.transaction():
             snapshot = Snapshot(self._parts)
             snapshot.collect(PathsToCheck(exact=True))
-            draft = snapshot.draft.number
-            is_safe = not _has_more_than(snapshot, others) or self._is_among(alike, draft, how)
-            catalog.erase(draft)
+            pending = snapshot.pending.number
+            is_safe = not _has_more_than(snapshot, others) or self._reuse_copy(alike, pending, how)
+            catalog.erase(pending)
         if not is_safe:
             self._save(lambda: files_in(snapshot.trees, name), how)
 
-    def switched_out(self) -> None:
+    def save_late_writes(self) -> None:
         """After a switch: save the former live files, if somebody wrote to them during this work.
 
         Sets `lost` if they cannot be saved; the switch is done all the same.
@@ -234,7 +234,7 @@ class Saver:
         name = self._name_of_files(self._parts.catalog.shadow_number)
         how = saving.WRITTEN_LATE
         try:
-            if late_writes.has_happened(self._parts, self._compared):
+            if late_writes.has_late_write(self._parts, self._compared):
                 self._save(lambda: files_in([it.shadow for it in self._parts.roots], name), how)
         except (NoRoomToSaveError, OSError) as error:
             self.lost = f"what was written to STATE_FILE during its replacement is lost: {error}"
@@ -243,7 +243,7 @@ class Saver:
         version = self._parts.catalog.version(number)
         return f"{version.lineage.version}-files" if version else "none"
 
-    def _is_among(self, copies: list[SavedCopy], number: int, how: Save) -> bool:
+    def _reuse_copy(self, copies: list[SavedCopy], number: int, how: Save) -> bool:
         """Whether one of them holds that version, with no lower concern. It counts as saved."""
         for copy in copies:
             is_enough = saving.is_enough(copy.concern, how) and copy.series is not Series.PRECAUTION
@@ -252,7 +252,7 @@ class Saver:
                 return True
         return False
 
-    def _judged(self, how: Save) -> Save:
+    def _with_final_concern(self, how: Save) -> Save:
         if how.parted_ms is None:
             return how
         written_ms = (time.time() - damage.last_written(self._parts.roots)) * 1000
@@ -283,13 +283,13 @@ class Saver:
 
 def _has_more_than(snapshot: Snapshot, numbers: tuple[int, ...]) -> bool:
     """Directories do not count, nor empty files before the first copy: packages make those."""
-    rows = snapshot.draft.rows
+    rows = snapshot.pending.rows
     return any(
         not any(
             (theirs := rows.at(number, row.root, row.path)) and theirs.digest == row.digest
             for number in numbers
             if number != NOTHING
         )
-        for row in rows.of(snapshot.draft.number)
+        for row in rows.of(snapshot.pending.number)
         if row.size or row.kind == Kind.SYMLINK or (row.kind == Kind.FILE and snapshot.held)
     )

@@ -71,12 +71,12 @@ class Shadow:
         self._made = array("q")  # The rows of create_small(), …
         self._signatures = bytearray()  # … and their signatures.
 
-    def survey(self, spots: Paths) -> None:
+    def survey(self, paths: Paths) -> None:
         """Mark files with a changed signature as doubtful; within a transaction."""
         for root, tree in enumerate(self.trees):
             tree.forget()
             scan = Scan(View(self.rows, self.have, self.side, root, tree))
-            self.doubt((root, found.path) for found in scan.among(spots))
+            self.doubt((root, found.path) for found in scan.among(paths))
             self.doubt((root, path) for path in (*scan.skipped, *scan.unreadable))
 
     def doubt(self, entries: Iterable[tuple[int, bytes]]) -> None:
@@ -97,7 +97,7 @@ class Shadow:
 
     def unwanted(self) -> Iterator[Gone]:
         """Entries that are not in the version (any more), or of another kind: the deepest first."""
-        both = self._gone(), self._foreign()
+        both = self._gone(), self._strays()
         return heapq.merge(*both, key=lambda entry: entry[:2], reverse=True)
 
     def _gone(self) -> Iterator[Gone]:
@@ -106,7 +106,7 @@ class Shadow:
             if now is None or now.kind != row.kind:
                 yield row.root, row.path, row
 
-    def _foreign(self) -> Iterator[Gone]:
+    def _strays(self) -> Iterator[Gone]:
         for root, path in self.rows.doubtful():
             if self.rows.at(self.number, root, path) is None:
                 yield root, path, None
@@ -180,12 +180,15 @@ class Shadow:
         """As patch(), but yields after each piece of at most 1 MiB."""
         for root, path, _ in self.unwanted():
             tree = self.trees[root]
-            with contextlib.suppress(FileNotFoundError, NotADirectoryError), tree.naming(path):
+            with (
+                contextlib.suppress(FileNotFoundError, NotADirectoryError),
+                tree.path_in_errors(path),
+            ):
                 tree.remove(path)
             yield
         for count, row in enumerate(self.wanted()):
             self._is_many = count >= FEW
-            with self.trees[row.root].naming(row.path):
+            with self.trees[row.root].path_in_errors(row.path):
                 yield from self._make(row, fill, copies)
             yield
 
@@ -287,8 +290,8 @@ class Shadow:
         old = self.rows.at(self.have, row.root, row.path)
         known = old is not None and old.sign(self.side) == signature(found)
         place = tree.place(row.path)
-        if not disk.may(place.directory, place.name, os.R_OK | os.W_OK):
-            disk.unlock(place.directory, place.name, stat.S_IRUSR | stat.S_IWUSR)
+        if not disk.has_access(place.directory, place.name, os.R_OK | os.W_OK):
+            disk.add_permissions(place.directory, place.name, stat.S_IRUSR | stat.S_IWUSR)
             known = False
         try:
             return tree.open(row.path, disk.WRITE), old if known else None
@@ -330,7 +333,7 @@ class Shadow:
             self.catalog.db.execute(self._sign_query, (sign, row_id))
         with contextlib.ExitStack() as last:
             for names, row in enumerate(self._to_finish(), start=1):
-                with contextlib.ExitStack() as now, self.trees[row.root].naming(row.path):
+                with contextlib.ExitStack() as now, self.trees[row.root].path_in_errors(row.path):
                     fd = self._open_to_finish(row)
                     if fd is not None:
                         (last if names <= FEW else now).callback(os.close, fd)
@@ -363,7 +366,7 @@ class Shadow:
                 path = max(tree.unlocked)
                 row = self.rows.at(self.number, root, path)
                 if row is not None and row.kind == Kind.DIRECTORY:
-                    with tree.naming(path):
+                    with tree.path_in_errors(path):
                         self._set(row, tree.directory(path))
                     is_locked = True
                 tree.unlocked.discard(path)

@@ -31,7 +31,7 @@ from hadelect.replication.files.blocks import (
     Piece,
     pieces,
 )
-from hadelect.replication.files.catalog import CHUNK, FileDraft, PendingVersion, Row, Sign
+from hadelect.replication.files.catalog import CHUNK, PendingFile, PendingVersion, Row, Sign
 from hadelect.replication.files.disk import EmptyStateError, StoreError, UnstableError
 from hadelect.replication.files.file_tree import (
     NOT_PERMITTED,
@@ -86,28 +86,30 @@ class Collector:
     """Puts what is found on the live side into a draft."""
 
     def __init__(
-        self, draft: PendingVersion, side: int, trees: list[Tree], fresh: OnNewBlock
+        self, pending: PendingVersion, side: int, trees: list[Tree], fresh: OnNewBlock
     ) -> None:
         """`fresh` is called for each new block of a small file."""
-        self.draft = draft
+        self.pending = pending
         self.side = side
         self.trees = trees
         # Files that were only appended to since they were read.
         self.growing: set[EntryPath] = set()
         self.unproven: set[EntryPath] = set()  # Too recent for their signature to be trusted.
         self.unreadable: dict[EntryPath, str] = {}  # Not copied, and why.
-        self.looked = False  # The first round is over; before, rows may be from earlier reads.
+        self.first_round_is_over = (
+            False  # The first round is over; before, rows may be from earlier reads.
+        )
         self._fresh = fresh
         self.early_copies: EarlyCopies | None = None  # None: only compare, do not copy.
         self.watches: Watches | None = None  # None: journals are read whole, like other files.
-        self._seed: int = draft.catalog.get("seed")
+        self._seed: int = pending.catalog.get("seed")
 
     def collect(self, found: Found) -> bool:
         """Whether the draft changed. Raises OSError."""
-        row = self.draft.at(found.root, found.path)
+        row = self.pending.at(found.root, found.path)
         if found.stat is None:
             if row is not None:
-                self.draft.drop(row)
+                self.pending.drop(row)
             return row is not None
         try:
             match kind_of(found.stat):
@@ -119,7 +121,7 @@ class Collector:
                     return self._directory(found)
         except (FileNotFoundError, NotADirectoryError):  # Removed while we looked.
             if row is not None:
-                self.draft.drop(row)
+                self.pending.drop(row)
             return True
         except PermissionError:
             return self._leave_out(found, NOT_PERMITTED)
@@ -130,10 +132,10 @@ class Collector:
     def _leave_out(self, found: Found, why: str) -> bool:
         """Keep the last copy of a file that cannot be read now. Whether the draft changed."""
         self.unreadable[found.root, found.path] = why
-        row = self.draft.at(found.root, found.path)
+        row = self.pending.at(found.root, found.path)
         if row is None or row.kind == Kind.FILE:
             return False
-        self.draft.drop(row)
+        self.pending.drop(row)
         return True
 
     def drop_orphans(self) -> bool:
@@ -142,8 +144,8 @@ class Collector:
         Peers refuse a version with one, and no scan reaches it. Earlier releases left them behind
         when a file took the place of a directory.
         """
-        number = self.draft.number
-        waiting = self.draft.db.execute(
+        number = self.pending.number
+        waiting = self.pending.db.execute(
             "SELECT DISTINCT root, parent FROM entries WHERE born <= ?1 AND died > ?1 "
             "AND parent NOTNULL EXCEPT "
             "SELECT root, path FROM entries WHERE born <= ?1 AND died > ?1 AND kind = ?2",
@@ -151,8 +153,8 @@ class Collector:
         ).fetchall()
         found = bool(waiting)
         while waiting:
-            for row in self.draft.rows.below(number, *waiting.pop()):
-                self.draft.drop(row)
+            for row in self.pending.rows.below(number, *waiting.pop()):
+                self.pending.drop(row)
                 waiting.append((row.root, row.path))
         return found
 
@@ -166,7 +168,7 @@ class Collector:
         mode = mode_of(found.stat, path)
         change = self._header(found, found.stat, Kind.DIRECTORY, mode)
         sign = self.side, signature(found.stat)
-        return self.draft.put(change, header_hash(change).digest(), 0, sign)
+        return self.pending.put(change, header_hash(change).digest(), 0, sign)
 
     def _link(self, found: Found) -> bool:
         assert found.stat is not None
@@ -180,7 +182,7 @@ class Collector:
         header = self._header(found, found.stat, Kind.SYMLINK)
         change = replace(header, target=os.fsencode(target))
         sign = self._sign(found, found.stat)
-        return self.draft.put(change, header_hash(change).digest(), 0, sign)
+        return self.pending.put(change, header_hash(change).digest(), 0, sign)
 
     def _sign(self, found: Found, stat: os.stat_result) -> tuple[int, bytes | None]:
         if not recent(stat):
@@ -188,7 +190,7 @@ class Collector:
         self.unproven.add((found.root, found.path))
         return self.side, None
 
-    def again(self, found: Found) -> None:
+    def read_growing(self, found: Found) -> None:
         """Read a growing file up to the size that it had when it was found."""
         # The next round notices that.
         with contextlib.suppress(FileNotFoundError, NotADirectoryError, PermissionError):
@@ -202,15 +204,15 @@ class Collector:
                 raise
             return True  # A symbolic link or a socket by now.
         try:
-            stat = _when_found(found, os.fstat(fd))
+            stat = _stat_before_growth(found, os.fstat(fd))
             if kind_of(stat) is not Kind.FILE:
                 return True
             if stat.st_size > min(MAX_SIZE, stat.st_blocks * 512 + MAX_HOLES):
                 return self._leave_out(found, f"its size of {stat.st_size} bytes is too large")
-            ours = self.looked and row is not None and row.born == self.draft.number
+            ours = self.first_round_is_over and row is not None and row.born == self.pending.number
             if ours and row and row.size < stat.st_size and self._was_only_appended(fd, stat, row):
                 self.growing.add((found.root, found.path))
-                self.draft.sign(row.id, self.side, None)
+                self.pending.sign(row.id, self.side, None)
                 return False
             if journal := self._journal(fd, (found.root, found.path)):
                 return self._read_journal(fd, stat, found, journal)
@@ -226,7 +228,7 @@ class Collector:
         return b"".join(piece.digests for piece in found) == self._digests(row)
 
     def _digests(self, row: Row) -> bytes:
-        chunks = self.draft.rows.digests(row.file, self.draft.number)
+        chunks = self.pending.rows.digests(row.file, self.pending.number)
         return b"".join(digests for _, digests in chunks)
 
     def _known(self, file: int) -> KnownBlocks:
@@ -234,27 +236,27 @@ class Collector:
 
         def known(first: int) -> tuple[bytes, bytes]:
             chunk, at = divmod(first, CHUNK)
-            digests, sums = self.draft.rows.summed(file, self.draft.number, chunk)
+            digests, sums = self.pending.rows.digests_and_sums(file, self.pending.number, chunk)
             return digests[at * DIGEST :], sums[at * SUM :]
 
         return KnownBlocks(self._seed, known, self._fresh)
 
     def _read(self, fd: int, stat: os.stat_result, found: Found, sign: Sign) -> bool:
-        blocks = FileDraft(self.draft, found.root, found.path)
+        blocks = PendingFile(self.pending, found.root, found.path)
         known = KnownBlocks(self._seed, NOTHING_KNOWN.since, self._fresh)
-        spot = found.root, found.path
+        entry = found.root, found.path
         if not blocks.fresh:
             known = self._known(blocks.file)
         if self.early_copies is not None:
-            self.early_copies.drop(spot)
+            self.early_copies.drop(entry)
             # Otherwise it will be read again.
             if blocks.fresh and sign is not None and sign[1] is not None:
-                known = replace(known, copy=self.early_copies.begin(spot, fd))
+                known = replace(known, copy=self.early_copies.begin(entry, fd))
         size = _put_pieces(blocks, 0, pieces(fd, stat.st_size, known))
         if known.copy is not None and self.early_copies is not None:
             changed = signature(os.fstat(fd)) != signature(stat)
             if changed or not known.copy.is_complete:
-                self.early_copies.drop(spot)
+                self.early_copies.drop(entry)
         return blocks.end(self._file_header(fd, stat, found, size), sign)
 
     def _file_header(self, fd: int, stat: os.stat_result, found: Found, size: int) -> EntryChange:
@@ -263,25 +265,25 @@ class Collector:
 
     # --- Journals ---
 
-    def _journal(self, fd: int, spot: EntryPath) -> Journal | None:
-        return self.watches.journals.find(spot, fd) if self.watches else None
+    def _journal(self, fd: int, entry: EntryPath) -> Journal | None:
+        return self.watches.journals.find(entry, fd) if self.watches else None
 
     def _read_journal(self, fd: int, stat: os.stat_result, found: Found, journal: Journal) -> bool:
-        old, sign = self.draft.at(found.root, found.path), self._sign(found, stat)
-        if old is not None and old.born < self.draft.number and old.digest == journal.digest:
+        old, sign = self.pending.at(found.root, found.path), self._sign(found, stat)
+        if old is not None and old.born < self.pending.number and old.digest == journal.digest:
             journal.is_held = True
         end = self._read_end(fd, stat, old) if old and journal.has_only_grown(old, stat) else None
         if old is not None and end is not None:
-            blocks = FileDraft(self.draft, found.root, found.path)
+            blocks = PendingFile(self.pending, found.root, found.path)
             size = _put_pieces(blocks, old.size // BLOCK, end)
             changed = blocks.end(self._file_header(fd, stat, found, size), (self.side, None))
         else:
             before = self._digests(old)[: old.size // BLOCK * DIGEST] if old else b""
             journal.begin_whole_reading()
             changed = self._read(fd, stat, found, sign)
-            if journal.is_held and (row := self.draft.at(found.root, found.path)):
+            if journal.is_held and (row := self.pending.at(found.root, found.path)):
                 journal.is_rewritten |= not self._digests(row).startswith(before)
-        new = self.draft.at(found.root, found.path)
+        new = self.pending.at(found.root, found.path)
         assert new is not None
         journal.digest, journal.ctime_ns = new.digest, stat.st_ctime_ns
         return changed
@@ -297,10 +299,10 @@ class Collector:
         return end if self._may_skip_middle(fd, stat, old) else None
 
     def _may_skip_middle(self, fd: int, stat: os.stat_result, row: Row) -> bool:
-        spot = row.root, row.path
-        if self.watches is None or spot in self.watches.unseen.mapped or row.size < LEAST_JOURNAL:
+        entry = row.root, row.path
+        if self.watches is None or entry in self.watches.unseen.mapped or row.size < LEAST_JOURNAL:
             return False
-        journal = self._journal(fd, spot)
+        journal = self._journal(fd, entry)
         if journal is None or not journal.has_only_grown(row, stat):
             return False
         # The last block alone would prove little: it may hold a single newline.
@@ -313,11 +315,11 @@ class Collector:
         """Return whether the file is as in `row`, from block `first` up to `size`."""
         data = os.pread(fd, size - first * BLOCK, first * BLOCK)
         count = blocks_of(size) - first
-        wanted = self.draft.rows.expected(row.file, self.draft.number, first, count)
+        wanted = self.pending.rows.expected(row.file, self.pending.number, first, count)
         return ExpectedBlocks(*wanted, self._seed).matches(data)
 
 
-def _put_pieces(blocks: FileDraft, first: int, found: Iterable[Piece]) -> int:
+def _put_pieces(blocks: PendingFile, first: int, found: Iterable[Piece]) -> int:
     """Put the pieces that begin at block `first` into the draft, and return where they end."""
     size = first * BLOCK
     for piece in found:
@@ -327,7 +329,7 @@ def _put_pieces(blocks: FileDraft, first: int, found: Iterable[Piece]) -> int:
     return size
 
 
-def _when_found(found: Found, now: os.stat_result) -> os.stat_result:
+def _stat_before_growth(found: Found, now: os.stat_result) -> os.stat_result:
     """The earlier stat() if the file has grown since, so that the growth is ignored."""
     then = found.stat
     if then is not None and then.st_ino == now.st_ino and then.st_size < now.st_size:
@@ -354,7 +356,7 @@ class PathsToCheck:
     reports it when it has ended.
     """
 
-    spots: tuple[EntryPath, ...] | None = EVERYWHERE
+    paths: tuple[EntryPath, ...] | None = EVERYWHERE
     exact: bool = False
     notified: frozenset[EntryPath] = frozenset()
 
@@ -384,13 +386,13 @@ class Snapshot:
             for why, remedy in never(root.path):
                 raise StoreError(f"STATE_FILE: {root.path} {why}; {remedy}")
         self.side = parts.catalog.live
-        self.draft = PendingVersion(parts.catalog)
+        self.pending = PendingVersion(parts.catalog)
         self.held = parts.catalog.version_of(self.side)
         if parts.catalog.version_of(1 - self.side) > self.held:  # Received, not installed.
-            self.draft.back_to(self.held)
+            self.pending.rewind_to(self.held)
         self.trees = trees or [root.live for root in parts.roots]
         self.skipped: set[EntryPath] = set()
-        self._collector = Collector(self.draft, self.side, self.trees, parts.block_cache.put)
+        self._collector = Collector(self.pending, self.side, self.trees, parts.block_cache.put)
         self._collector.early_copies = early_copies
         self._linked = False  # A hard-linked file was written; inotify reported only one name.
         self.growing: frozenset[EntryPath] = frozenset()  # Files that grew after the instant.
@@ -399,45 +401,45 @@ class Snapshot:
         """Skip the middle of journals, where that is allowed."""
         self._collector.watches = self.parts.watches
 
-    def collect(self, spots: PathsToCheck) -> bool:
+    def collect(self, to_check: PathsToCheck) -> bool:
         """Whether anything differs from before."""
         changed = False
         self._linked = False
-        for found in self._found(spots):
+        for found in self._found(to_check):
             changed |= self._collector.collect(found)
             self._linked |= found.stat is not None and _is_linked(found.stat)
         return changed
 
-    def _found(self, spots: PathsToCheck) -> Iterator[Found]:
-        rows = self.draft.rows
+    def _found(self, to_check: PathsToCheck) -> Iterator[Found]:
+        rows = self.pending.rows
         for index, tree in enumerate(self.trees):
             tree.forget()
-            view = View(rows, self.draft.number, self.side, index, tree)
-            notified = frozenset(path for root, path in spots.notified if root == index)
-            scan = Scan(view, exact=spots.exact, notified=notified)
-            yield from scan.among(spots.spots)
+            view = View(rows, self.pending.number, self.side, index, tree)
+            notified = frozenset(path for root, path in to_check.notified if root == index)
+            scan = Scan(view, exact=to_check.exact, notified=notified)
+            yield from scan.among(to_check.paths)
             self.skipped |= {(index, path) for path in scan.skipped}
             for path, why in scan.unreadable.items():
                 self._collector.unreadable[index, path] = why
 
-    def settle(self, spots: PathsToCheck) -> bool:
+    def settle(self, to_check: PathsToCheck) -> bool:
         """Collect until the files stop changing; False: no change at all. Raises UnstableError."""
-        healed = spots.spots is EVERYWHERE and self._collector.drop_orphans()
-        if not self.collect(spots) and not self.draft.retimed and not healed:
+        healed = to_check.paths is EVERYWHERE and self._collector.drop_orphans()
+        if not self.collect(to_check) and not self.pending.retimed and not healed:
             return False
-        self._collector.looked = True
+        self._collector.first_round_is_over = True
         until = time.thread_time() + SETTLE_CPU_SECONDS
         for turn in itertools.count(1):
             taken, self._collector.growing = self.growing, set()
             moved = self.collect(self._next_paths())
             self.growing = frozenset(self._collector.growing)
             if not moved and self.growing <= taken:
-                if self.draft.orphan() is not None:  # It was seen, and its directory was not.
+                if self.pending.orphan() is not None:  # It was seen, and its directory was not.
                     self._collector.drop_orphans()
                 return True
             if turn >= ROUNDS and time.thread_time() >= until:
                 break
-            self._take_growing()
+            self._read_growing_files()
         raise UnstableError("the files of STATE_FILE change faster than they can be read")
 
     def _next_paths(self) -> PathsToCheck:
@@ -449,7 +451,7 @@ class Snapshot:
             return PathsToCheck(notified=notified)
         return PathsToCheck(tuple(sorted(notified)), notified=notified)
 
-    def _take_growing(self) -> None:
+    def _read_growing_files(self) -> None:
         """Read all growing files at their sizes of one instant, after all other files."""
         found = self._growing()
         for _ in range(ROUNDS):
@@ -459,22 +461,22 @@ class Snapshot:
         else:
             self.growing = frozenset()
         for one in found:
-            self._collector.again(one)
+            self._collector.read_growing(one)
 
     def _growing(self) -> list[Found]:
         every = [(root, path, self.trees[root].stat(path)) for root, path in sorted(self.growing)]
         return [Found(root, path, found, None) for root, path, found in every if found is not None]
 
-    def dirty(self, spots: PathsToCheck) -> bool:
+    def dirty(self, to_check: PathsToCheck) -> bool:
         """As collect(), but the first difference is enough."""
         unseen = self.parts.watches.unseen.take()
-        found = self._found(replace(spots, notified=spots.notified | unseen))
+        found = self._found(replace(to_check, notified=to_check.notified | unseen))
         return any(map(self._collector.collect, found)) or self._collector.drop_orphans()
 
     def missing_root(self) -> str:
         """A message if a root of the held version is missing, else ""."""
         for index, tree in enumerate(self.trees):
-            if self.draft.rows.at(self.held, index, b"") and tree.stat(b"") is None:
+            if self.pending.rows.at(self.held, index, b"") and tree.stat(b"") is None:
                 return f"{self.parts.roots[index].path} is not there any more"
         return ""
 
@@ -574,10 +576,10 @@ def _attempt(parts: StoreParts, order: Order) -> SnapshotResult | None:
     held = parts.catalog.version(parts.catalog.live_number)
     parts.early_copies.reset(held.size if held is not None else 0)
     with parts.catalog.transaction():
-        drafted = _make_draft(parts, order)
-    shadow = drafted.shadow
+        result = _make_pending_version(parts, order)
+    shadow = result.shadow
     if shadow is None:
-        return drafted
+        return result
     parts.watches.surveyed()
     parts.room.for_patch(shadow, Patch.SNAPSHOT)
     try:
@@ -589,16 +591,16 @@ def _attempt(parts: StoreParts, order: Order) -> SnapshotResult | None:
     with parts.catalog.transaction():
         shadow.finish()
         parts.catalog.finish(shadow.number, (0, 1))
-    return drafted
+    return result
 
 
-def _make_draft(parts: StoreParts, order: Order) -> SnapshotResult:
+def _make_pending_version(parts: StoreParts, order: Order) -> SnapshotResult:
     """Make a stable draft and prepare the shadow for it."""
     snapshot = Snapshot(parts, parts.early_copies)
     snapshot.read_only_ends()
     if order.exact:
         parts.watches.journals.suspect_all()
-    draft = snapshot.draft
+    pending = snapshot.pending
     held = parts.catalog.version(snapshot.held)
     written = parts.watches.since_version()
     notified = parts.watches.unseen.take().union(written or ())
@@ -611,16 +613,16 @@ def _make_draft(parts: StoreParts, order: Order) -> SnapshotResult:
     ):
         where = PathsToCheck(tuple(sorted(notified)), notified=notified)
     changed = snapshot.settle(where)
-    digest = draft.digest()
-    same = held is not None and digest == held.lineage.version.digest and not draft.retimed
+    digest = pending.digest()
+    same = held is not None and digest == held.lineage.version.digest and not pending.retimed
     if held is not None and (not changed or same) and not order.always:
-        parts.catalog.erase(draft.number)
+        parts.catalog.erase(pending.number)
         return snapshot.result(None)
     if not order.accept_empty:
         snapshot.refuse_empty()
-    lineage = order.name(draft)
-    draft.set_lineage(lineage)
-    shadow = parts.survey(draft.number, everywhere=where.spots is EVERYWHERE)
+    lineage = order.name(pending)
+    pending.set_lineage(lineage)
+    shadow = parts.survey(pending.number, everywhere=where.paths is EVERYWHERE)
     shadow.preserve(parts.packs, parts.room.for_pack)
     return snapshot.result(lineage, shadow)
 

@@ -45,7 +45,7 @@ def retained(taken: Sequence[tuple[int, float]], keep: int, now: float) -> set[i
     return {number for number, _ in kept}
 
 
-def chosen(versions: Sequence[VersionRow], keep: int, now: float) -> set[int]:
+def versions_to_keep(versions: Sequence[VersionRow], keep: int, now: float) -> set[int]:
     """As retained(); but for a day after a restore, all versions stay that were there before it.
 
     So an operator can try one after the other.
@@ -119,7 +119,7 @@ class StoreParts:
 
     def whole_versions(self) -> list[VersionRow]:
         """Return the versions that were not given up for lack of room, newest first."""
-        first = min(self.packs.whole_from, self.catalog.live_number)
+        first = min(self.packs.restorable_from, self.catalog.live_number)
         return [version for version in self.catalog.versions() if version.id >= first]
 
     def prune(self, keep: int, pinned: Iterable[int]) -> None:
@@ -134,8 +134,8 @@ class StoreParts:
         replaced = ((number, at) for (_, at), (number, _) in pairwise(taken))
         young = {number for number, at in replaced if abs(now - at) < self._least_seconds(number)}
         sides = self.catalog.version_of(0), self.catalog.version_of(1)
-        wanted = {*chosen(self.whole_versions(), keep, now), *young, *pinned}
-        wanted = {number for number in wanted if number >= self.packs.whole_from} | {*sides}
+        wanted = {*versions_to_keep(self.whole_versions(), keep, now), *young, *pinned}
+        wanted = {number for number in wanted if number >= self.packs.restorable_from} | {*sides}
         kept = sorted(number for number, _ in taken if number in wanted)
         if len(kept) == len(taken):
             return

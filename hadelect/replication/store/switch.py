@@ -145,13 +145,13 @@ class Switch:
             raise _gone(lost[0])
         with self.catalog.transaction():
             side = 1 - self.catalog.live
-            self._doubt_our_own()
+            self._doubt_files_of_own_scheduler()
             self.catalog.put("live", side)
             self.catalog.put("switching", None)
             for index, root in enumerate(self.roots):
                 self._update_signatures(index, root, side)
 
-    def _doubt_our_own(self) -> None:
+    def _doubt_files_of_own_scheduler(self) -> None:
         """Mark the files as doubtful that our own scheduler wrote, as they become the shadow.
 
         They may differ from our last version without a new signature, for example by mapped memory.
@@ -195,11 +195,11 @@ class Switch:
 def restore_version(parts: StoreParts, old: VersionRow, lineage_of: LineageOf) -> Lineage:
     """Make `old` live as a new version. The caller holds the lock. Raises GoneError, OSError."""
     with parts.catalog.transaction():
-        draft = PendingVersion(parts.catalog)
-        draft.back_to(old.id)
-        lineage = lineage_of(draft.digest())
-        draft.set_lineage(lineage)
-        shadow = _prepare_shadow(parts, draft.number)
+        pending = PendingVersion(parts.catalog)
+        pending.rewind_to(old.id)
+        lineage = lineage_of(pending.digest())
+        pending.set_lineage(lineage)
+        shadow = _prepare_shadow(parts, pending.number)
     _patch_and_switch(parts, shadow, _blocks_of(parts, old.id))
     return lineage
 
@@ -215,9 +215,9 @@ def restore_files(parts: StoreParts, trees: list[Tree], lineage_of: LineageOf) -
             snapshot.collect(PathsToCheck(exact=True))
             for why in snapshot.not_copied():  # It would be a mixture with the held version.
                 raise StoreError(why)
-            lineage = lineage_of(snapshot.draft.digest())
-            snapshot.draft.set_lineage(lineage)
-            shadow = _prepare_shadow(parts, snapshot.draft.number)
+            lineage = lineage_of(snapshot.pending.digest())
+            snapshot.pending.set_lineage(lineage)
+            shadow = _prepare_shadow(parts, snapshot.pending.number)
     finally:
         parts.block_cache.close()
     with contextlib.closing(OpenFile()) as file:

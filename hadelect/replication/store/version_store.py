@@ -60,9 +60,9 @@ from hadelect.replication.store.snapshot import (
 from hadelect.replication.store.store_parts import (
     CatchUp,
     StoreParts,
-    chosen,
     is_behind,
     recover_catch_up,
+    versions_to_keep,
 )
 from hadelect.replication.store.switch import (
     Switch,
@@ -72,7 +72,7 @@ from hadelect.replication.store.switch import (
     restore_files,
     restore_version,
 )
-from hadelect.replication.watching.watches import EVERYWHERE, Watches, is_long
+from hadelect.replication.watching.watches import EVERYWHERE, Watches, is_slow_to_scan
 from hadelect.supervisor import state_lock
 
 # --- Options and answers of the store ---
@@ -118,7 +118,7 @@ def open_parts(directory: Path, roots: Sequence[Path], options: Options) -> tupl
         if not root.parent.is_dir():
             raise EmptyStateError(f"STATE_FILE: {root.parent} is not there: mount it, or make it")
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-    lock = _locked(directory)
+    lock = _lock_store(directory)
     with ExitStack() as held:
         held.callback(os.close, lock)
         catalog = Catalog(directory / "catalog.sqlite", [str(root) for root in roots])
@@ -142,7 +142,7 @@ def open_parts(directory: Path, roots: Sequence[Path], options: Options) -> tupl
     return parts, lock
 
 
-def _locked(directory: Path) -> int:
+def _lock_store(directory: Path) -> int:
     fd = os.open(directory / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -332,7 +332,7 @@ class Store:
         """If that fails, the next run takes the files for another directory's, and saves them."""
         if self.held is not None:
             with contextlib.suppress(OSError):
-                self.provenance_file.held_is_here(for_good=for_good)
+                self.provenance_file.note_held_version_here(for_good=for_good)
 
     def persist(self, record: Provenance) -> None:
         with store_errors("the provenance of STATE_FILE"):
@@ -365,7 +365,7 @@ class Store:
             missing, empty = snapshot.missing_root(), dirty and snapshot.emptied()
             if dirty and not missing and not empty:
                 missing = self.expected_files.missing()
-            catalog.erase(snapshot.draft.number)
+            catalog.erase(snapshot.pending.number)
         if not dirty and not missing:
             self.expected_files.write()
             self._note_directory()
@@ -432,7 +432,7 @@ class Store:
         gaps = self._last_writes.gaps()
         taken = take_snapshot(self._parts, order)
         if order.exact:
-            self._last_writes.all_known(gaps)
+            self._last_writes.mark_content_known(gaps)
         self.warnings, self.not_copied = taken.warnings, taken.not_copied
         self._after_new_version()
         return taken.lineage
@@ -453,12 +453,12 @@ class Store:
             raise EmptyStateError(because)
         shadow = catalog.version_of(1 - side)
         with store_errors("the catalog"), catalog.transaction():
-            draft = PendingVersion(catalog)
+            pending = PendingVersion(catalog)
             if shadow > held.id:
-                draft.back_to(held.id)
-            lineage = lineage_of(draft.digest())
-            draft.set_lineage(lineage)
-            catalog.mark_complete(draft.number, (0, 1) if shadow == held.id else (side,))
+                pending.rewind_to(held.id)
+            lineage = lineage_of(pending.digest())
+            pending.set_lineage(lineage)
+            catalog.mark_complete(pending.number, (0, 1) if shadow == held.id else (side,))
         self._after_new_version()
         return lineage
 
@@ -501,7 +501,7 @@ class Store:
                 parts.survey(number, everywhere=again)
             parts.watches.surveyed()
         written = parts.watches.since_version()
-        if is_long(written) and parts.watches.error is None and not self.is_in_use():
+        if is_slow_to_scan(written) and parts.watches.error is None and not self.is_in_use():
             parts.watches.narrow({(it.root, it.path) for it in parts.differences(written)})
 
     # --- The periodic comparison, in pieces ---
@@ -524,7 +524,7 @@ class Store:
         if piece.is_done:
             self._comparison = None
             if comparison.is_written:
-                self._last_writes.all_known(self._gaps_before_comparison)
+                self._last_writes.mark_content_known(self._gaps_before_comparison)
         return piece
 
     # --- Receiving ---
@@ -602,9 +602,9 @@ class Store:
         ):
             yield
             if self._parts.catalog.live != side:
-                self._last_writes.all_known(self._last_writes.gaps())
+                self._last_writes.mark_content_known(self._last_writes.gaps())
                 self.watches.journals.forget()
-                self._saver.switched_out()
+                self._saver.save_late_writes()
             self.expected_files.write()  # Before the lock allows a start.
         self._parts.reader.forget()
         self._after_new_version()
@@ -615,7 +615,7 @@ class Store:
         """Newest first, without those that are about to be dropped."""
         live = self._parts.catalog.live_number
         taken = self._parts.whole_versions()
-        kept = chosen(taken, self.keep, time.time())
+        kept = versions_to_keep(taken, self.keep, time.time())
         return [
             KeptVersion(one.lineage, one.taken_at, one.entries, one.size, one.id == live)
             for one in taken
@@ -686,7 +686,7 @@ class Store:
     def second_copy_was_written(self) -> bool:
         """Whether somebody else has written to the shadow. Raises StoreError."""
         with store_errors("the shadow of STATE_FILE"):
-            return late_writes.has_happened(self._parts, frozenset())
+            return late_writes.has_late_write(self._parts, frozenset())
 
     def save_other_files(self, source: Source, how: Save) -> SavedCopy:
         """Save files that are neither live nor a version. Raises NoRoomToSaveError, OSError."""
@@ -726,7 +726,9 @@ class Store:
         with store_errors(name):
             copies = self.saved_copies()
             copy = next((one for one in copies if one.is_named(name)), None)
-            if (version := kept.get(name)) and not (copy and self._wins(copy, version)):
+            if (version := kept.get(name)) and not (
+                copy and self._is_preferred_to_version(copy, version)
+            ):
                 return version
         if copy is not None:
             return copy.name
@@ -736,7 +738,7 @@ class Store:
             f" saved copies: {saved or 'none'}"
         )
 
-    def _wins(self, copy: SavedCopy, version: Version) -> bool:
+    def _is_preferred_to_version(self, copy: SavedCopy, version: Version) -> bool:
         if copy.digest != version.digest:
             return bool(copy.digest)
         number = self._parts.catalog.need(version).id

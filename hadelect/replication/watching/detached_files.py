@@ -150,7 +150,7 @@ class DetachedFiles:
         self._origins = origins
         self._file.keep(origins)
         held = (
-            self._held(handle, inode, origin)
+            self._open_detached(handle, inode, origin)
             for inode, (handle, origin, other) in suspects.items()
             if other not in opened
         )
@@ -184,7 +184,7 @@ class DetachedFiles:
         found = _lstat(self._path_of(root, path))
         return _inode(found) if found else None
 
-    def _held(self, handle: Handle, inode: Inode, origin: Origin) -> Detached | None:
+    def _open_detached(self, handle: Handle, inode: Inode, origin: Origin) -> Detached | None:
         with contextlib.suppress(OSError):  # The scheduler has closed the file meanwhile.
             file = Detached(handle, inode, origin, self._path_of(origin.root, origin.path))
             file.is_second_copy = _place_among(self._second_copies, handle) is not None

@@ -39,7 +39,7 @@ def is_small(entries: int) -> bool:
     return entries <= FEW
 
 
-def is_long(paths: Paths) -> bool:
+def is_slow_to_scan(paths: Paths) -> bool:
     return paths is EVERYWHERE or len(paths) > MANY_PATHS
 
 
@@ -340,7 +340,7 @@ class Watches:
 
     def needs_long_survey(self) -> bool:
         """Whether the next survey must scan much, and the one after it need not."""
-        return is_long(self.since_survey()) and self._shadow.fd >= 0
+        return is_slow_to_scan(self.since_survey()) and self._shadow.fd >= 0
 
     def _read_shadow(self) -> None:
         side = self._shadow
