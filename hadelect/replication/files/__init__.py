@@ -1,1 +1,1 @@
-"""Files on this disk: safe access to them, their entries and blocks, and the index of versions."""
+"""This package accesses files safely, hashes their blocks, and indexes the versions."""

@@ -1,4 +1,8 @@
-"""The content of files, in blocks: hashing, packs for older versions, reading, caching."""
+"""This file hashes, stores, reads and caches the content of files, in blocks of 64 KiB.
+
+The live files are the files that the scheduler uses. The shadow copy is the complete second copy
+beside them (store/shadow.py). A pack is a file with blocks that only older versions need.
+"""
 
 import errno
 import os
@@ -42,15 +46,16 @@ from hadelect.replication.files.manifest import (
 
 # --- Hash files block by block ---
 #
-# Each block has a digest and a cheaper checksum ("sum"), which shows that it has not changed.
+# Each block has a BLAKE3 digest and a cheaper checksum, which the code calls its sum. If the
+# checksum of a block has not changed, its digest need not be computed again.
 #
-# A sum is a 128-bit XXH3, keyed with a secret of this store. Sums are trusted only for blocks
-# that this store has read. Blocks from another machine are checked by their BLAKE3 digest.
+# A checksum is a 128-bit XXH3, keyed with a secret of this store. Checksums are trusted only for
+# blocks that this store has read itself. Blocks from another machine are checked by their digests.
 
-PIECE = 4 << 20  # Bytes read at once.
-STEP = 4 * BLOCK  # Bytes that fit into the processor's cache.
+PIECE = 4 << 20  # One thread hashes so many bytes of a file at a time.
+STEP = 4 * BLOCK  # One read has so many bytes, which fit into the processor's cache.
 
-# Takes the digest and the content of a block. The content is valid only during the call.
+# An OnNewBlock gets the digest and the content of a block. The content is valid only in the call.
 OnNewBlock = Callable[[bytes, memoryview], None]
 
 _readers = ThreadPoolExecutor(2, thread_name_prefix="reader")
@@ -59,30 +64,40 @@ _thread_local = threading.local()
 
 @frozen_struct
 class Piece:
-    length: int  # Bytes read; less than asked for: the file ends there.
+    """A Piece has the digests and checksums of up to 4 MiB of consecutive blocks of a file."""
+
+    length: int  # `length` counts the bytes read. It is less than requested if the file ends there.
     digests: bytes
     sums: bytes
 
 
 @frozen_struct
 class KnownBlocks:
-    """The digests that a file had before, and the receivers of its content while it is hashed."""
+    """KnownBlocks has the digests that a file had before, so that unchanged blocks cost less.
+
+    It also names who receives the file's content while the file is read and hashed.
+    """
 
     seed: int
-    since: Callable[[int], tuple[bytes, bytes]]  # Digests and sums from this block on.
-    fresh: OnNewBlock | None = None  # Called for each new block if up to PIECE bytes are read.
-    copy: "Copy | None" = None  # Receives all that is read.
+    # `since` returns the known digests and checksums from the given block on.
+    since: Callable[[int], tuple[bytes, bytes]]
+    # `fresh` is called for each changed block, but only if at most PIECE bytes are read.
+    fresh: OnNewBlock | None = None
+    copy: "Copy | None" = None  # `copy` receives all bytes that are read.
 
 
 class Copy:
-    """An open file that receives the content of another one while that is read."""
+    """A Copy is an open file that receives the content of another file while that one is hashed."""
 
     def __init__(self, fd: int) -> None:
         self.fd = fd
-        self.is_complete = True  # No write has failed so far.
+        self.is_complete = True  # `is_complete` means that no write has failed so far.
 
     def write(self, data: memoryview, at: int) -> None:
-        """Thread-safe. A write error only marks the copy as incomplete."""
+        """Write `data` at the offset `at`, or mark the copy as incomplete if that fails.
+
+        Any thread may call this method.
+        """
         try:
             disk.fill(self.fd, data, at)
         except OSError:
@@ -93,7 +108,10 @@ NOTHING_KNOWN = KnownBlocks(0, lambda _: (b"", b""))
 
 
 def pieces(fd: int, size: int, known: KnownBlocks, first: int = 0) -> Iterator[Piece]:
-    """Hash an open file from block `first` up to `size`, or to its end."""
+    """Yield the block digests of an open file in pieces, from block `first` up to byte `size`.
+
+    If the file is shorter than `size`, the digests stop at its end.
+    """
     start = first * BLOCK
     if size - start <= PIECE:
         if size > start:
@@ -118,11 +136,12 @@ def pieces(fd: int, size: int, known: KnownBlocks, first: int = 0) -> Iterator[P
         while waiting:
             yield waiting.pop(0).result()
     finally:
-        wait(waiting)  # A caller that stops early closes the file next.
+        # A caller that stops early closes the file next, so no thread may still read it.
+        wait(waiting)
 
 
 def next_data(fd: int, at: int) -> int:
-    """Where the hole at this offset ends; `at` if there is none."""
+    """Return the offset where the file's hole at `at` ends, or `at` if there is no hole there."""
     try:
         return os.lseek(fd, at, os.SEEK_DATA)
     except OSError as error:
@@ -136,14 +155,17 @@ def _hole(seed: int) -> Piece:
 
 @frozen_struct
 class ExpectedBlocks:
-    """The expected digests and sums of consecutive blocks of a file."""
+    """ExpectedBlocks has the digests and checksums that consecutive blocks of a file must have."""
 
     digests: bytes
-    sums: bytes  # Zeros, or too few: not known.
+    sums: bytes  # `sums` has zeros, or is too short, where the checksums are not known.
     seed: int
 
     def matches(self, data: bytes | memoryview) -> bool:
-        """Whether `data` is their content. Uses the cheaper sums where they are known."""
+        """Return whether `data` is the expected content of these blocks.
+
+        A block whose cheap checksum matches is accepted without computing its digest.
+        """
         view, count = memoryview(data), blocks_of(len(data))
         if len(self.digests) != count * DIGEST:
             return False
@@ -192,7 +214,7 @@ def _hash_piece(
 
 
 def _read_fully(fd: int, buffer: memoryview, at: int) -> int:
-    """Read until the buffer is full or the file ends; return the number of bytes."""
+    """Read from the offset `at` until the buffer is full or the file ends. Return the length."""
     got = 0
     while got < len(buffer):
         more = os.preadv(fd, [buffer[got:]], at + got)
@@ -204,36 +226,45 @@ def _read_fully(fd: int, buffer: memoryview, at: int) -> int:
 
 # --- Packs: blocks that only older versions need ---
 #
-# They are copied to a pack before the shadow that held them is written over.
+# Such blocks are copied to a pack before they are overwritten in the shadow copy.
 #
-# 1. The pack of version n holds what versions before n need; when none of them is kept any
-#    more, the whole file is deleted.
-# 2. A pack may hold up to MAX_WASTE bytes that no kept version needs; what is more is freed.
+# 1. The pack of version n has the blocks that versions before n need. When none of these versions
+#    is stored any more, the whole pack is deleted.
+# 2. Blocks that no stored version needs are freed by a cleanup. A cleanup is due when the packs
+#    have grown by more than MAX_WASTE bytes, and by more than their size after the last cleanup.
 
-MAX_WASTE = 16 << 20  # Bytes.
-DISK_PAGE = 4096  # Bytes that a block and its file take at least.
+MAX_WASTE = 16 << 20  # This is in bytes.
+DISK_PAGE = 4096  # A block and its file take at least so many bytes on a disk.
 
-# Unneeded ranges (offset, length) by pack. An empty list means the whole pack.
+# Waste has the unneeded ranges (offset, length) of each pack. An empty list means the whole pack.
 Waste = dict[int, list[tuple[int, int]]]
 
 
 class Packs:
+    """Packs manages the pack files, which store the blocks that only older versions need.
+
+    Each pack is named by the number of the version that replaced its blocks.
+    """
+
     def __init__(self, directory: Path, catalog: Catalog) -> None:
         directory.mkdir(exist_ok=True, mode=0o700)
         self.directory = os.open(directory, disk.DIRECTORY)
         self.db = catalog.db
-        self._cleaned_bytes = 0  # Bytes in all packs after the last cleanup.
-        self._added_bytes = self._total_bytes()  # Bytes added since then.
+        self._cleaned_bytes = 0  # The packs had so many bytes after the last cleanup.
+        self._added_bytes = self._total_bytes()  # So many bytes were added since the last cleanup.
         self._first = 0
-        # Versions before this one have lost blocks, because room was short or a pack was deleted.
+        # The versions before `restorable_from` have lost blocks, because room was short or somebody
+        # deleted a pack.
         self.restorable_from = self._last_missing()
-        self._writing: tuple[int, int, int] | None = None  # Number, descriptor, where it ends.
+        # `_writing` has the number, the descriptor and the length of the pack that is open.
+        self._writing: tuple[int, int, int] | None = None
 
     def close(self) -> None:
         self._close_pack()
         os.close(self.directory)
 
     def _last_missing(self) -> int:
+        """Return the highest number of a pack that the catalog lists but the disk lacks, or 0."""
         there = set(self._numbers())
         named = self.db.execute("SELECT DISTINCT pack FROM packed")
         return max((pack for (pack,) in named if pack not in there), default=0)
@@ -248,12 +279,15 @@ class Packs:
             self._writing = None
 
     def has(self, digest: bytes, since: int) -> bool:
-        """Whether a pack of a version after `since` has it."""
+        """Return whether the block with this digest is in a pack whose number is above `since`."""
         query = "SELECT 1 FROM packed WHERE digest = ? AND pack > ?"
         return self.db.execute(query, (digest, since)).fetchone() is not None
 
     def add(self, number: int, digest: bytes, data: bytes) -> None:
-        """Call within a transaction. The block is durable after sync()."""
+        """Append a block to the pack file `number`, and record the block in the catalog.
+
+        Call this within a transaction. The block is durable only after sync().
+        """
         if self._writing is None or self._writing[0] != number:
             self._close_pack()
             self._writing = self._open_pack(number)
@@ -264,10 +298,15 @@ class Packs:
         self._added_bytes += len(data) + DISK_PAGE
 
     def _open_pack(self, number: int) -> tuple[int, int, int]:
-        """Append if the pack exists: a version may be written to one side, then to the other."""
+        """Open or create a pack file, and return its number, its descriptor and where to append.
+
+        The pack may exist already, because a version may be written first to one copy of the state
+        and later to the other.
+        """
         query = "SELECT max(at + length) FROM packed WHERE pack = ?"
         end = self.db.execute(query, (number,)).fetchone()[0]
-        if end is not None and number in self._numbers():  # Short room may have cost the file.
+        # The file may have been deleted for lack of room.
+        if end is not None and number in self._numbers():
             return number, os.open(b"%d" % number, disk.WRITE, dir_fd=self.directory), end
         self.drop(number)
         self._first = min(self._first, number - 1)
@@ -281,6 +320,7 @@ class Packs:
             self._close_pack()
 
     def read(self, digest: bytes) -> bytes | None:
+        """Return the block with this digest, or None if no pack has an intact copy of it."""
         query = "SELECT pack, at, length FROM packed WHERE digest = ?"
         for number, at, length in self.db.execute(query, (digest,)).fetchall():
             try:
@@ -302,11 +342,15 @@ class Packs:
         return int(self.db.execute(query).fetchone()[0])
 
     def needs_cleanup(self) -> bool:
-        """Whether the packs have grown enough for a cleanup."""
+        """Return whether the pack files have grown so much that unneeded blocks should be freed."""
         return self._added_bytes > max(MAX_WASTE, self._cleaned_bytes)
 
     def drop_unneeded(self, needed: Iterable[bytes]) -> Waste:
-        """Forget all other blocks, within a transaction. Pass the result to free()."""
+        """Remove each packed block whose digest is not in `needed` from the catalog.
+
+        Return the ranges of the pack files that have become unused. Call this within a transaction,
+        and then pass the result to free().
+        """
         self.db.execute("CREATE TEMP TABLE needed(digest PRIMARY KEY) WITHOUT ROWID")
         self.db.executemany("INSERT OR IGNORE INTO needed VALUES (?)", ((one,) for one in needed))
         waste: Waste = {}
@@ -326,11 +370,12 @@ class Packs:
         return {pack: holes if pack in left else [] for pack, holes in waste.items()}
 
     def free(self, waste: Waste) -> None:
+        """Give the unused ranges that drop_unneeded() has returned back to the file system."""
         for pack, holes in waste.items():
             if not holes:
                 self.drop(pack)
                 continue
-            if pack <= self.restorable_from:  # It may have been deleted for lack of room.
+            if pack <= self.restorable_from:  # The pack may have been deleted for lack of room.
                 continue
             fd = os.open(b"%d" % pack, disk.WRITE, dir_fd=self.directory)
             try:
@@ -340,7 +385,7 @@ class Packs:
                 os.close(fd)
 
     def drop_before(self, number: int) -> None:
-        """Delete the packs that only versions before `number` need."""
+        """Delete the pack files that only the versions before `number` need."""
         if number == self._first:
             return
         self._first = number
@@ -349,7 +394,7 @@ class Packs:
                 self.drop(pack)
 
     def bytes_before(self, number: int) -> int:
-        """Return the room that drop_before() would free."""
+        """Return the disk space of the pack files that only the versions before `number` need."""
         packs = [b"%d" % pack for pack in self._numbers() if pack <= number]
         return sum(os.stat(pack, dir_fd=self.directory).st_blocks * 512 for pack in packs)
 
@@ -362,7 +407,10 @@ class Packs:
 
 
 def _add_hole(holes: list[tuple[int, int]], at: int, length: int) -> None:
-    """Merge adjacent holes, because the file system frees only whole pages."""
+    """Append a range to `holes`, or extend the last range if the new one follows it directly.
+
+    The ranges are merged because the file system frees only whole pages.
+    """
     if holes and sum(holes[-1]) == at:
         before = holes.pop()
         at, length = before[0], before[1] + length
@@ -375,7 +423,7 @@ def _add_hole(holes: list[tuple[int, int]], at: int, length: int) -> None:
 
 
 class OpenFile:
-    """Keeps the last file open, because the next read is likely in the same file."""
+    """An OpenFile reads files and leaves the last one open, as the next read is likely in it."""
 
     def __init__(self) -> None:
         self._of: tuple[Tree, bytes] | None = None
@@ -387,7 +435,10 @@ class OpenFile:
             self._of = None
 
     def open(self, tree: Tree, path: bytes) -> int | None:
-        """None: it is not there, or is no file."""
+        """Return a descriptor for reading the file at `path`. This object closes the descriptor.
+
+        Return None if the path cannot be opened, or is not a regular file.
+        """
         if self._of != (tree, path):
             self.close()
             try:
@@ -401,7 +452,10 @@ class OpenFile:
         return self._fd
 
     def read(self, tree: Tree, path: bytes, at: int, length: int) -> bytes:
-        """Less than asked, or nothing, if it is not there, or is no file."""
+        """Return up to `length` bytes of the file at `path`, from the offset `at`.
+
+        Return no bytes if the path cannot be opened, or is not a regular file.
+        """
         if self.open(tree, path) is None:
             return b""
         data = b""
@@ -414,6 +468,8 @@ class OpenFile:
 
 
 class Reader:
+    """A Reader reads the blocks of a version from the shadow copy, the live files or the packs."""
+
     def __init__(self, catalog: Catalog, roots: list[Root], packs: Packs) -> None:
         self.catalog = catalog
         self.rows = Rows(catalog)
@@ -423,7 +479,7 @@ class Reader:
         self._seed: int = catalog.get("seed")
 
     def forget(self) -> None:
-        """Close cached descriptors: files may have been renamed."""
+        """Close all cached descriptors, because files and directories may have been renamed."""
         self.forget_files()
         for root in self.roots:
             root.forget()
@@ -433,16 +489,19 @@ class Reader:
             file.close()
 
     def trees(self, root: int) -> tuple[Tree, Tree]:
-        """The shadow comes first, because no other process writes to it."""
+        """Return the two copies of one STATE_FILE entry: the shadow copy, then the live files.
+
+        The shadow copy comes first, because no other process writes to it.
+        """
         return self.roots[root].shadow, self.roots[root].live
 
     def live(self, ref: BlockRef, size: int) -> bytes:
-        """Read blocks of the live file, unverified."""
+        """Return the blocks that `ref` names from the live file, without checking their digests."""
         tree = self.roots[ref.root].live
         return self._files[1].read(tree, ref.path, ref.index * BLOCK, length_of(ref, size))
 
     def may_read_live(self, row: Row) -> bool:
-        """False if the mode of the live file, or of a directory above it, forbids it."""
+        """Return whether the permissions of the live file and its directories let us read it."""
         try:
             os.close(self.roots[row.root].live.open(row.path, disk.READ))
         except OSError as error:
@@ -450,16 +509,17 @@ class Reader:
         return True
 
     def read_and_clone(self, ref: BlockRef, size: int, into: int) -> tuple[bytes, bool]:
-        """Read blocks of the live file, unverified, and try to clone them into the file `into`.
+        """Read blocks of the live file, and try to reflink them into the open file `into`.
 
-        Returns the data and whether it was cloned. That needs a full run of 1 MiB, a file system
-        with reflinks, and no write meanwhile.
+        Return the data, whose digests are not checked, and whether the reflink was made. A reflink
+        needs a full 1 MiB of blocks, a file system that supports it, and a file that nobody writes
+        to meanwhile.
         """
         fd = self._files[1].open(self.roots[ref.root].live, ref.path)
         if fd is None or ref.count < RUN or (ref.index + RUN) * BLOCK > size:
             return self.live(ref, size), False
         if ref.index == 0 and recent(os.fstat(fd)):
-            time.sleep(RECENT_NS / 1e9)  # It was just installed; a clone is worth the wait.
+            time.sleep(RECENT_NS / 1e9)  # The file was just installed. A reflink is worth the wait.
         before = os.fstat(fd)
         if recent(before):
             return self.live(ref, size), False
@@ -468,7 +528,10 @@ class Reader:
         return data, cloned and signature(os.fstat(fd)) == signature(before)
 
     def read(self, number: int, ref: BlockRef) -> bytes:
-        """Return verified blocks of version `number`. Raises GoneError."""
+        """Return the blocks that `ref` names as they are in version `number`, verified by digest.
+
+        Raises GoneError if the version has no such blocks, or if this disk has lost one of them.
+        """
         if not 0 <= ref.root < len(self.roots):
             raise GoneError(f"there is no root {ref.root} here")
         row = self.rows.at(number, ref.root, ref.path)
@@ -490,7 +553,10 @@ class Reader:
         return b"".join(block for block in found if block is not None)
 
     def wanted(self, row: Row | None, number: int, ref: BlockRef) -> ExpectedBlocks | None:
-        """None: there are no such blocks."""
+        """Return the digests that the blocks named by `ref` must have in version `number`.
+
+        Return None if `row` is not a file, or if the file has no such blocks.
+        """
         if row is None or row.kind != Kind.FILE or not 0 < ref.count <= RUN:
             return None
         if ref.index < 0 or ref.index + ref.count > blocks_of(row.size):
@@ -505,7 +571,7 @@ def _split(digests: bytes) -> Iterator[bytes]:
 
 
 def _keep_matching(found: list[bytes | None], data: bytes, wanted: bytes) -> None:
-    """Put those blocks of `data` into `found` that have the wanted digest."""
+    """Put each block of `data` that has its wanted digest into its empty slot in `found`."""
     for at, digest in enumerate(_split(wanted)):
         block = data[at * BLOCK : (at + 1) * BLOCK]
         if found[at] is None and block and digest_of(block) == digest:
@@ -514,8 +580,8 @@ def _keep_matching(found: list[bytes | None], data: bytes, wanted: bytes) -> Non
 
 # --- A snapshot's cache of the blocks of small files ---
 #
-# They are kept until they are in the shadow. So they are read only once, and the snapshot survives
-# if the file is overwritten or deleted meanwhile.
+# The blocks stay in the cache until they are in the shadow copy. So they are read only once, and
+# the snapshot succeeds even if the file is overwritten or deleted meanwhile.
 
 MAX_CACHED_BLOCKS = 100_000
 MAX_CACHED_BYTES = 256 << 20  # Only the last IN_MEMORY bytes are in memory.
@@ -523,16 +589,19 @@ IN_MEMORY = 1 << 20
 
 
 class BlockCache:
+    """A BlockCache stores blocks by their digests, in memory and in a temporary file."""
+
     def __init__(self, directory: Path) -> None:
-        """`directory`: for a temporary file."""
+        """Create an empty cache, whose temporary file will be in `directory`."""
         self._directory = directory
-        self._at: dict[bytes, tuple[int, int]] = {}  # By digest: from, to.
+        # `_at` has the start and the end of each block in the cache, by the block's digest.
+        self._at: dict[bytes, tuple[int, int]] = {}
         self._tail = bytearray()
         self._written = 0
         self._fd = -1
 
     def close(self) -> None:
-        """Empty the cache."""
+        """Empty the cache and delete its temporary file. The cache can be used again afterwards."""
         if self._fd >= 0:
             os.close(self._fd)
         self._at, self._tail, self._written, self._fd = {}, bytearray(), 0, -1
@@ -547,7 +616,11 @@ class BlockCache:
         self._at[digest] = end, end + len(block)
 
     def _write(self) -> bool:
-        """False: there is no room. Then the blocks are read once more when they are needed."""
+        """Move the cached blocks from memory to the temporary file. Return False if that fails.
+
+        It fails if room is short. A block that is not cached is read from its file again when it is
+        needed.
+        """
         try:
             if self._fd < 0:
                 with TemporaryFile(dir=self._directory) as file:
@@ -563,7 +636,7 @@ class BlockCache:
         return True
 
     def find(self, digests: bytes) -> bytes | None:
-        """The content of these blocks, one after the other; None: one of them is not here."""
+        """Return the concatenated blocks with these digests, or None if one is not in the cache."""
         found = [self._at.get(digests[at : at + DIGEST]) for at in range(0, len(digests), DIGEST)]
         if None in found:
             return None
@@ -578,28 +651,40 @@ class BlockCache:
 
 # --- Large new files: a snapshot copies them while it reads them for the first time ---
 #
-# 1. The copy has no name until the version is made, so a crash leaves nothing behind. A file
-#    that changed meanwhile, or is read again, is copied as usual.
-# 2. A copy is begun only if there is space for it and for all kept versions. If a write fails
-#    anyway, the file is copied as usual.
+# 1. The copy has no name until the version is made, so a crash leaves nothing behind. If the file
+#    changes meanwhile or is read again, the early copy is discarded, and the file is copied later.
+# 2. A copy is begun only if there is room for it and for all stored versions. If a write fails
+#    anyway, the file is copied later.
 
-EARLY_COPY_BYTES = PIECE  # Bytes. BlockCache keeps smaller files.
-MAX_EARLY_COPIES = 32  # Copies: each is an open file.
+EARLY_COPY_BYTES = PIECE  # Files of up to so many bytes go into the BlockCache instead.
+MAX_EARLY_COPIES = 32  # The number is limited because each copy is an open file.
 
 
 class EarlyCopies:
+    """EarlyCopies has the copies of large new files that a snapshot makes while it hashes them.
+
+    So these files need not be read a second time to copy them.
+    """
+
     def __init__(self, roots: list[Root]) -> None:
         self._roots = roots
         self._copies: dict[EntryPath, Copy] = {}
         self._needed = 0
 
     def reset(self, needed: int) -> None:
-        """Start another attempt. `needed`: bytes that must stay free for older versions."""
+        """Discard all copies, to prepare for another attempt at a snapshot.
+
+        `needed` is the number of bytes that the next copies must leave free for older versions.
+        """
         self.close()
         self._needed = needed
 
     def begin(self, entry: EntryPath, source: int) -> Copy | None:
-        """Start a copy of this new file; None if it is cheaper to copy it later."""
+        """Return an empty, nameless file that will receive the content of the new file `source`.
+
+        Return None if the file should be copied later instead, for example because it is small,
+        because room is short, or because the file system has reflinks.
+        """
         size = os.fstat(source).st_size
         root, path = self._roots[entry[0]], entry[1]
         if (
@@ -616,7 +701,7 @@ class EarlyCopies:
             disk.copy_label(source, copy.fd)
             if not disk.clone(source, copy.fd, 0, BLOCK):
                 return copy
-        except OSError:  # The file system does not support it.
+        except OSError:  # The file system does not support nameless files.
             pass
         self.drop(entry)
         return None
@@ -631,14 +716,17 @@ class EarlyCopies:
             self.drop(entry)
 
     def put(self, row: Row, place: Place) -> bool:
-        """Link the copy of `row` at `place`. False if there is no copy or the name is taken."""
+        """Give the nameless copy of the file `row` its final name, `place`.
+
+        Return False if there is no such copy, or if it cannot get that name.
+        """
         copy = self._copies.get((row.root, row.path))
         if copy is None:
             return False
         try:
             disk.truncate(copy.fd, row.size)
             disk.link(copy.fd, place.directory, place.name)
-        except OSError:  # Another file system below the root, or the name exists.
+        except OSError:  # The place is on another file system, or the name exists.
             return False
         finally:
             self.drop((row.root, row.path))

@@ -1,11 +1,16 @@
-"""The catalog: the versions of this member and their entries (SQLite).
+"""The catalog is the SQLite database of this head node's versions and their entries.
 
-Versions have ascending local numbers. A row describes an entry, or 1024 blocks of a file. It is
-valid from version `born` up to, not including, version `died`. So a new version touches only the
-rows that changed, and two versions can be compared by their numbers alone.
+Versions have ascending local numbers, and the newest version is called the head. A row describes
+either one entry (a file, directory or link) or one chunk (1024 blocks of a file). It is valid from
+version `born` up to, not including, version `died`. So a new version touches only the rows that
+changed, and two versions can be compared by their numbers alone.
 
-1. A committed transaction is on disk (synchronous=FULL); any other leaves no trace.
-2. A row can die only in the newest version (`head`).
+The state is on disk twice, as side 0 and side 1. One side is the live files, and their version is
+the held version. The other side is the shadow copy, in which the next version is built. An entry of
+the shadow copy is doubtful if its content must be hashed before it is trusted.
+
+1. A committed transaction is on disk (synchronous=FULL). Any other transaction leaves no trace.
+2. A row can die only in the head.
 """
 
 import json
@@ -41,12 +46,13 @@ from hadelect.replication.files.manifest import (
     version_digest,
 )
 
-ALIVE = 1 << 62  # `died` of a row that is still valid.
+ALIVE = 1 << 62  # A row that is still valid has this value in `died`.
 DEAD = f"died < {ALIVE}"  # SQLite uses the partial indexes only for exactly this condition.
-NOTHING = 0  # The number of the version in which there is no entry at all.
-# Of the catalog, its packs and the digests in it (manifest.py). A change of any of them takes the
-# next number, a migration from the last one in `_open`, a sample in tests/formats and a line in
-# docs/reference/compatibility.md. `state.format` keeps its place: every release looks there.
+NOTHING = 0  # NOTHING is the number of an imaginary version that has no entry at all.
+# FORMAT covers the catalog, its packs and the digests in it (manifest.py). A change of any of them
+# needs the next number, a migration from the last format in `_open`, a sample in tests/formats and
+# a line in docs/reference/compatibility.md. The column `state.format` must never move, because
+# every release looks there.
 FORMAT = 3
 
 EMPTY_BUCKETS = bucket_digest([]) * BUCKETS
@@ -78,8 +84,11 @@ CREATE TABLE doubtful(root INTEGER, path BLOB, PRIMARY KEY (root, path));
 """
 
 
-class Row(NamedTuple):  # A tuple, because there are many.
-    """An entry as it is in the versions from `born` up to `died`."""
+class Row(NamedTuple):  # It is a tuple because there are very many rows.
+    """A Row describes a file, directory or link as it is in a range of versions.
+
+    The range begins with version `born`, and ends before version `died`.
+    """
 
     id: int
     root: int
@@ -92,10 +101,12 @@ class Row(NamedTuple):  # A tuple, because there are many.
     mtime_ns: int
     target: bytes
     digest: bytes
-    file: int  # The key of its chunks; it stays the same while the file exists at this path.
+    # `file` is the key of the file's chunks. It stays the same while a file exists at this path.
+    file: int
     born: int
     died: int
-    sign0: bytes | None  # The signature of the file on side 0, if it is known.
+    # `sign0` and `sign1` are the file's stat() signatures on the two sides, or None if not known.
+    sign0: bytes | None
     sign1: bytes | None
 
     def sign(self, side: int) -> bytes | None:
@@ -107,7 +118,7 @@ COLUMNS = ", ".join(f"e.{name}" for name in Row._fields)
 
 @frozen_struct
 class VersionRow:
-    """A version of the catalog."""
+    """A VersionRow is the catalog's record of one version. `id` is the version's local number."""
 
     id: int
     lineage: Lineage
@@ -117,8 +128,14 @@ class VersionRow:
 
 
 class Catalog:
+    """A Catalog is a connection to the database that lists the versions and their entries."""
+
     def __init__(self, path: Path, roots: list[str]) -> None:
-        """Raises StoreError: damaged, of another release, or made for other roots."""
+        """Open or create the database at `path`, for a STATE_FILE that lists `roots`.
+
+        Raises StoreError if the database is damaged, has the format of another release, or was made
+        for other roots.
+        """
         self.path = path
         try:
             self.db = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
@@ -133,7 +150,7 @@ class Catalog:
         self.db.close()
 
     def expect_many_versions(self) -> None:
-        """Let SQLite's log grow to 16 MB instead of 4 MB, so that it is copied less often."""
+        """Let SQLite's write-ahead log grow to 16 MB instead of 4 MB, to make checkpoints rarer."""
         self.db.execute("PRAGMA wal_autocheckpoint=4000")
 
     def _open(self, roots: list[str]) -> None:
@@ -142,7 +159,7 @@ class Catalog:
             self._check_format()
         for pragma in ("journal_mode=WAL", "synchronous=FULL", "temp_store=FILE"):
             self.db.execute(f"PRAGMA {pragma}")
-        self.db.execute("PRAGMA cache_size=-16000")  # 16 MB
+        self.db.execute("PRAGMA cache_size=-16000")  # This is 16 MB.
         if not exists:
             with self.transaction():
                 for statement in _SCHEMA.split(";"):
@@ -153,7 +170,8 @@ class Catalog:
                 )
         made_for = self.get("roots")
         columns = [row[1] for row in self.db.execute("PRAGMA table_info(versions)")]
-        # Earlier releases made the table without these, and ignore them: the format is the same.
+        # Earlier releases made the table without these columns, and ignore them. So the format
+        # number stays the same.
         for column, default in (("store", "0"), ("last_break", "NULL"), ("origin", "NULL")):
             if column not in columns:
                 self.db.execute(f"ALTER TABLE versions ADD COLUMN {column} DEFAULT {default}")
@@ -163,7 +181,10 @@ class Catalog:
             raise ValueError(f"the live side is {self.get('live')!r}")
 
     def _check_format(self) -> None:
-        """Call before any other read or write. Raises StoreError."""
+        """Raise StoreError unless the database has the format of this release.
+
+        Call this before any other read or write.
+        """
         row = self.db.execute("SELECT format FROM state").fetchone()
         found = row[0] if row else None
         if isinstance(found, int) and found > FORMAT:
@@ -175,7 +196,11 @@ class Catalog:
             )
 
     def _roots_changed(self, old_roots: list[str], roots: list[str]) -> StoreError:
-        """The remedy differs: members with different numbers of roots refuse each other."""
+        """Return the error that tells the operator what to do after STATE_FILE was changed.
+
+        If the number of paths has changed, the whole pool must be stopped, because head nodes with
+        different numbers of paths refuse each other.
+        """
         store = self.path.parent
         remedy = (
             f"remove {store} on one member after the other, each once the one before has its copy "
@@ -199,7 +224,10 @@ class Catalog:
 
     @contextmanager
     def transaction(self) -> Iterator[None]:
-        """All or nothing, and durable at the end. Raises StoreError."""
+        """Run the `with` block as one transaction, which is on disk when the block ends.
+
+        Any error rolls the transaction back. An error of SQLite is raised as StoreError.
+        """
         try:
             self.begin()
             yield
@@ -211,12 +239,15 @@ class Catalog:
 
     @contextmanager
     def reading(self) -> Iterator[None]:
-        """For many queries, and changes of temporary tables: each would take locks of its own."""
+        """Run the `with` block in one savepoint, so that its queries do not each take a lock.
+
+        Use this for many queries in a row, and for changes of temporary tables.
+        """
         self.db.execute("SAVEPOINT reading")
         try:
             yield
         finally:
-            if self.db.in_transaction:  # An error may have ended it.
+            if self.db.in_transaction:  # An error may have ended the transaction.
                 self.db.execute("RELEASE reading")
 
     def begin(self) -> None:
@@ -241,30 +272,36 @@ class Catalog:
 
     @property
     def number(self) -> int:
-        """Identifies this store; a recreated store has another. It does not reveal the seed."""
+        """Return a random number that identifies this store. A recreated store has another one.
+
+        The number is derived from the secret seed of the checksums, but does not reveal it.
+        """
         return int.from_bytes(digest_of(str(self.get("seed")).encode())[:6])
 
     @property
     def live(self) -> int:
-        """Which side the live files are: 0 or 1; the other one is the shadow."""
+        """Return which of the state's two copies, 0 or 1, is live. The other is the shadow copy."""
         return int(self.get("live"))
 
     def version_of(self, side: int) -> int:
-        """The number of the version that a side holds."""
+        """Return the local number of the version in one of the state's two copies, 0 or 1."""
         return int(self.get(f"side{side}"))
 
     @property
     def live_number(self) -> int:
-        """The number of the held version."""
+        """Return the local number of the held version, which is the version of the live files."""
         return self.version_of(self.live)
 
     @property
     def shadow_number(self) -> int:
-        """The number of the version in the shadow."""
+        """Return the local number of the version in the shadow copy."""
         return self.version_of(1 - self.live)
 
     def erase(self, number: int) -> None:
-        """Remove the head, an unfinished version; within a transaction."""
+        """Remove the unfinished version `number`, and undo its changes to the rows.
+
+        It must be the newest version. Call this within a transaction.
+        """
         for table in ("entries", "chunks"):
             self.db.execute(f"DELETE FROM {table} WHERE born = ?", (number,))
             query = f"UPDATE {table} SET died = ? WHERE died = ? AND {DEAD}"
@@ -276,29 +313,46 @@ class Catalog:
         return [int(found[0]) for found in self.db.execute(query)]
 
     def lose_shadow(self) -> None:
-        """Mark the shadow as unknown and a received version as incomplete; in a transaction."""
+        """Record that the shadow copy no longer contains any known version.
+
+        If it contained a version that was received but not installed, that version becomes
+        incomplete. Call this within a transaction.
+        """
         side = 1 - self.live
         query = "UPDATE versions SET complete = 0 WHERE id = ? AND id > ?"
         self.db.execute(query, (self.version_of(side), self.live_number))
         self.put(f"side{side}", NOTHING)
 
     def has_doubtful(self) -> bool:
-        """Whether a patch of the shadow was interrupted, or the disk has damaged it."""
+        """Return whether any entry of the shadow copy must be hashed before it can be trusted.
+
+        That is the case after an interrupted update of the shadow copy, or after damage on disk.
+        """
         return self.db.execute("SELECT 1 FROM doubtful LIMIT 1").fetchone() is not None
 
     def mark_complete(self, number: int, sides: tuple[int, ...]) -> None:
-        """Record that a version is complete and on these sides; within a transaction."""
+        """Record that version `number` is complete, and is in these copies of the state (0 or 1).
+
+        Call this within a transaction.
+        """
         self.db.execute("UPDATE versions SET complete = 1 WHERE id = ?", (number,))
         for side in sides:
             self.put(f"side{side}", number)
 
     def finish(self, number: int, sides: tuple[int, ...]) -> None:
-        """As mark_complete(), and record that the shadow is intact."""
+        """Record that version `number` is complete, and that the whole shadow copy is intact.
+
+        `sides` says which of the state's two copies contain the version. Call this within a
+        transaction.
+        """
         self.mark_complete(number, sides)
         self.db.execute("DELETE FROM doubtful")
 
     def drop_others(self, kept: list[int]) -> None:
-        """Delete all versions but `kept` (ascending) and their rows; within a transaction."""
+        """Delete all versions that are not in `kept`, and the rows that only those versions need.
+
+        `kept` must be in ascending order. Call this within a transaction.
+        """
         marks = ", ".join("?" * len(kept))
         query = f"SELECT id FROM versions WHERE id NOT IN ({marks})"
         dropped = [number for (number,) in self.db.execute(query, kept)]
@@ -316,7 +370,7 @@ class Catalog:
     # --- Versions ---
 
     def new(self) -> int:
-        """Add an unfinished version and return its number; within a transaction."""
+        """Add an unfinished version, and return its number. Call this within a transaction."""
         cursor = self.db.execute(
             "INSERT INTO versions(complete, buckets) VALUES (0, ?)", (self.head_buckets(),)
         )
@@ -331,13 +385,13 @@ class Catalog:
         return bytes(row[0]) if row else EMPTY_BUCKETS
 
     def head_totals(self) -> tuple[int, int]:
-        """The number of entries and the bytes of the newest version."""
+        """Return how many entries and how many bytes the newest version has."""
         query = "SELECT entries, size FROM versions ORDER BY id DESC LIMIT 1"
         entries, size = self.db.execute(query).fetchone() or (0, 0)
         return entries, size
 
     def set_lineage(self, number: int, lineage: Lineage, entries: int, size: int) -> None:
-        """Record the line and the size of a version."""
+        """Record the lineage, the number of entries and the size of version `number`."""
         version, last, origin = lineage.version, lineage.last_break, lineage.origin
         self.db.execute(
             "UPDATE versions SET term = ?, sequence = ?, digest = ?, ends = ?, store = ?, "
@@ -358,14 +412,14 @@ class Catalog:
         )
 
     def versions(self) -> list[VersionRow]:
-        """The complete versions, newest first."""
+        """Return the complete versions, newest first."""
         return self._versions("TRUE")
 
     def version(self, number: int) -> VersionRow | None:
         return next(iter(self._versions("id = ?", number)), None)
 
     def find(self, version: Version | None) -> VersionRow | None:
-        """The version with the same term, sequence and digest."""
+        """Return the complete version with the same term, sequence and digest, or None."""
         if version is None:
             return None
         alike = self._versions("digest = ?", version.digest)
@@ -380,6 +434,7 @@ class Catalog:
         return list(map(_version_row, found))
 
     def need(self, version: Version) -> VersionRow:
+        """Return the catalog's record of this version. Raises GoneError if there is none."""
         taken = self.find(version)
         if taken is None:
             raise GoneError(f"version {version} is not kept here (any more)")
@@ -406,18 +461,20 @@ def _version_row(row: tuple[Any, ...]) -> VersionRow:
 
 # --- Rows of entries and blocks: of one version, or the difference of two ---
 #
-# All queries read in pages: rows may be written meanwhile, and memory is bounded.
+# All queries read in pages, so that rows may be written meanwhile and memory is bounded.
 
 PAGE = 1000
-CHUNK = 1024  # Blocks of one row: 64 MiB of a file, 32 KiB of digests.
+CHUNK = 1024  # One row has so many blocks, which are 64 MiB of a file and 32 KiB of digests.
 
 
 class Rows:
+    """Rows looks up the entries and the block digests of versions in the catalog."""
+
     def __init__(self, catalog: Catalog) -> None:
         self.db: sqlite3.Connection = catalog.db
 
     def at(self, number: int, root: int, path: bytes) -> Row | None:
-        """The entry of this path in a version."""
+        """Return the entry at this path in version `number`, or None if there is none."""
         found = self.db.execute(
             f"SELECT {COLUMNS} FROM entries e WHERE root = ? AND path = ? AND died > ? "
             "AND born <= ? ORDER BY died LIMIT 1",
@@ -426,14 +483,18 @@ class Rows:
         return Row(*found) if found else None
 
     def of(self, number: int) -> Iterator[Row]:
-        """All entries of a version, by root and path."""
+        """Yield all entries of version `number`, sorted by root and path."""
         yield from self._load(
             "SELECT id FROM entries WHERE born <= ? AND died > ? ORDER BY root, path",
             (number, number),
         )
 
     def to_make(self, number: int, have: int) -> Iterator[Row]:
-        """Rows of a version that an older one does not have, or that are doubted; by path."""
+        """Yield the entries to write in order to turn the older version `have` into `number`.
+
+        These are the new and the changed entries, and the entries whose content on disk is in
+        doubt. They are sorted by root and path.
+        """
         yield from self._load(
             "SELECT id, root, path FROM entries WHERE born > ?1 AND born <= ?2 AND died > ?2 "
             "UNION SELECT e.id, e.root, e.path FROM doubtful d CROSS JOIN entries e "
@@ -443,7 +504,7 @@ class Rows:
         )
 
     def files_from(self, number: int, root: int, path: bytes) -> Iterator[Row]:
-        """The files of a version, by root and path, from this one on."""
+        """Yield the regular files of version `number`, sorted, beginning at `root` and `path`."""
         sign = ">="
         while True:
             page = self.db.execute(
@@ -457,7 +518,10 @@ class Rows:
             root, path, sign = page[-1][1], page[-1][2], ">"
 
     def unlisted(self, number: int) -> Iterator[Row]:
-        """The entries of a version that the peer has not listed (table `named`)."""
+        """Yield the entries of version `number` that the sending peer has not listed.
+
+        The temporary table `named` has the paths that the peer has listed.
+        """
         yield from self._load(
             "SELECT id FROM entries e WHERE born <= ? AND died > ? AND NOT EXISTS "
             "(SELECT 1 FROM named n WHERE n.root = e.root AND n.path = e.path)",
@@ -465,7 +529,10 @@ class Rows:
         )
 
     def _load(self, query: str, values: tuple[int, ...]) -> Iterator[Row]:
-        """The rows whose ids the query selects. Only the ids are all in memory (8 bytes each)."""
+        """Yield the rows whose ids the query selects, in the order of the query.
+
+        The rows are loaded in pages. Only their ids, of 8 bytes each, are all in memory at once.
+        """
         numbers = array("q", (found[0] for found in self.db.execute(query, values)))
         for start in range(0, len(numbers), PAGE):
             page = numbers[start : start + PAGE]
@@ -475,7 +542,10 @@ class Rows:
             yield from (Row(*found[number]) for number in page if number in found)
 
     def below(self, number: int, root: int, parent: bytes | None) -> Iterator[Row]:
-        """The entries of one directory (None: the root itself), by path."""
+        """Yield the direct children of the directory `parent` in version `number`, by path.
+
+        If `parent` is None, yield the entry of the root itself.
+        """
         path = b""
         bound = ">="
         while True:
@@ -490,7 +560,10 @@ class Rows:
             path, bound = page[-1][2], ">"
 
     def only_in(self, number: int, other: int, *, last_first: bool = False) -> Iterator[Row]:
-        """Rows that are valid in the one version and not in the other, by root and path."""
+        """Yield the rows that are valid in version `number` but not in version `other`.
+
+        They are sorted by root and path, in descending order if `last_first` is true.
+        """
         order = "root DESC, path DESC" if last_first else "root, path"
         if number > other:
             between = "born > ? AND born <= ? AND died > ?"
@@ -502,7 +575,10 @@ class Rows:
         yield from self._load(query, values)
 
     def doubtful(self) -> Iterator[tuple[int, bytes]]:
-        """Root and path of the shadow's entries with unknown content, in descending order."""
+        """Yield root and path of each entry of the shadow copy whose content is not known.
+
+        They come in descending order.
+        """
         after = (1 << 30, b"")
         while page := self.db.execute(
             "SELECT root, path FROM doubtful WHERE (root, path) < (?, ?) "
@@ -513,7 +589,10 @@ class Rows:
             yield from page
 
     def digests(self, file: int, number: int) -> Iterator[tuple[int, bytes]]:
-        """The block digests of a file in a version: (index of the first block, digests)."""
+        """Yield the block digests of a file in version `number`, up to 1024 blocks at a time.
+
+        Each item has the index of its first block, and the concatenated digests.
+        """
         chunk = -1
         while True:
             found = self.db.execute(
@@ -529,9 +608,10 @@ class Rows:
                 return
 
     def changed_chunks(self, old: Row, base: int, new: Row, number: int) -> Iterable[int]:
-        """The chunks of `new` in version `number` that may differ from those of `old` in `base`.
+        """Return the indexes of the chunks of a file that may differ between two versions.
 
-        The index alone tells, so the digests of the other chunks are not read.
+        A chunk is 1024 blocks. `old` is the file in version `base`, and `new` is the file in
+        version `number`. The database's index alone gives the answer, so no digests are read.
         """
         count = -(-blocks_of(new.size) // CHUNK)
         if count < 2 or old.file != new.file or base > number:
@@ -542,7 +622,7 @@ class Rows:
         return sorted(chunk for chunk in ended.union(added) if chunk < count)
 
     def replaced(self) -> Iterator[bytes]:
-        """Digests of the blocks of older versions where the newest has other ones, or none."""
+        """Yield the digest of each block of an older version that has since changed or gone."""
         after = 0
         while page := self.db.execute(
             "SELECT old.rowid, old.digests, now.digests FROM chunks old LEFT JOIN chunks now "
@@ -556,11 +636,17 @@ class Rows:
                     yield old[first * DIGEST : (first + 1) * DIGEST]
 
     def chunk(self, file: int, number: int, chunk: int) -> bytes:
-        """The digests of up to 1024 blocks of a file; none: b""."""
+        """Return the concatenated digests of one chunk (1024 blocks) of a file in a version.
+
+        The result is empty if the file has no such chunk in version `number`.
+        """
         return self.digests_and_sums(file, number, chunk)[0]
 
     def digests_and_sums(self, file: int, number: int, chunk: int) -> tuple[bytes, bytes]:
-        """As chunk(), with the sums of the blocks (blocks.py)."""
+        """Return the digests and the checksums of one chunk (1024 blocks) of a file in a version.
+
+        Both are empty if the file has no such chunk in version `number`.
+        """
         digests, sums = self.db.execute(
             "SELECT digests, sums FROM chunks "
             "WHERE file = ? AND chunk = ? AND born <= ? AND died > ? LIMIT 1",
@@ -569,7 +655,10 @@ class Rows:
         return digests, sums
 
     def expected(self, file: int, number: int, first: int, count: int) -> tuple[bytes, bytes]:
-        """The digests and sums of up to 1024 consecutive blocks, which may be in two chunks."""
+        """Return the digests and checksums of `count` blocks of a file, from block `first` on.
+
+        They are those of version `number`. `count` is at most 1024.
+        """
         chunk, at = divmod(first, CHUNK)
         digests, sums = self.digests_and_sums(file, number, chunk)
         if at + count > CHUNK:
@@ -579,7 +668,10 @@ class Rows:
 
 
 def runs(want: bytes, have: bytes, limit: int) -> Iterator[tuple[int, int]]:
-    """Where digests differ: (first, count), count at most `limit`."""
+    """Compare two strings of block digests, and yield each range of `want` that differs.
+
+    A range is the index of its first block and a count of at most `limit` blocks.
+    """
     if want == have:
         return
     total = len(want) // DIGEST
@@ -597,24 +689,33 @@ def runs(want: bytes, have: bytes, limit: int) -> Iterator[tuple[int, int]]:
 
 
 def _same_beginning(want: bytes, have: bytes) -> int:
-    """Return how many digests need no comparison, if the file has only grown. Otherwise 0."""
+    """Return how many leading digests are equal in both strings, if the file has only grown.
+
+    The last digest of `have` is not counted, because its block may have grown. Return 0 if an
+    earlier digest differs.
+    """
     count = max(0, len(have) // DIGEST - 1)
     return count if want.startswith(have[: count * DIGEST]) else 0
 
 
-# --- Drafts ---
+# --- The pending version ---
 #
-# A draft: the next version, made by changing the head's rows in one transaction.
+# The pending version is the next version. It is made by changing the head's rows in one
+# transaction.
 #
-# It is filled from the live files (snapshot.py) or from a peer (incoming.py). Putting an unchanged
-# entry adds no row.
+# It is filled from the live files (store/snapshot.py) or from a peer (store/incoming.py). An entry
+# that has not changed gets no new row.
 
-# A side, and the signature of the file there (None: too recent to be trusted). None: not known.
+# A Sign is a side and the file's stat() signature on that side. The signature is None if the file
+# changed too recently to trust it. The whole Sign is None if the file was not seen on this disk.
 Sign = tuple[int, bytes | None] | None
 
 
 class PendingVersion:
-    """Version `number`; its transaction is begun and ended by the caller."""
+    """A PendingVersion is the next version while its entries are being written to the catalog.
+
+    It begins with the entries of the newest version. The caller begins and ends the transaction.
+    """
 
     def __init__(self, catalog: Catalog) -> None:
         self.catalog = catalog
@@ -628,16 +729,20 @@ class PendingVersion:
         self._cached_key: tuple[int, bytes] | None = None
         self._cached_row: Row | None = None
         self._files = 0
-        self.retimed = False  # Some file has changed only its modification time.
+        # `retimed` means that some file has changed only its modification time.
+        self.retimed = False
 
     def at(self, root: int, path: bytes) -> Row | None:
-        """Caches the last row, because each is looked up several times in a row."""
+        """Return the entry at this path in the pending version, or None if there is none.
+
+        The last result is cached, because each entry is looked up several times in a row.
+        """
         if self._cached_key != (root, path):
             self._cached_key, self._cached_row = (root, path), self.rows.at(self.number, root, path)
         return self._cached_row
 
     def put(self, change: EntryChange, digest: bytes, file: int, sign: Sign) -> bool:
-        """Add or replace an entry. Returns whether more than its modification time changed."""
+        """Add or replace an entry. Return whether more than its modification time has changed."""
         old = self.at(change.root, change.path)
         if old is not None and old.digest == digest and old.mtime_ns == change.mtime_ns:
             if sign is not None:
@@ -689,12 +794,12 @@ class PendingVersion:
         )
 
     def sign(self, row: int, side: int, value: bytes | None) -> None:
-        """Record the signature of the entry's file on that side."""
+        """Record the stat() signature that the entry has on disk, in copy 0 or 1 of the state."""
         self._cached_key = None
         self.db.execute(f"UPDATE entries SET sign{side} = ? WHERE id = ?", (value, row))
 
     def drop(self, row: Row) -> None:
-        """Remove an entry and its blocks."""
+        """Remove an entry and its block digests from the pending version."""
         self._end(row)
         if row.kind == Kind.FILE:
             self.end_chunks(row.file, 0)
@@ -710,7 +815,7 @@ class PendingVersion:
             self.db.execute("UPDATE entries SET died = ? WHERE id = ?", (self.number, row.id))
 
     def end_chunks(self, file: int, first: int, last: int = ALIVE) -> None:
-        """These chunks of a file are not valid any more."""
+        """Remove the digests of a file's chunks `first` to `last` from the pending version."""
         self.db.execute(
             # `died` is in the index, so the rows of older versions are not read.
             "DELETE FROM chunks WHERE file = ? AND chunk BETWEEN ? AND ? AND died = ? AND born = ?",
@@ -722,24 +827,30 @@ class PendingVersion:
         )
 
     def set_chunk(self, file: int, chunk: int, digests: bytes, sums: bytes) -> None:
-        """Call end_chunks() for the old chunk first."""
+        """Store the digests and checksums of one chunk (1024 blocks) of a file.
+
+        If the file has that chunk already, remove it with end_chunks() first.
+        """
         self.db.execute(
             "INSERT INTO chunks(file, chunk, digests, sums, born) VALUES (?, ?, ?, ?, ?)",
             (file, chunk, digests, sums, self.number),
         )
 
     def set_sums(self, file: int, chunk: int, sums: bytes) -> None:
-        """Update the sums of an unchanged chunk; they hold for all versions that share it."""
+        """Update the checksums of a chunk whose content is unchanged.
+
+        The new checksums apply to all versions that share the chunk.
+        """
         query = "UPDATE chunks SET sums = ? WHERE file = ? AND chunk = ? AND died = ?"
         self.db.execute(query, (sums, file, chunk, ALIVE))
 
     def new_file(self) -> int:
-        """A number for the chunks of a file that was not there before."""
+        """Return an unused key under which the block digests of a new file can be stored."""
         self._files += 1
         return self.number << 32 | self._files
 
     def rewind_to(self, base: int) -> None:
-        """Begin from an older version than the head."""
+        """Replace the entries of the pending version by those of the older version `base`."""
         head = self._head
         for row in self.rows.only_in(head, base):
             self.drop(row)
@@ -757,7 +868,7 @@ class PendingVersion:
         self._insert(change, row.digest, file, (None, None))
 
     def digest(self) -> str:
-        """The digest of the whole draft, in hex."""
+        """Return the digest of the whole pending version, in hexadecimal."""
         for bucket in sorted(self._touched):
             found = self.db.execute(
                 "SELECT digest FROM entries WHERE bucket = ? AND born <= ? AND died > ? "
@@ -771,7 +882,7 @@ class PendingVersion:
         return version_digest(bytes(self.buckets))
 
     def orphan(self) -> bytes | None:
-        """The path of an entry whose parent directory is missing, if there is one."""
+        """Return the path of an entry whose parent directory is missing, or None if none is."""
         above = (
             "EXISTS (SELECT 1 FROM entries p WHERE p.root = e.root AND p.path = e.parent "
             f"AND p.kind = {int(Kind.DIRECTORY)} AND p.born <= :number AND p.died > :number)"
@@ -791,7 +902,7 @@ class PendingVersion:
         return None
 
     def set_lineage(self, lineage: Lineage) -> None:
-        """Record the line of the finished draft."""
+        """Record the lineage and the totals of the finished version. Call digest() first."""
         assert not self._touched
         query = "UPDATE versions SET buckets = ? WHERE id = ?"
         self.db.execute(query, (bytes(self.buckets), self.number))
@@ -799,21 +910,27 @@ class PendingVersion:
 
 
 class PendingFile:
-    """The blocks of one file in a draft. Put them in ascending order; all others are kept."""
+    """A PendingFile collects the new block digests of one file for the version that is being made.
+
+    Set the blocks in ascending order, and then call end(). All other blocks stay as they were.
+    """
 
     def __init__(self, pending: PendingVersion, root: int, path: bytes) -> None:
         self.pending = pending
         self.old = pending.at(root, path)
         known = self.old is not None and self.old.kind == Kind.FILE
         self.file = self.old.file if self.old is not None and known else pending.new_file()
-        self.fresh = not known  # The catalog has no blocks of it.
+        self.fresh = not known  # `fresh` means that the catalog has no blocks of this file.
         self._chunk = -1
         self._had = b"", b""
         self._now = bytearray()
         self._sums = bytearray()
 
     def blocks(self, first: int, digests: bytes, sums: bytes = b"") -> None:
-        """Set the digests from block `first` on. Raises Refused if that leaves a gap."""
+        """Set the digests of the file's blocks from block `first` on.
+
+        Raises Refused if the block before `first` has no digest.
+        """
         sums = sums or unknown_sums(len(digests) // DIGEST)
         while digests:
             chunk, at = divmod(first, CHUNK)
@@ -849,7 +966,10 @@ class PendingFile:
         self._had = now
 
     def end(self, change: EntryChange, sign: Sign) -> bool:
-        """Put the file; return whether it changed. Raises Refused if digests are missing."""
+        """Add the finished file to the pending version, and return whether the file has changed.
+
+        A new modification time alone is no change. Raises Refused if a block has no digest.
+        """
         count = blocks_of(change.size)
         if count:
             last = (count - 1) // CHUNK
@@ -877,7 +997,7 @@ class PendingFile:
 
 
 def change_of(row: Row) -> EntryChange:
-    """The header of an entry."""
+    """Return the row as an EntryChange that has the entry's metadata, but no block digests."""
     return EntryChange(
         row.root,
         row.path,
@@ -892,5 +1012,5 @@ def change_of(row: Row) -> EntryChange:
 
 
 def unknown_sums(count: int) -> bytes:
-    """Placeholders for the sums of `count` blocks."""
+    """Return zeros that stand for the unknown checksums of `count` blocks."""
     return bytes(count * SUM)

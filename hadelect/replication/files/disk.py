@@ -1,9 +1,9 @@
-"""The disk: one function per system call that changes files, its thread, and its errors.
+"""This file has the system calls that change files, the disk thread, and the store's errors.
 
-1. The store changes files only through these functions, and each calls `before` first. Tests
-   use that to kill the process at every step.
-2. No symbolic link is followed below a root's own directory. Nothing is opened by a path of
-   several components (file_tree.py walks them one by one).
+1. The store changes files only through these functions, and each of them calls `before` first.
+   Tests use that hook to kill the process at every step.
+2. No symbolic link is followed below the directory that contains an entry of STATE_FILE. Nothing is
+   opened by a path of several components, because file_tree.py opens the components one by one.
 """
 
 import asyncio
@@ -23,13 +23,13 @@ from typing import Any, TypeVar
 
 _RENAME_NOREPLACE = 1
 _RENAME_EXCHANGE = 2
-_CLONE_RANGE = 0x4020940D  # FICLONERANGE.
+_CLONE_RANGE = 0x4020940D  # This is the ioctl FICLONERANGE.
 _NO_CLONES = {errno.EOPNOTSUPP, errno.ENOTTY, errno.EXDEV, errno.EINVAL, errno.ENOSYS, errno.EPERM}
-_NOT_OUR_OWNER = {errno.EPERM, errno.EINVAL}  # EINVAL: our user namespace has no such id.
+_NOT_OUR_OWNER = {errno.EPERM, errno.EINVAL}  # EINVAL means that our user namespace has no such id.
 _LABEL = "security.selinux"
-_PUNCH_HOLE = 3  # FALLOC_FL_PUNCH_HOLE, FALLOC_FL_KEEP_SIZE.
-ZEROS = bytes(1 << 20)  # As long as the longest write.
-_WRITE_OUT = 2  # SYNC_FILE_RANGE_WRITE: begin to write, do not wait.
+_PUNCH_HOLE = 3  # These are the flags FALLOC_FL_PUNCH_HOLE and FALLOC_FL_KEEP_SIZE.
+ZEROS = bytes(1 << 20)  # ZEROS is as long as the longest write.
+_WRITE_OUT = 2  # This is SYNC_FILE_RANGE_WRITE, which begins to write and does not wait.
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -42,10 +42,11 @@ def _nothing(step: str) -> None:
     pass
 
 
-before: Callable[[str], None] = _nothing  # Tests only.
+before: Callable[[str], None] = _nothing  # Only tests replace `before`.
 
 
 def step(name: str) -> None:
+    """Call the test hook `before` with the name of the disk operation that comes next."""
     before(name)
 
 
@@ -66,24 +67,27 @@ def exchange(directory: int, one: bytes, other: bytes) -> None:
 
 
 def move(directory: int, old: bytes, new: bytes) -> None:
-    """Raises FileExistsError rather than replace anything."""
+    """Rename an entry within one directory. Raises FileExistsError if the new name exists."""
     step("move")
     _renameat2(directory, old, new, _RENAME_NOREPLACE)
 
 
 def create(directory: int, name: bytes) -> int:
-    """A new, empty file that only we can read, opened for writing."""
+    """Create an empty file that only its owner can access, and open it for writing."""
     step("create")
     return os.open(name, WRITE | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=directory)
 
 
 def create_nameless(directory: int) -> int:
-    """A file on this directory's file system that vanishes when closed, unless it is linked."""
+    """Create and open a file without a name, on the file system of this directory.
+
+    The file vanishes when it is closed, unless link() has given it a name.
+    """
     return os.open(".", os.O_RDWR | os.O_TMPFILE | os.O_CLOEXEC, 0o600, dir_fd=directory)
 
 
 def link(fd: int, directory: int, name: bytes) -> None:
-    """Give a nameless file a name. Raises FileExistsError rather than replace anything."""
+    """Give a name to an open file that has none. Raises FileExistsError if the name exists."""
     step("link")
     os.link(f"/proc/self/fd/{fd}", name, dst_dir_fd=directory)
 
@@ -108,16 +112,20 @@ def write(fd: int, data: bytes | memoryview, at: int) -> None:
 
 
 def fill(fd: int, data: bytes | memoryview, at: int) -> None:
-    """Write blocks of a file. Zeros become a hole, as they usually were in the source."""
+    """Write `data` at the offset `at`, or make a hole there if `data` has only zeros.
+
+    Such zeros were usually a hole in the source file, too.
+    """
     empty = data[0] == 0 and data == ZEROS[: len(data)]
     if not empty or not punch(fd, at, len(data)):
         write(fd, data, at)
 
 
 def clone(source: int, target: int, at: int, length: int) -> bool:
-    """Share a range of `source` with the same range of `target` (reflink).
+    """Let a range of `target` share its disk blocks with the same range of `source` (a reflink).
 
-    Returns False if the file system cannot, or the range does not exist. Length 0: up to the end.
+    A `length` of 0 means up to the end of the file. Return False if the file system cannot share
+    blocks, or if the range does not exist.
     """
     step("clone")
     asked = struct.pack("=qQQQ", source, at, length, at)
@@ -131,7 +139,7 @@ def clone(source: int, target: int, at: int, length: int) -> bool:
 
 
 def can_clone(directory: int) -> bool:
-    """Return whether files in this directory can share their blocks."""
+    """Return whether files in this directory can share their disk blocks (reflinks)."""
     with contextlib.suppress(OSError), contextlib.ExitStack() as files:
         fds = []
         for _ in range(2):
@@ -142,7 +150,7 @@ def can_clone(directory: int) -> bool:
 
 
 def start_writeback(fd: int) -> None:
-    """Start the writeback, so that a later fsync waits less."""
+    """Let the kernel begin to write this file to disk, so that a later fsync waits less."""
     _libc.sync_file_range(fd, ctypes.c_int64(0), ctypes.c_int64(0), _WRITE_OUT)
 
 
@@ -152,14 +160,17 @@ def truncate(fd: int, size: int) -> None:
 
 
 def punch(fd: int, at: int, length: int) -> bool:
-    """Turn a range into a hole. Returns False if the file system cannot."""
+    """Turn a range of the file into a hole. Return False if the file system cannot do that."""
     step("punch")
     where = ctypes.c_int64(at), ctypes.c_int64(length)
     return bool(_libc.fallocate(fd, _PUNCH_HOLE, *where) == 0)
 
 
 def set_mode(fd: int, mode: int, uid: int, gid: int) -> None:
-    """Set owner and mode. If we may not change the owner, setuid and setgid are dropped."""
+    """Set the owner and the mode of an open file.
+
+    If this process may not change the owner, only the mode is set, without setuid and setgid.
+    """
     step("chmod")
     found = os.fstat(fd)
     if (found.st_uid, found.st_gid) != (uid, gid):
@@ -187,20 +198,27 @@ def set_link_owner(directory: int, name: bytes, uid: int, gid: int) -> None:
 
 
 def add_permissions(directory: int, name: bytes, bits: int) -> None:
-    """Add these permission bits to a file or directory of a shadow, if we are its owner."""
+    """Add these permission bits to the mode of a file or directory.
+
+    Do nothing if the entry is a symbolic link, or if this process may not change its mode.
+    """
     step("chmod")
     fd = os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=directory)
     try:
         mode = os.fstat(fd).st_mode
         if not stat.S_ISLNK(mode):
-            with contextlib.suppress(PermissionError):  # The caller's next step reports it.
+            # The caller's next step fails, and reports the error.
+            with contextlib.suppress(PermissionError):
                 Path(f"/proc/self/fd/{fd}").chmod(stat.S_IMODE(mode) | bits)
     finally:
         os.close(fd)
 
 
 def copy_label(source: int | bytes, target: int) -> None:
-    """Give `target` the SELinux label of an open file or a path, if it has one and we may."""
+    """Copy the SELinux label of `source`, which is an open file or a path, to `target`.
+
+    Do nothing if `source` has no label, or if this process may not set the label.
+    """
     with contextlib.suppress(OSError):
         label = os.getxattr(source, _LABEL, follow_symlinks=isinstance(source, int))
         os.setxattr(target, _LABEL, label)
@@ -227,13 +245,16 @@ def sync(fd: int) -> None:
 
 
 def sync_all(fd: int) -> None:
-    """Sync the whole file system of this file: cheaper than thousands of fsyncs."""
+    """Sync the whole file system of this file, which is cheaper than thousands of fsyncs."""
     step("syncfs")
     _call("syncfs", fd)
 
 
 def remove_tree(directory: int, name: bytes) -> None:
-    """Remove an entry and all below it, if it exists. Follows no symbolic link."""
+    """Remove a file, or a directory with all that is in it, without following symbolic links.
+
+    Do nothing if the name does not exist.
+    """
     try:
         found = os.stat(name, dir_fd=directory, follow_symlinks=False)
     except FileNotFoundError:
@@ -246,9 +267,13 @@ def remove_tree(directory: int, name: bytes) -> None:
 
 
 def _empty_directory(directory: int, name: bytes) -> None:
-    """Uses no recursion and two descriptors, because a tree may be of any depth."""
+    """Remove all that is in the directory `name`.
+
+    This uses no recursion and only two descriptors, because directories may be nested to any depth.
+    """
     fd = _open_to_empty(directory, name)
-    above: list[tuple[os.stat_result, list[bytes]]] = []  # With the subdirectories that are left.
+    # `above` has each directory above the open one, with its subdirectories that are left.
+    above: list[tuple[os.stat_result, list[bytes]]] = []
     try:
         left = _unlink_files(fd)
         while left or above:
@@ -278,7 +303,7 @@ def _open_to_empty(directory: int, name: bytes) -> int:
 
 
 def _unlink_files(directory: int) -> list[bytes]:
-    """Remove all entries but the directories, and return their names."""
+    """Remove all entries except subdirectories, and return the names of the subdirectories."""
     with os.scandir(directory) as entries:
         found = [(os.fsencode(one.name), one.is_dir(follow_symlinks=False)) for one in entries]
     for name, is_directory in found:
@@ -288,12 +313,12 @@ def _unlink_files(directory: int) -> list[bytes]:
 
 
 def has_access(directory: int, name: bytes, wanted: int) -> bool:
-    """Whether this process has the access `wanted` (os.R_OK and so on) to an entry."""
+    """Return whether this process has the access `wanted` (such as os.R_OK) to a file."""
     return os.access(name, wanted, dir_fd=directory, effective_ids=True)
 
 
 def is_replaced(fd: int, path: Path) -> bool:
-    """Return whether the path leads nowhere, or to something else than this open file."""
+    """Return whether `path` no longer exists, or leads to another file than the open file `fd`."""
     try:
         return not os.path.samestat(os.fstat(fd), path.stat())
     except FileNotFoundError:
@@ -306,24 +331,30 @@ def open_directory(directory: int, name: bytes) -> int:
 
 # --- The disk thread: one piece of work after the other ---
 #
-# The loop never waits for the disk. Long work (sending, receiving) comes in short pieces, so
-# that no other work waits for all of it.
+# The event loop never waits for the disk. Long work, such as sending or receiving a version, is
+# split into short pieces, so that other work need not wait for all of it.
 
 T = TypeVar("T")
 
 
 class Worker:
+    """A Worker runs blocking functions one after the other in a thread of its own."""
+
     def __init__(self, name: str = "store") -> None:
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix=name)
 
     def begin(self, work: Callable[[], None]) -> None:
-        """Run `work` in the thread, before all that is asked for later. It must not raise."""
+        """Queue `work` for the thread, and return without waiting. `work` must not raise.
+
+        `work` runs before all work that is queued later.
+        """
         self._thread.submit(work)
 
     async def do(self, work: Callable[[], T]) -> T:
-        """Run `work` in the thread; return its result or raise its error.
+        """Run `work` in the thread, and return its result or raise its error.
 
-        If cancelled, it still waits for running work: until then no one else may use the store.
+        If the caller is cancelled while `work` runs, this method still waits until `work` has
+        ended, because nobody else may use the store until then.
         """
         asked = self._thread.submit(work)
         running = asyncio.wrap_future(asked)
@@ -335,7 +366,7 @@ class Worker:
             raise
 
     def close(self) -> None:
-        """Does not wait, because the disk may hang."""
+        """Cancel the queued work. Do not wait for the work that runs, because the disk may hang."""
         self._thread.shutdown(wait=False, cancel_futures=True)
 
 
@@ -343,35 +374,44 @@ class Worker:
 
 
 class StoreError(Exception):
-    """The files or the store cannot be used: one line with the path and the remedy."""
+    """A StoreError says that the state's files or the store of versions cannot be used.
+
+    Its message is one line with the path and the remedy.
+    """
 
 
 class UnstableError(StoreError):
-    """The files kept changing, so no snapshot was taken. Try again later."""
+    """This error says that the files kept changing, so no snapshot was taken. Try again later."""
 
 
 class EmptyStateError(StoreError):
-    """The live files are missing or empty where the record says that they existed."""
+    """This error says that the state's files are missing or empty, although they should exist."""
 
 
 class LockedError(StoreError):
-    """A scheduler runs (state.lock is held): nothing is installed under it."""
+    """This error says that a running scheduler has state.lock, so its files cannot be replaced."""
 
 
 class GoneError(StoreError):
-    """The store does not have this version (any more)."""
+    """This error says that the store does not have the requested version, or no longer has it."""
 
 
 class NoRoomToSaveError(StoreError):
-    """What would be replaced cannot be saved first, so nothing is replaced."""
+    """This error says that no saved copy of the files can be made, so they are not replaced."""
 
 
 class ParentReplacedError(StoreError):
-    """A directory that we hold open was deleted or replaced, for example by a mount."""
+    """This error says that a directory which the store has open was deleted or replaced.
+
+    For example, another file system was mounted over the directory.
+    """
 
 
 class NewerError(StoreError):
-    """A newer release wrote the file in a format that we cannot read. The file is left alone."""
+    """This error says that a newer release wrote a file in a format that this release cannot read.
+
+    The file is left unchanged.
+    """
 
     def __init__(self, path: Path, found: int) -> None:
         super().__init__(
@@ -381,7 +421,10 @@ class NewerError(StoreError):
 
 
 def check_format(path: Path, content: Any, known: int) -> None:
-    """Check the `format` of a JSON file; the default is 1. Raises NewerError."""
+    """Raise NewerError if the parsed JSON file `content` has a `format` number above `known`.
+
+    A file without that key has format 1.
+    """
     found = content.get("format", 1) if isinstance(content, dict) else 1
     if isinstance(found, int) and found > known:
         raise NewerError(path, found)
@@ -402,13 +445,17 @@ REMEDIES = {
 
 
 def printable(path: str | bytes | Path) -> str:
-    """A path for a message: one line of valid UTF-8, whatever bytes its names have."""
+    """Return the path as one line of valid UTF-8 for a message, whatever bytes its names have."""
     text = os.fsencode(path).decode(errors="backslashreplace")
     return "".join(one if one.isprintable() else repr(one)[1:-1] for one in text)
 
 
 def store_error(what: str | Path, error: OSError) -> StoreError:
-    """Turn an OSError into a StoreError with the remedy. It names the error's path, or `what`."""
+    """Return a StoreError that describes the OSError and gives the remedy.
+
+    The message names the file of the OSError. If that is not an absolute path, the message begins
+    with `what`.
+    """
     remedy = REMEDIES.get(error.errno or 0, "see that nobody else writes there; it is tried again")
     has_path = isinstance(error.filename, str | bytes | Path)
     path = printable(error.filename) if has_path else ""
@@ -419,7 +466,7 @@ def store_error(what: str | Path, error: OSError) -> StoreError:
 
 @contextmanager
 def store_errors(what: object) -> Iterator[None]:
-    """Raise errors of the system and of SQLite as StoreError, with the remedy."""
+    """Turn each OSError and SQLite error in the `with` block into a StoreError with a remedy."""
     try:
         yield
     except OSError as error:

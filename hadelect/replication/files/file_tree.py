@@ -1,4 +1,10 @@
-"""The directory trees of STATE_FILE: safe access to files, and which of them have changed."""
+"""This file accesses the file trees of STATE_FILE safely, and finds the entries that changed.
+
+A root is one of the paths in STATE_FILE. Each root has two file trees, called its sides: the live
+files, which the scheduler uses, and the shadow copy beside them, in which the next version is
+built. The signature of a file is what stat() says of it. A row is the catalog's record of one
+entry.
+"""
 
 import os
 import stat
@@ -15,28 +21,36 @@ from hadelect.replication.files.manifest import MAX_NAME, MAX_PATH, Kind
 # --- Signatures: what stat() says of a file, in a form that is compared as a whole ---
 
 
-# The kernel stamps files with a clock that may tick every 10 ms: a file that was changed this
-# recently may change again without getting another time.
+# The kernel stamps files with a clock that may tick only every 10 ms. So a file that was changed
+# less than RECENT_NS ago may change again without getting another time.
 RECENT_NS = 20_000_000
 # A change time that is farther in the future is from before the clock was set back.
 AHEAD_NS = 2_000_000_000
 
-_GROUP = 4  # ACL_GROUP_OBJ
+_GROUP = 4  # This is ACL_GROUP_OBJ.
 
 _KINDS = {stat.S_IFREG: Kind.FILE, stat.S_IFDIR: Kind.DIRECTORY, stat.S_IFLNK: Kind.SYMLINK}
 _LAYOUT = struct.Struct("<qQQQIII")
-SIGNATURE = _LAYOUT.size  # Bytes.
+SIGNATURE = _LAYOUT.size  # A signature has so many bytes.
 _pack = _LAYOUT.pack
-_64_BITS = (1 << 64) - 1  # File systems store times that need more.
+# Times are cut to 64 bits, because file systems can store times that need more.
+_64_BITS = (1 << 64) - 1
 
 
 def kind_of(found: os.stat_result) -> Kind | None:
-    """None: a socket, a pipe, a device."""
+    """Return whether this stat() is of a file, a directory or a symbolic link.
+
+    Return None for a socket, a pipe or a device, which are not replicated.
+    """
     return _KINDS.get(stat.S_IFMT(found.st_mode))
 
 
 def signature(found: os.stat_result) -> bytes:
-    """For a directory only mode and owner count; its entries are compared one by one."""
+    """Pack the size, times, inode, mode and owner into bytes that change when the file changes.
+
+    For a directory only the mode and the owner are packed, because its entries are compared one by
+    one.
+    """
     mode, uid, gid = found.st_mode, found.st_uid, found.st_gid
     if stat.S_ISDIR(mode):
         return _pack(0, 0, 0, 0, mode, uid, gid)
@@ -45,72 +59,84 @@ def signature(found: os.stat_result) -> bytes:
 
 
 def inode_in(sign: bytes) -> int:
-    """Return the inode number in a file's signature."""
+    """Return the inode number from the packed stat() result that signature() has made."""
     return int(_LAYOUT.unpack(sign)[3])
 
 
 def mode_of(found: os.stat_result, at: int | str) -> int:
-    """The permission bits of an open file or a path, without its ACL, which is not replicated.
+    """Return the permission bits of a file, without the effect of its ACL.
 
-    With an ACL, the group bits of stat() are its mask, which may allow more than the group has.
+    `at` is the file's descriptor or path. ACLs are not replicated. If a file has an ACL, stat()
+    shows the ACL's mask as the group bits, and the mask may allow more than the group has.
     """
     mode = stat.S_IMODE(found.st_mode)
     if not mode & stat.S_IRWXG:
         return mode
     try:
         acl = os.getxattr(at, "system.posix_acl_access")
-    except OSError:  # No ACL, or the file system has none.
+    except OSError:  # The file has no ACL, or the file system supports none.
         return mode
     entries: Iterator[tuple[int, int, int]] = struct.iter_unpack("<HHI", acl[4:])
     return mode & (~stat.S_IRWXG | {tag: bits for tag, bits, _ in entries}[_GROUP] << 3)
 
 
 def recent(found: os.stat_result) -> bool:
-    """Whether the file changed so recently that its signature cannot be trusted yet."""
+    """Return whether the file changed so recently that another write might not change its times."""
     if stat.S_ISDIR(found.st_mode):
         return False
     return -AHEAD_NS < time.time_ns() - found.st_ctime_ns < RECENT_NS
 
 
-# --- One tree of files: the live one of a root, or its shadow ---
+# --- One file tree: the live files of a root, or their shadow copy ---
 #
 # Paths are opened name by name; no symbolic link is followed.
 
-EntryPath = tuple[int, bytes]  # Index of a root, and a path below it.
-MAX_OPEN = 16  # Directories that one tree keeps open.
+EntryPath = tuple[int, bytes]  # This is the index of a root, and a path below that root.
+MAX_OPEN = 16  # One Tree has at most so many directories open.
 
 
 @frozen_struct
 class Place:
-    """A name in an open directory. Valid until the tree is asked for another one."""
+    """A Place is a name in an open directory.
+
+    Its descriptor is valid only until the Tree that returned it is asked for another path.
+    """
 
     directory: int
     name: bytes
 
 
 class Tree:
-    """The tree below one name of an open directory.
+    """A Tree gives access to one file tree, without following symbolic links.
 
-    Keeps the directories of the last path open: neighbours are found without walking again.
+    It leaves the directories of the last path open, so that it finds neighbouring files quickly.
     """
 
     def __init__(self, directory: int, location: Path, *, is_shadow: bool = False) -> None:
-        """`directory`: the open parent of `location`. `ours`: a shadow."""
+        """Refer to the file tree at `location`, whose parent directory is open as `directory`.
+
+        If `is_shadow` is true, the file tree is hadelect's own second copy. Then a directory that
+        we may not enter gets more permissions.
+        """
         self.top = Place(directory, os.fsencode(location.name))
-        # Directories of a shadow whose mode locked us out. Shadow.finish() sets it again.
+        # `unlocked` has the directories of a shadow copy that we gave more permissions in order to
+        # use them. Shadow.finish() sets their proper modes again.
         self.unlocked: set[bytes] = set()
         self._location = os.fsencode(location)
         self._is_shadow = is_shadow
-        self._names: list[bytes] = []  # The top's own name, then its descendants'.
-        self._fds: list[int] = []  # Of the last of these names.
-        self._path: bytes | None = None  # The path of the last open directory.
+        self._names: list[bytes] = []  # `_names` has the names of the last path, from the top down.
+        self._fds: list[int] = []  # `_fds` has the descriptors of the last few of these names.
+        self._path: bytes | None = None  # `_path` is the path of the last open directory.
 
     def forget(self) -> None:
-        """Close cached descriptors: directories may have been renamed."""
+        """Close the cached descriptors of directories, because these may have been renamed."""
         self._close_deeper_than(0)
 
     def _close_deeper_than(self, count: int) -> None:
-        """Go up to the first `count` names; to none, if that directory is not open any more."""
+        """Close the cached directories of the last path, except for its first `count` names.
+
+        If no open directory remains, the next lookup begins at the top again.
+        """
         self._path = None
         while self._fds and len(self._names) > count:
             os.close(self._fds.pop())
@@ -122,18 +148,25 @@ class Tree:
         return joined(self._location, path) if path else self._location
 
     def path_in_errors(self, path: bytes) -> "PathInErrors":
-        """A context that puts the full path of this entry into an OSError."""
+        """Return a context manager that puts the full path of this entry into any OSError."""
         return PathInErrors(self, path)
 
     def place(self, path: bytes) -> Place:
-        """The parent directory and the name of a path. Raises OSError: a part is no directory."""
+        """Open the parent directory of `path`, and return it with the last name of `path`.
+
+        Raises OSError if a name before the last one is not a directory.
+        """
         if not path:
             return self.top
         parent, _, name = path.rpartition(b"/")
         return Place(self.directory(parent), name)
 
     def place_to_change(self, path: bytes) -> Place:
-        """As place(), to make or remove that name in a shadow: even in a read-only directory."""
+        """Return the open parent directory and the last name of `path`, in order to change it.
+
+        If the parent directory is read-only, it is made writable, so that the name can be created
+        or removed. Use this method only on the shadow copy.
+        """
         place = self.place(path)
         if path and not disk.has_access(place.directory, b".", os.W_OK):
             self.unlocked.add(parent_of(path))
@@ -141,7 +174,7 @@ class Tree:
         return place
 
     def directory(self, path: bytes) -> int:
-        """The open directory of this path; closed by the tree."""
+        """Return a descriptor of the directory at `path`. The caller must not close it."""
         if path == self._path:
             return self._fds[-1]
         names = [self.top.name, *(path.split(b"/") if path else ())]
@@ -165,14 +198,17 @@ class Tree:
             os.close(self._fds.pop(0))
 
     def names(self, path: bytes) -> list[bytes]:
-        """The names in a directory, in order; none if it is no directory."""
+        """Return the sorted names in the directory `path`. A missing directory has no names."""
         try:
             return sorted(map(os.fsencode, os.listdir(self.directory(path))))  # noqa: PTH208 - of a descriptor
         except (FileNotFoundError, NotADirectoryError):
             return []
 
     def walk(self) -> Iterator[tuple[bytes, os.stat_result]]:
-        """All entries, each directory before its content. Uses no recursion. Raises OSError."""
+        """Yield the path and the lstat() of each entry, every directory before its content.
+
+        This uses no recursion. Raises OSError.
+        """
         waiting = [b""]
         while waiting:
             path = waiting.pop()
@@ -184,7 +220,7 @@ class Tree:
                 yield path, found
 
     def stat(self, path: bytes) -> os.stat_result | None:
-        """lstat() of an entry; None if it does not exist."""
+        """Return the lstat() of the entry at `path`, or None if the entry does not exist."""
         try:
             place = self.place(path)
             return os.stat(place.name, dir_fd=place.directory, follow_symlinks=False)
@@ -192,7 +228,7 @@ class Tree:
             return None
 
     def is_blank(self) -> bool:
-        """Whether the tree is missing or an empty directory."""
+        """Return whether the file tree is missing or is an empty directory."""
         found = self.stat(b"")
         if found is None or not stat.S_ISDIR(found.st_mode):
             return found is None
@@ -211,7 +247,11 @@ class Tree:
 
 @frozen_struct
 class PathInErrors:
-    """Not a generator: it is entered several times for each file of a copy."""
+    """This context manager puts the full path of one entry into any OSError that passes it.
+
+    It is a class because a generator would be slower: it is entered several times for each file
+    that is copied.
+    """
 
     tree: Tree
     path: bytes
@@ -239,10 +279,10 @@ def parent_of(path: bytes) -> bytes:
 
 
 class Root:
-    """An entry of STATE_FILE: its live tree, and the shadow beside it."""
+    """A Root is one path in STATE_FILE, with its live files and the shadow copy beside them."""
 
     def __init__(self, path: Path) -> None:
-        """Raises OSError: the directory above it cannot be opened."""
+        """Open the parent directory of `path`. Raises OSError if it cannot be opened."""
         self.path = path
         self.parent = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
         self.live = Tree(self.parent, path)
@@ -258,24 +298,27 @@ class Root:
         self.shadow.forget()
 
     def parent_was_replaced(self) -> bool:
-        """Whether the path of the parent now leads to another directory than the open one."""
+        """Return whether the parent directory that we opened is no longer at its path."""
         try:
             return not os.path.samestat(os.fstat(self.parent), self.path.parent.stat())
         except FileNotFoundError:
             return True
 
 
-# --- Scan: where a tree differs from the rows of a version, by one stat() of each entry ---
+# --- Scan: where a file tree differs from the rows of a version, by one stat() of each entry ---
 #
-# Names are listed and compared directory by directory; memory holds the names of one directory,
-# and the rows of the directories that are still to be entered.
+# Names are listed and compared one directory at a time. So only the names of one directory are in
+# memory, and the rows of the directories that are still to be entered.
 
 NOT_PERMITTED = "the replication daemon may not read it; change its mode or owner"
 
 
 @frozen_struct
 class Found:
-    """An entry on disk and the row that it should be; one of them may be missing."""
+    """A Found pairs the stat() of an entry on disk with the catalog's row for the same path.
+
+    `stat` is None if the entry is not on disk. `row` is None if the version has no such entry.
+    """
 
     root: int
     path: bytes
@@ -285,7 +328,7 @@ class Found:
 
 @frozen_struct
 class View:
-    """One side of one root, and the version that its rows are of."""
+    """A View pairs one file tree on disk with the version in the catalog to compare it with."""
 
     rows: Rows
     number: int
@@ -295,23 +338,34 @@ class View:
 
 
 class Scan:
+    """A Scan finds the entries of a file tree that differ from a version, by one stat() of each."""
+
     def __init__(
         self, view: View, *, exact: bool = False, notified: frozenset[bytes] = frozenset()
     ) -> None:
-        """A file differs if its signature does, if it is in `notified`, or always if `exact`."""
+        """Prepare to compare the file tree of `view` with its version.
+
+        An entry is reported if its stat() differs from the recorded one. A file is also reported if
+        its path is in `notified`. If `exact` is true, every file is reported.
+        """
         self.view = view
         self.exact = exact
         self._notified = notified
-        self.skipped: list[bytes] = []  # Paths that are neither files, directories nor links.
-        self.linked: list[bytes] = []  # Files that have several names.
-        # Paths that cannot be compared, and why. Nothing is found at or below them.
+        # `skipped` has the paths that are neither files, directories nor links.
+        self.skipped: list[bytes] = []
+        self.linked: list[bytes] = []  # `linked` has the files with several hard links.
+        # `unreadable` has the paths that cannot be compared, each with the reason. The scan finds
+        # nothing at or below them.
         self.unreadable: dict[bytes, str] = {}
 
     def everything(self) -> Iterator[Found]:
         return self._scan(b"", deep=True)
 
     def among(self, paths: Iterable[EntryPath] | None) -> Iterator[Found]:
-        """at() for those of the paths that are in this root; None: everything()."""
+        """Yield the entries that differ from the version, at those `paths` that are in this tree.
+
+        If `paths` is None, compare the whole file tree.
+        """
         if paths is None:
             yield from self.everything()
         for root, path in sorted(paths or ()):
@@ -319,9 +373,10 @@ class Scan:
                 yield from self.at(path)
 
     def at(self, path: bytes) -> Iterator[Found]:
-        """Compare one entry; for a directory also its children.
+        """Compare the entry at `path` and its direct children, and yield those that differ.
 
-        Where a directory has come or gone, or has taken the place of a file, all below it too.
+        If a directory was created or removed, or has replaced a file, all entries below it are
+        compared, too.
         """
         return self._scan(path, deep=False)
 
@@ -360,7 +415,10 @@ class Scan:
     def _merged(
         self, directory: bytes, names: list[bytes]
     ) -> Iterator[tuple[bytes, bool, Row | None]]:
-        """The paths on disk or in the rows, in order; whether each is on disk; its row."""
+        """Merge the `names` on disk with the catalog's rows for this directory, sorted by path.
+
+        Yield each path, whether it is on disk, and its row if it has one.
+        """
         rows = self.view.rows.below(self.view.number, self.view.root, directory)
         row = next(rows, None)
         for name in names:
@@ -377,7 +435,10 @@ class Scan:
             row = next(rows, None)
 
     def _found(self, path: bytes, row: Row | None) -> Found | None:
-        """None: we may not look. An entry that a version cannot hold is found as missing."""
+        """Return the stat() of `path` together with its row, or None if permission is denied.
+
+        An entry that no version can contain, such as a socket, is returned as missing on disk.
+        """
         try:
             found = self.view.tree.stat(path)
         except OSError as error:
@@ -396,7 +457,7 @@ class Scan:
         return Found(self.view.root, path, found, row)
 
     def _cannot_read(self, path: bytes, error: OSError) -> None:
-        """Note an entry that we may not read; raise any other error."""
+        """Record `path` as unreadable if `error` is a PermissionError. Otherwise raise `error`."""
         if not isinstance(error, PermissionError):
             error.filename = self.view.tree.full_path(path)
             raise error

@@ -1,10 +1,13 @@
-"""What a version is made of: entries, their blocks, and the digests over them.
+"""This file defines what a version consists of: entries, their blocks, and their digests.
 
-1. Names are bytes, relative to their root, and never lead out of it (`check_entry`).
-2. The digest of a version covers all that a scheduler can see (names, kinds, modes, owners,
-   sizes, targets, contents) and nothing else (no inodes, no order of arrival). Times are
-   replicated beside it: two versions may differ in them alone.
-3. Of a file that both sides know, only the blocks that differ are named.
+An entry is a file, a directory or a symbolic link. A root is one of the paths in STATE_FILE. The
+manifest of a version lists the entries that differ from an older version, which is called the base.
+
+1. Paths are bytes. They are relative to their root, and never lead out of it (`check_entry`).
+2. The digest of a version covers all that a scheduler can see: names, kinds, modes, owners, sizes,
+   link targets and contents. It covers neither inodes nor the order of arrival. Modification times
+   are replicated but not covered, so two versions may differ only in their times.
+3. If the base has the same file, the manifest lists only the blocks that differ.
 """
 
 from collections.abc import Iterable
@@ -14,80 +17,96 @@ from blake3 import blake3
 
 from hadelect.core.frozen import frozen_struct
 
-BLOCK = 64 * 1024  # Bytes; the last block of a file is shorter.
-DIGEST = 32  # Bytes of a BLAKE3 digest.
-SUM = 16  # Bytes of a checksum (blocks.py).
-BUCKETS = 256  # A change re-hashes the entries of one bucket only.
-RUN = 16  # Blocks of one BlockRef at most: 1 MiB.
-PART = 2048  # Blocks named by one EntryChange at most: 64 KiB of digests, 128 MiB of a file.
+BLOCK = 64 * 1024  # A block has so many bytes. The last block of a file may be shorter.
+DIGEST = 32  # A BLAKE3 digest has so many bytes.
+SUM = 16  # The checksum of a block has so many bytes (blocks.py).
+# The entries of a version are hashed in so many groups, called buckets. After a change, only the
+# bucket of the changed entry is hashed again.
+BUCKETS = 256
+RUN = 16  # One BlockRef names at most so many blocks, which is 1 MiB.
+# One EntryChange lists at most so many blocks. These are 64 KiB of digests for 128 MiB of a file.
+PART = 2048
 
-MAX_PATH = 4096 - 256  # Bytes: the system's limit, less room for the path of the root.
+MAX_PATH = 4096 - 256  # This is the system's limit in bytes, less room for the root's own path.
 MAX_NAME = 255
 MAX_TARGET = 4095
 MAX_SIZE = 1 << 47  # 128 TiB
-MIN_TIME_NS, MAX_TIME_NS = -(1 << 63), (1 << 63) - 1  # The years 1677 and 2262.
-MAX_ID = (1 << 32) - 2  # Of a uid or gid. The next value means "unchanged" to chown.
+MIN_TIME_NS, MAX_TIME_NS = -(1 << 63), (1 << 63) - 1  # These are the years 1677 and 2262.
+# This is the highest uid or gid. To chown, the next value means "unchanged".
+MAX_ID = (1 << 32) - 2
 
 
 class Refused(Exception):
-    """A peer's manifest or block is invalid; nothing of it was installed."""
+    """This error says that a peer sent an invalid entry or block. Nothing of it was installed."""
 
 
 class Kind(IntEnum):
-    """The values are those on the wire."""
+    """A Kind says whether an entry is a file, a directory or a link, or was deleted.
+
+    The numbers are sent to peers, so they must not change.
+    """
 
     FILE = 1
     DIRECTORY = 2
     SYMLINK = 3
-    GONE = 4  # In the base, not in the version.
+    GONE = 4  # The entry is in the base, but not in the version.
 
 
 @frozen_struct
 class EntryChange:
-    """An entry of a version that is not the same in its base, or (GONE) only in its base.
+    """An EntryChange describes a file, directory or link that differs between two versions.
 
-    A file names the blocks that differ from those of the same file in the base (all of them if the
-    base has no such file): `blocks` are the digests of the blocks `first`, `first` + 1 ... A file
-    whose blocks do not fit, or do not follow one another, takes several changes: all but the last
-    say `more`, all have the same header, and `first` ascends.
+    The older version is called the base. An entry that only the base has is of the kind GONE.
+
+    The change of a file lists the blocks that differ from the same file in the base, or all blocks
+    if the base has no such file. `blocks` has the digests of the blocks `first`, `first` + 1, and
+    so on.
+
+    A file needs several changes if its changed blocks are too many or are not consecutive. These
+    changes differ only in `first`, `blocks` and `more`. `first` ascends, and `more` is true in all
+    changes but the last.
     """
 
-    root: int  # Index in STATE_FILE.
-    path: bytes  # Relative to the root, components separated by /; b"": the root itself.
+    root: int  # `root` is the index of the root in STATE_FILE.
+    # `path` is relative to the root, with / between its names. It is empty for the root itself.
+    path: bytes
     kind: Kind
-    mode: int = 0  # Permission bits, with setuid, setgid and sticky.
+    mode: int = 0  # `mode` has the permission bits, including setuid, setgid and sticky.
     uid: int = 0
     gid: int = 0
-    size: int = 0  # Bytes, of a file.
-    mtime_ns: int = 0  # Of a file.
-    target: bytes = b""  # Of a symbolic link.
+    size: int = 0  # `size` is in bytes. Only a file has a size.
+    mtime_ns: int = 0  # Only a file has a modification time.
+    target: bytes = b""  # Only a symbolic link has a target.
     first: int = 0
-    blocks: bytes = b""  # 32 bytes each.
+    blocks: bytes = b""  # `blocks` has 32 bytes for each block.
     more: bool = False
 
 
 @frozen_struct
 class BlockRef:
-    """`count` (1 to 16) consecutive blocks of one file: at most 1 MiB, read and sent as one."""
+    """A BlockRef names 1 to 16 consecutive blocks of one file, which are read and sent together.
+
+    Together they have at most 1 MiB.
+    """
 
     root: int
     path: bytes
-    index: int  # Of the first block.
+    index: int  # `index` is the number of the first block in the file.
     count: int = 1
 
 
 def blocks_of(size: int) -> int:
-    """How many blocks a file of this size has."""
+    """Return how many blocks a file of this size has."""
     return -(-size // BLOCK)
 
 
 def nearest_time(mtime_ns: int) -> int:
-    """The nearest time that a version can hold."""
+    """Return `mtime_ns`, limited to the range of times that a version can store."""
     return max(MIN_TIME_NS, min(mtime_ns, MAX_TIME_NS))
 
 
 def length_of(ref: BlockRef, size: int) -> int:
-    """Bytes of the blocks of `ref` in a file of `size` bytes."""
+    """Return how many bytes the blocks that `ref` names have in a file of `size` bytes."""
     return min(size, (ref.index + ref.count) * BLOCK) - ref.index * BLOCK
 
 
@@ -95,12 +114,15 @@ def digest_of(block: bytes | memoryview) -> bytes:
     return blake3(block).digest()
 
 
-ZERO_BLOCK = bytes(BLOCK)  # What a hole reads as.
+ZERO_BLOCK = bytes(BLOCK)  # A hole reads as this block.
 ZERO_DIGEST = digest_of(ZERO_BLOCK)
 
 
 def digests_of(data: bytes | memoryview) -> bytes:
-    """The digests of the blocks of this piece of a file, which begins where a block begins."""
+    """Split `data` into blocks, and return the digests of the blocks, concatenated.
+
+    `data` must begin at a block boundary of its file.
+    """
     view = memoryview(data)
     return b"".join(
         [blake3(view[at : at + BLOCK]).digest() for at in range(0, len(view), BLOCK)],
@@ -108,28 +130,32 @@ def digests_of(data: bytes | memoryview) -> bytes:
 
 
 def bucket_of(root: int, path: bytes) -> int:
+    """Return the number of the bucket, 0 to 255, into whose digest this entry is hashed."""
     return blake3(b"%d\0%b" % (root, path)).digest(1)[0]
 
 
 def header_hash(change: EntryChange) -> blake3:
-    """The hash of an entry's header. Updated with all block digests, it gives the entry digest."""
+    """Return a hasher that has read the entry's path, kind, mode, owner, size and link target.
+
+    To get the digest of the entry, update the hasher with the digests of all its blocks.
+    """
     header = f"{change.root} {change.kind.value} {change.mode} {change.uid} {change.gid} "
     lengths = f"{change.size} {len(change.path)} {len(change.target)}\0"
     return blake3((header + lengths).encode() + change.path + change.target)
 
 
 def bucket_digest(entries: Iterable[bytes]) -> bytes:
-    """Hash the digests of one bucket's entries, given in ascending order."""
+    """Return the digest of a group of entries, given the entries' digests in ascending order."""
     return blake3(b"".join(entries)).digest()
 
 
 def version_digest(buckets: bytes) -> str:
-    """The digest of a version, in hex, from its 256 bucket digests."""
+    """Return the digest of a version in hexadecimal, given its 256 concatenated bucket digests."""
     return blake3(buckets).hexdigest()
 
 
 def check_entry(change: EntryChange, roots: int) -> None:
-    """Raises Refused unless the entry is valid for a STATE_FILE with so many roots."""
+    """Raise Refused unless the entry is valid for a STATE_FILE that lists `roots` paths."""
     why = _entry_error(change, roots)
     if why:
         raise Refused(f"entry {change.path[:200]!r} of root {change.root}: {why}")
