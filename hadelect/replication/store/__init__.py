@@ -1,1 +1,1 @@
-"""The store turns the live files into versions and back, and saves what it replaces."""
+"""The store turns the scheduler's files into versions and back, and saves what it replaces."""

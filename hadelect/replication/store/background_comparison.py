@@ -1,10 +1,11 @@
-"""The periodic comparison in short pieces, between which versions are taken and installed.
+"""This file compares all files with the catalog in short steps, between other work.
 
-It changes nothing. It only reports the entries that differ from the catalog, as inotify would have,
-and the usual work then reads them. So a needless report costs time, and does no harm.
+The comparison changes nothing. It only reports the entries that differ from the catalog, as inotify
+would have, and the usual work then reads them. So a needless report costs time, but does no harm.
 
-It follows each of the two sides through the switches, and compares an entry with the version that
-its side holds at that moment.
+The state is on disk twice, as side 0 and side 1. One side is the live files and the other is the
+shadow copy, and each installation exchanges them. The comparison follows each side through these
+exchanges, and compares an entry with the version that its side has at that moment.
 """
 
 import os
@@ -31,20 +32,25 @@ from hadelect.replication.store.store_parts import StoreParts
 
 @frozen_struct
 class Compared:
-    """The result of one piece."""
+    """Compared is the result of one step of the periodic comparison of all files."""
 
     is_done: bool
     has_found: bool = False  # `has_found` means that a live entry may differ from its version.
 
 
 class BackgroundComparison:
-    """One comparison of both sides. Do not advance it while the shadow is being patched."""
+    """A BackgroundComparison compares the live files and the shadow copy with their versions.
+
+    Do not advance it while the shadow copy is being updated.
+    """
 
     def __init__(self, parts: StoreParts, *, is_written: bool) -> None:
-        """`is_written` means that our scheduler runs, so that the live files are read.
+        """Prepare to compare all entries by stat(), and some or all files by their content.
 
-        With journals both sides are always read, because an appended line does not check the
-        rest of the state for rot (shadow.py). Otherwise only the signatures are compared.
+        `is_written` means that our scheduler runs. Then the content of the live files is read.
+
+        If the scheduler has append-only files, the content of both copies is always read, because a
+        version that only appends does not check the state for damage (shadow.py).
         """
         self._parts = parts
         self._journals = parts.watches.journals
@@ -57,7 +63,7 @@ class BackgroundComparison:
         self._steps = (None for side in sides for root in roots for _ in self._walk(side, root))
 
     def advance(self, seconds: float) -> Compared:
-        """Work for about so long."""
+        """Continue the comparison for about `seconds`."""
         catalog, until = self._parts.catalog, time.monotonic() + seconds
         self._parts.reader.forget()
         with catalog.reading():
@@ -101,7 +107,7 @@ class BackgroundComparison:
             yield from self._read(side, row)
 
     def _list(self, side: int, entry: EntryPath, waiting: list[bytes]) -> Iterator[None]:
-        """Add the entries of a directory that are on disk, and those that should be."""
+        """Add to `waiting` each child of this directory that is on disk or in its version."""
         root, path = entry
         on_disk = [joined(path, name) for name in self._tree(side, root).names(path)]
         waiting += on_disk
@@ -112,7 +118,11 @@ class BackgroundComparison:
             yield
 
     def _report(self, side: int, entry: EntryPath, *, is_rot: bool = False) -> None:
-        """The sides may change places before the report is read, so it is also filed by side."""
+        """Report an entry that differs from its version, so that later work reads or repairs it.
+
+        The live files and the shadow copy may be exchanged before that work. So the entry is also
+        recorded under the number of its copy, `side`.
+        """
         if not self._is_used_by_scheduler(side):
             self._parts.rot_check.add(side, entry, is_rot=is_rot)
         if side == self._live:
@@ -127,7 +137,12 @@ class BackgroundComparison:
         return self.is_written and side == self._live
 
     def _must_read(self, side: int, entry: EntryPath, *, is_same: bool) -> bool:
-        """A snapshot reads a reported file anyway, but of a journal only the end."""
+        """Return whether the comparison must read this file's content, and not only its stat().
+
+        A file whose stat() differs (`is_same` is false) is not read, because the next snapshot
+        reads it anyway. The exception is an append-only file of the running scheduler, of which a
+        snapshot reads only the end.
+        """
         if self._is_used_by_scheduler(side):
             return is_same or self._journals.is_declared(entry)
         return is_same and bool(self._journals.names)

@@ -1,4 +1,8 @@
-"""When the live files were changed, and the repair of what a power cut has emptied."""
+"""This file finds out when the live files were changed, and refills files after a power cut.
+
+The live files are the files that the scheduler uses. The held version is the last version that was
+taken of them or installed in them.
+"""
 
 import contextlib
 import os
@@ -16,19 +20,26 @@ from hadelect.replication.store.store_parts import StoreParts
 
 
 def last_changed(roots: list[Root]) -> float:
-    """By anybody, in any way; a deletion changes its directory. Raises OSError."""
+    """Return the wall-clock time of the last change of any kind to the live files, or 0.
+
+    A deletion is included, because it changes the time of its directory. Raises OSError.
+    """
     return max((found.st_ctime for root in roots for found in _visible(root.live)), default=0.0)
 
 
 def last_written(roots: list[Root]) -> float:
-    """The content of a file; an installation does not count. Raises OSError."""
+    """Return the wall-clock time of the last write to the content of a live file, or 0.
+
+    Installing a version is no such write, because it sets the original modification times. Raises
+    OSError.
+    """
     every = (found for root in roots for found in _visible(root.live))
     files = (found for found in every if stat.S_ISREG(found.st_mode))
     return max((min(found.st_mtime, found.st_ctime) for found in files), default=0.0)
 
 
 def _visible(tree: Tree) -> Iterator[os.stat_result]:
-    """All entries, but for those in a directory that we may not enter."""
+    """Yield the lstat() of each entry, except those in directories that we may not enter."""
     tree.forget()
     waiting = [b""]
     while waiting:
@@ -48,10 +59,10 @@ UNFINISHED = stat.S_ISVTX
 
 
 def refill_emptied(parts: StoreParts) -> None:
-    """Give each empty live file the content that it has in the held version, if that is still here.
+    """Give each empty live file its content from the held version, if this disk still has it.
 
-    ext4 and XFS keep the name of a file that was not synced, and lose its content. The caller holds
-    the lock. Raises OSError.
+    After a power cut, ext4 and XFS have the name of a file that was not synced, but not its
+    content. The caller must have locked state.lock. Raises OSError.
     """
     parts.reader.forget()
     filled = []
@@ -80,7 +91,7 @@ def _is_unfinished(row: Row, found: os.stat_result) -> bool:
 
 
 def _refill(parts: StoreParts, row: Row, found: os.stat_result) -> None:
-    """All of the content, or none."""
+    """Write the held version's content into an emptied file. If that fails, leave it empty."""
     tree = parts.roots[row.root].live
     place = tree.place(row.path)
     disk.add_permissions(place.directory, place.name, UNFINISHED | stat.S_IRUSR | stat.S_IWUSR)
@@ -101,7 +112,7 @@ def _finish(tree: Tree, row: Row, found: os.stat_result) -> None:
     mode = row.mode if _is_unfinished(row, found) else stat.S_IMODE(found.st_mode)
     fd = tree.open(row.path, disk.READ)
     try:
-        with contextlib.suppress(PermissionError):  # It is another user's.
+        with contextlib.suppress(PermissionError):  # The file is another user's.
             disk.set_time(fd, row.mtime_ns)
             disk.set_mode(fd, mode, found.st_uid, found.st_gid)
     finally:

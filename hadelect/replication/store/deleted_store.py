@@ -1,7 +1,8 @@
-"""Notices that somebody has deleted the store's directory, or a part of it, while we use it.
+"""This file notices that somebody has deleted the store's directory, or a part of it.
 
-The catalog is still open then, so it is written back. With it the next run continues the held
-version, and the other members see no fork. Deleted old versions and saved copies stay lost.
+The running daemon still has the catalog open then, and writes it back. With that catalog the next
+run continues from the last version, so the other members see no fork. Deleted old versions and
+saved copies stay lost.
 """
 
 import contextlib
@@ -14,14 +15,21 @@ from hadelect.replication.store.store_parts import StoreParts
 
 
 def is_deleted(parts: StoreParts) -> bool:
-    """Raises OSError."""
+    """Return whether the catalog, or the directory of packs or of saved copies, was deleted.
+
+    Raises OSError.
+    """
     path = parts.catalog.path
     packs_are_gone = disk.is_replaced(parts.packs.directory, path.with_name("packs"))
     return packs_are_gone or parts.copies.is_replaced() or not path.exists()
 
 
 def write_catalog_back(catalog: Catalog) -> None:
-    """If this fails, the next run begins with an empty store. That loses no state."""
+    """Recreate the catalog's deleted file from the database that is still open.
+
+    Errors are ignored. The next run then begins with an empty store, which loses none of the
+    scheduler's files.
+    """
     path, new = catalog.path, catalog.path.with_suffix(".new")
     with contextlib.suppress(OSError, sqlite3.Error):
         if path.exists() or catalog.db.in_transaction:

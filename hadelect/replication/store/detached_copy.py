@@ -1,8 +1,10 @@
-"""Puts together the state as the scheduler saw it: the live files, and over them what it has
-written to detached files (watching/detached_files.py).
+"""This file puts together the state as the scheduler saw it, including detached files.
+
+A file is detached if the scheduler still writes to it, although another file has taken its path in
+STATE_FILE (watching/detached_files.py). These writes are laid over the live files.
 
 The scheduler may have written to both. So a file of a detached directory is taken only if it is
-newer than the live one, and a live file is left out only if the scheduler has deleted it.
+newer than the live file. A live file is left out only if the scheduler has deleted it.
 """
 
 import contextlib
@@ -44,7 +46,11 @@ Entries = dict[EntryPath, Entry]
 def as_written(
     roots: Sequence[Path], detached: Sequence[Detached], name: str
 ) -> Iterator[Source | None]:
-    """Give None if the live files lack nothing that the scheduler wrote. Raises OSError."""
+    """Give a Source for a saved copy of the live files, with the detached files laid over them.
+
+    A detached file is one that the scheduler still used after another file had taken its path. Give
+    None if the live files lack nothing that the scheduler wrote. Raises OSError.
+    """
     with ExitStack() as stack:
         live: Entries = {}
         for index, root in enumerate(roots):
@@ -94,7 +100,11 @@ def _size_and_time(found: os.stat_result) -> tuple[int, int]:
 
 
 def _merge(entries: Entries, theirs: Entries, since_ns: int) -> None:
-    """Take over what was written to a detached directory, or deleted there, after `since_ns`."""
+    """Apply to `entries` what was written or deleted in a detached directory after `since_ns`.
+
+    `theirs` has the entries of that directory, which the scheduler still used after it was
+    replaced.
+    """
     for (root, path), ours in list(entries.items()):
         above = theirs.get((root, parent_of(path)))
         is_gone = (root, path) not in theirs and above is not None and above.found.st_nlink > 0
@@ -112,14 +122,14 @@ def _merge(entries: Entries, theirs: Entries, since_ns: int) -> None:
 
 
 def _add(entries: Entries, theirs: Entries, key: EntryPath) -> None:
-    """Add this entry, and the directories above it that are missing."""
+    """Copy the entry `key` from `theirs` to `entries`, with any missing parent directories."""
     entries[key] = theirs[key]
     while (key := (key[0], parent_of(key[1]))) in theirs and key not in entries:
         entries[key] = theirs[key]
 
 
 def _with_directories(entries: Entries) -> list[Entry]:
-    """Return the entries whose directory is among them, each after its directory."""
+    """Return the entries whose parent directories are all present, each after its parent."""
     whole: Entries = {}
     for (root, path), entry in sorted(entries.items()):
         above = whole.get((root, parent_of(path)))
@@ -129,7 +139,7 @@ def _with_directories(entries: Entries) -> list[Entry]:
 
 
 def _fill(entry: Entry, into: int) -> None:
-    with contextlib.suppress(FileNotFoundError):  # A scheduler that runs has deleted it since.
+    with contextlib.suppress(FileNotFoundError):  # A running scheduler has deleted the file since.
         entry.fill(into)
 
 
@@ -139,4 +149,4 @@ def _copy(link: str, into: int) -> None:
         while data := file.read(RUN * BLOCK):
             disk.fill(into, data, at)
             at += len(data)
-    disk.truncate(into, at)  # It may end with a hole.
+    disk.truncate(into, at)  # The file may end with a hole.

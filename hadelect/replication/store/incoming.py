@@ -1,8 +1,10 @@
-"""Receives a version: first its entries (the manifest), then its blocks.
+"""This file receives a version from a peer: first its entries (the manifest), then its blocks.
 
-1. A manifest is used only if all of it matches the version's digest, and a block only if it
+The version is built in the shadow copy, which is the second copy beside the live files (shadow.py).
+
+1. A manifest is used only if all of it matches the version's digest. A block is used only if it
    matches its digest in the manifest.
-2. The live files are not changed. Their blocks are used only if they match the catalog.
+2. The live files are not changed. Their blocks are reused only if they match the catalog.
 """
 
 import os
@@ -35,11 +37,12 @@ from hadelect.replication.store.store_parts import StoreParts
 
 # --- Blocks of the new version that the live files have already ---
 
-LARGE = 1 << 20  # Bytes: to look for smaller files costs more than to fetch them.
+# To search for the blocks of a file with fewer bytes costs more than to fetch them.
+LARGE = 1 << 20
 
-FILTER_SLOTS = (
-    1 << 20
-)  # Slots of the filter before the index. More digests cause more needless queries.
+# A filter with so many slots is asked before the index of local blocks. The more digests share
+# these slots, the more needless queries there are.
+FILTER_SLOTS = 1 << 20
 
 
 def _slot(digests: bytes, at: int) -> int:
@@ -47,13 +50,18 @@ def _slot(digests: bytes, at: int) -> int:
 
 
 class LocalBlocks:
-    """Finds a block at the same offset of the same live file; for a large new file, anywhere."""
+    """LocalBlocks finds blocks of a new version in the live files, so they need not be fetched.
+
+    It looks at the same offset of the live file with the same path. For a large new file, it
+    searches all live files.
+    """
 
     def __init__(self, parts: StoreParts) -> None:
         self._parts = parts
         self._rows = parts.reader.rows
         self._number = parts.catalog.live_number
-        self._filter = bytearray()  # By a digest's first bytes: 1 if it may be in the index.
+        # `_filter` has a 1 in the slot of each digest that may be in the index of local blocks.
+        self._filter = bytearray()
         self._of: tuple[int, bytes] | None = None
         self._row: Row | None = None
         self._chunk = (-1, b"")
@@ -108,7 +116,7 @@ class LocalBlocks:
                             for at in range(0, len(digests), DIGEST)
                         ),
                     )
-        if not self._filter[_slot(digest, 0)]:  # Saves a query for most blocks.
+        if not self._filter[_slot(digest, 0)]:  # The filter saves a query for most blocks.
             return None
         query = "SELECT root, path, number FROM local WHERE digest = ?"
         found = db.execute(query, (digest,)).fetchone()
@@ -122,20 +130,25 @@ class LocalBlocks:
 
 
 class IncomingVersion:
-    """Received blocks stay on disk. If the same version is received again, even after a crash, they
-    are not requested again.
+    """An IncomingVersion is a version that is being received from a peer into the shadow copy.
+
+    Call entry() for each entry, then block() for each item of missing(), and then complete().
+    Received blocks stay on disk. If the same version is received again, even after a crash, these
+    blocks are not requested again.
     """
 
     def __init__(
         self, parts: StoreParts, lineage: Lineage, base: int | None, on_complete: Callable[[], None]
     ) -> None:
-        """`base`: the number of the version that the changes are relative to; None: to nothing.
+        """Begin to receive the version `lineage`, as changes relative to version number `base`.
 
-        `on_complete` is called once it is complete.
+        If `base` is None, the peer lists all entries. `on_complete` is called when the version is
+        complete on disk.
         """
         self.lineage = lineage
         self._on_complete = on_complete
-        self.bytes_missing = 0  # Bytes still to be received; valid after missing() was called.
+        # `bytes_missing` says how much is still to be received. It is valid only after missing().
+        self.bytes_missing = 0
         self._parts = parts
         self._relative = base is not None
         self._db = parts.catalog.db
@@ -153,16 +166,20 @@ class IncomingVersion:
         if base is not None:
             self._pending.rewind_to(base)
         self._file: tuple[PendingFile, EntryChange] | None = None
-        self._shadow: Shadow | None = None  # Set when the manifest is complete.
+        self._shadow: Shadow | None = None  # `_shadow` is set when the manifest is complete.
         self._local: LocalBlocks | None = None
-        self._open: tuple[int, bytes, int] | None = None  # The file that is written to.
+        # `_open` has the root, the path and the descriptor of the file that is being written.
+        self._open: tuple[int, bytes, int] | None = None
         self._unwritten = 0
         self._closed = False
 
     # --- The manifest ---
 
     def entry(self, change: EntryChange) -> None:
-        """Add the next entry, in the order of changes(). Raises Refused if it is invalid."""
+        """Add the next entry that the peer has sent. Raises Refused if the entry is invalid.
+
+        The parts of one file must follow each other, in the order in which the peer sent them.
+        """
         assert self._shadow is None, "entries come before blocks"
         check_entry(change, len(self._parts.roots))
         if self._file is not None:
@@ -211,10 +228,11 @@ class IncomingVersion:
     # --- Find the missing blocks ---
 
     def missing(self) -> Iterator[BlockRef]:
-        """The blocks to request, in runs of up to 16. Call it after the last entry.
+        """Yield the blocks to request from the peer, up to 16 consecutive blocks at a time.
 
-        The first call checks the version's digest (Refused) and the free space (StoreError), and
-        copies the blocks that this disk has. Later calls list the blocks that are still missing.
+        Call this after the last entry. The first call also copies the blocks that this disk has
+        already. It raises Refused if the entries do not match the version's digest, and StoreError
+        if there is no room. Later calls yield the blocks that are still missing.
         """
         if self._shadow is None:
             try:
@@ -285,7 +303,7 @@ class IncomingVersion:
             )
 
     def _fill(self, row: Row, first: int, digests: bytes, _: int) -> Iterator[tuple[int, bytes]]:
-        """Yield the blocks that this disk has, and record the others as wanted."""
+        """Yield those of the blocks that this disk has, and note the others to be requested."""
         assert self._local is not None
         count = len(digests) // DIGEST
         start = None
@@ -309,15 +327,16 @@ class IncomingVersion:
     # --- Blocks ---
 
     def blocks(self, runs: Iterable[tuple[BlockRef, bytes | memoryview]]) -> None:
-        """block() for each of them."""
+        """Verify and write several ranges of blocks that the peer has sent, as block() does."""
         with self._parts.catalog.reading():
             for ref, data in runs:
                 self.block(ref, data)
 
     def block(self, ref: BlockRef, data: bytes | memoryview) -> None:
-        """Write one run from missing(), in any order. A duplicate is ignored.
+        """Verify and write one range of blocks that missing() has listed and the peer has sent.
 
-        Raises Refused, and writes nothing, if length or digest are wrong or it was not requested.
+        Ranges may come in any order, and a duplicate is ignored. Raises Refused, and writes
+        nothing, if the range was not requested or has the wrong length or digest.
         """
         query = "SELECT count, here FROM wanted WHERE root = ? AND path = ? AND first = ?"
         found = self._db.execute(query, (ref.root, ref.path, ref.index)).fetchone()
@@ -360,7 +379,10 @@ class IncomingVersion:
             self._open = None
 
     def complete(self) -> None:
-        """Make the version durable. Raises StoreError if blocks are missing."""
+        """Sync the received version to disk, and record it as complete.
+
+        Raises StoreError if blocks are still missing.
+        """
         if self._shadow is None:
             for _ in self.missing():
                 break
@@ -378,7 +400,7 @@ class IncomingVersion:
         self._on_complete()
 
     def close(self) -> None:
-        """Abandon the version, unless it is complete."""
+        """Abandon the version that is being received, unless it is complete."""
         self._close_file()
         if self._closed:
             return

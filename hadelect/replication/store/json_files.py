@@ -1,6 +1,7 @@
-"""Two small JSON files in HAD_STATE_DIR that outlive this process.
+"""This file reads and writes two small JSON files in HAD_STATE_DIR that outlive the daemon.
 
-`replication.note` is for the policy, `replication.unsaid` for people.
+`replication.note` has what the policy must know after a restart. `replication.unsaid` has messages
+for people that could not be given to HAD yet.
 """
 
 import asyncio
@@ -27,29 +28,35 @@ from hadelect.supervisor.linux import boot_id
 
 # --- One file ---
 #
-# 1. The loop never waits for the disk; newer content replaces content that still waits.
-# 2. The file has the old content or the new one, whole; what cannot be read counts as absent,
-#    and that is reported.
-# 3. What a newer release wrote is never written over.
+# 1. The event loop never waits for a write. Newer content replaces content that still waits.
+# 2. The file has either the whole old content or the whole new content. A file that cannot be read
+#    is treated as missing, with a warning.
+# 3. A file that a newer release wrote is never overwritten.
 
 
-# Of both files. A file without `format` has format 1; later formats are objects with that key. New
-# keys need no new number, because readers ignore unknown keys.
+# FORMAT applies to both files. A file without `format` has format 1. Later formats are objects with
+# that key. New keys need no new number, because readers ignore unknown keys.
 FORMAT = 1
 
 T = TypeVar("T")
 
 
 class JsonFile:
+    """A JsonFile is a small file that is replaced atomically, by a background thread."""
+
     def __init__(self, path: Path, warn: Callable[[str], None]) -> None:
         self._path = path
         self._warn = warn
         self._worker = Worker(path.name)
-        self._waiting: list[Any] = []  # One at most.
+        self._waiting: list[Any] = []  # `_waiting` has at most one item.
         self._writing: asyncio.Task[None] | None = None
 
     def read(self, parse: Callable[[Any], T], *, quietly: bool = False) -> T | None:
-        """None if the file is missing or unreadable. Raises NewerError."""
+        """Return `parse` of the file's JSON content, or None if the file is missing or unreadable.
+
+        An unreadable file causes a warning, unless `quietly` is true. Raises NewerError if a newer
+        release wrote the file.
+        """
         try:
             content = json.loads(self._path.read_bytes())
             check_format(self._path, content, FORMAT)
@@ -62,7 +69,7 @@ class JsonFile:
             return None
 
     def write(self, content: Any) -> None:
-        """Write in the background."""
+        """Write `content` to the file in the background, instead of content that still waits."""
         self._waiting = [content]
         if self._writing is None or self._writing.done():
             self._writing = asyncio.get_running_loop().create_task(self._write_all())
@@ -80,7 +87,7 @@ class JsonFile:
 
 
 def write(path: Path, content: Any) -> None:
-    """Replace the file atomically and durably. Raises OSError."""
+    """Replace the file atomically and durably by `content` as JSON. Raises OSError."""
     fresh = path.with_name(f"{path.name}.new")
     with fresh.open("w") as file:
         json.dump(content, file)
@@ -97,24 +104,33 @@ def write(path: Path, content: Any) -> None:
 
 # --- replication.note: what the policy must know after a restart ---
 #
-# The copy keeps ageing while no daemon runs. Across a reboot the wall clock measures that; if
-# it went backwards, the age is unknown.
+# The copy gets older even while no daemon runs. Across a reboot, the wall clock measures that time.
+# If the wall clock went backwards, the age is unknown.
 
 NOTE_FILE = "replication.note"
 NOTHING = Note(None, UNKNOWN_MS)
 
 
 class NoteFile:
+    """A NoteFile stores the newest known version and the lag across restarts of the daemon."""
+
     def __init__(self, directory: Path, warn: Callable[[str], None]) -> None:
-        """`directory`: HAD_STATE_DIR."""
+        """Use the file replication.note in `directory`, which is HAD_STATE_DIR."""
         self._file = JsonFile(directory / NOTE_FILE, warn)
 
     def read(self) -> Note:
-        """The note, with its ages brought up to date. Raises NewerError."""
+        """Return the stored note, with its ages increased by the time since it was written.
+
+        Without a readable file, return a note of unknown age. Raises NewerError if a newer release
+        wrote the file.
+        """
         return self._file.read(take_note) or NOTHING
 
     def boot(self) -> str:
-        """The boot in which it was written; empty if that is not known. Raises NewerError."""
+        """Return the id of the boot in which the file was written, or "" if that is not known.
+
+        Raises NewerError if a newer release wrote the file.
+        """
         return self._file.read(lambda content: str(content["boot"]), quietly=True) or ""
 
     def keep(self, note: Note) -> None:
@@ -165,19 +181,22 @@ def take_note(content: Any) -> Note:
 
 # --- replication.unsaid: messages for people that no HAD was there to receive ---
 #
-# They are kept for the log and history of the next HAD.
+# The messages are stored for the log and the history of the next HAD.
 #
-# 1. They outlive this process: HADs are stopped for a restore, and hosts with them, perhaps.
-# 2. If there are too many, the oldest are dropped. Our own log has all of them.
-# 3. They never prevent a start: a file that a newer release wrote is renamed.
+# 1. They outlive this process, because an operator may stop the HADs for a restore, and perhaps the
+#    machines too.
+# 2. If there are too many messages, the oldest are dropped. This daemon's own log has all of them.
+# 3. They never prevent a start. If a newer release wrote the file, it is renamed.
 
 UNSENT_FILE = "replication.unsaid"
 MAX_UNSENT = 50
 
 
 class UnsentMessages:
+    """UnsentMessages stores messages for HAD's log and history while no HAD is connected."""
+
     def __init__(self, directory: Path, warn: Callable[[str], None]) -> None:
-        """`directory`: HAD_STATE_DIR."""
+        """Load the messages from replication.unsaid in `directory`, which is HAD_STATE_DIR."""
         path = directory / UNSENT_FILE
         self._file = JsonFile(path, warn)
         try:
@@ -190,12 +209,12 @@ class UnsentMessages:
         self._messages = deque(found or (), MAX_UNSENT)
 
     def keep(self, because: str, *, warning: bool) -> None:
-        """Store a message with the current time, because it is logged later."""
+        """Store a message until HAD connects. The text gets the current time as a prefix."""
         self._messages.append((f"at {wall_clock()}: {because}", warning))
         self._file.write(list(self._messages))
 
     def take(self) -> list[tuple[str, bool]]:
-        """Remove and return all messages as (text, is a warning), oldest first."""
+        """Remove and return all messages as pairs of (text, is a warning), oldest first."""
         messages = list(self._messages)
         if messages:
             self._messages.clear()

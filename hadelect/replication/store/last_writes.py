@@ -1,14 +1,15 @@
-"""What the snapshot after a scheduler's end must read. No scheduler runs while it does.
+"""This file finds the files that the last snapshot of a planned move must read.
 
-To read 10,000 jobs takes seconds. But a process that ends closes its files, and inotify reports
-each one that was open for writing, also if it was mapped. That leaves:
+No scheduler runs during that snapshot, and to read 10,000 jobs takes seconds. But a process that
+exits closes its files, and inotify reports each file that was open for writing, even if it was
+mapped. So only these cases need more work:
 
-    events were lost        read all files
-    a hard link elsewhere   read the files that have several names
-    a journal               read all of it, because the snapshots have skipped its middle
-    any other change        compare all entries by stat()
+- If inotify events were lost, all files are read.
+- A file with several hard links is read, because it may have been written under another name.
+- An append-only file is read whole, because the snapshots have skipped its middle.
+- Any other change is found by comparing all entries by stat().
 
-The comparison also finds the links. It is made just before the scheduler is stopped.
+That comparison also finds the hard links. It is made just before the scheduler is stopped.
 """
 
 import math
@@ -22,24 +23,39 @@ VALID_SECONDS = 60.0  # An older comparison is repeated.
 
 
 class LastWrites:
-    """Its methods raise OSError."""
+    """LastWrites finds the files that the snapshot after the scheduler's exit must read.
+
+    Its methods raise OSError.
+    """
 
     def __init__(self, parts: StoreParts) -> None:
         self._parts = parts
-        self._gaps = 0  # Watches.gaps when the content of all files was known last.
+        # `_gaps` is the value that Watches.gaps had when the content of all files was last known.
+        self._gaps = 0
         self._compared_at = -math.inf
         self._linked: set[EntryPath] = set()
 
     def gaps(self) -> int:
-        """Ask before all files are read or replaced, and pass it to all_known() afterwards."""
+        """Return how often inotify events of the live files have been lost so far.
+
+        Call this before all files are read or replaced. Afterwards, pass the result to
+        mark_content_known().
+        """
         self._parts.watches.read()
         return self._parts.watches.gaps
 
     def mark_content_known(self, gaps: int) -> None:
+        """Record that the first `gaps` losses of inotify events can hide no change any more.
+
+        That is true once all files have been read or replaced.
+        """
         self._gaps = max(self._gaps, gaps)
 
     def compare(self) -> None:
-        """The next snapshot reads the entries that differ from the held version."""
+        """Compare all live entries by stat(), and make the next snapshot read those that differ.
+
+        Do nothing if the next snapshot must read all files anyway.
+        """
         if self._must_read_all():
             return
         parts, began, linked = self._parts, time.monotonic(), set[EntryPath]()
@@ -50,7 +66,10 @@ class LastWrites:
         self._compared_at, self._linked = began, linked
 
     def note_suspects(self) -> bool:
-        """The next snapshot reads all files that may have changed. False: they are not known."""
+        """Make the next snapshot read each file that may have changed without an inotify event.
+
+        Return False if that is not enough, so that the snapshot must read all files.
+        """
         if time.monotonic() - self._compared_at > VALID_SECONDS:
             self.compare()
         watches = self._parts.watches

@@ -1,10 +1,10 @@
-"""Finds writes that reached the live files after they were compared, and before the switch.
+"""This file finds writes that reached the live files just before a new version replaced them.
 
 Example: a standby saves its changed files from 10:00:00 to 10:00:20, and then installs a version.
 At 10:00:15 an administrator copies a job into a directory that is saved already.
 
-No check before the switch can be the last one. So the files are checked after it, in the shadow,
-where no path of STATE_FILE leads any more.
+A write can follow any check that is made before the files are replaced. So the replaced files are
+checked afterwards. They are then the shadow copy, to which no path of STATE_FILE leads.
 """
 
 import stat
@@ -16,14 +16,18 @@ from hadelect.replication.watching.watches import EVERYWHERE
 
 
 def fingerprints_of_changes(parts: StoreParts) -> frozenset[int]:
-    """A fingerprint of each live file that differs from the held version. Raises OSError."""
+    """Return a hash of the path and stat() of each live file that differs from its version.
+
+    Directories and empty files are left out. Raises OSError.
+    """
     return frozenset(map(_fingerprint, filter(_has_content, parts.differences(EVERYWHERE))))
 
 
 def has_late_write(parts: StoreParts, before: frozenset[int]) -> bool:
-    """Whether a switched-out file has content that is not of its version, the new one or `before`.
+    """Return whether the files that were just replaced have content that is stored nowhere else.
 
-    Raises OSError.
+    A changed file is ignored if its fingerprint is in `before`, or if its content is that of the
+    old or the new version. Raises OSError.
     """
     changed = filter(_has_content, parts.differences(parts.watches.since_survey(), shadow=True))
     return any(_fingerprint(it) not in before and not _is_kept(parts, it) for it in changed)
@@ -35,7 +39,11 @@ def _has_content(entry: Found) -> bool:
 
 
 def _fingerprint(entry: Found) -> int:
-    """Without the change time of a root: the switch sets it."""
+    """Return a hash of the file's path, inode, size and times.
+
+    If STATE_FILE names the file itself, its change time is left out, because the installation
+    renames the file and so changes that time.
+    """
     found = entry.stat
     assert found is not None
     times = found.st_mtime_ns, found.st_ctime_ns if entry.path else 0

@@ -1,4 +1,8 @@
-"""Measures what a new version lacks. core/replication/accidents.py judges the result."""
+"""This file measures what a new version lacks. core/replication/accidents.py judges the result.
+
+The pending version is the new version that a snapshot is making. The held version is the version
+before it.
+"""
 
 import contextlib
 import itertools
@@ -29,14 +33,16 @@ MOST_COMPARED = 20  # So many files with a longer name are compared with one tha
 
 
 def recent_versions(parts: StoreParts) -> list[VersionRow]:
-    """Return the held version, then those that were held in the seconds before it.
+    """Return the held version, followed by the versions of the last seconds before it.
 
-    One `rm -rf` may take many versions.
+    A loss is measured against all of these versions, because one `rm -rf` may last for many
+    versions.
     """
     held = parts.catalog.live_number
     recent: list[VersionRow] = []
     for version in parts.catalog.versions():
-        # Counted from the held one, not from now: a snapshot may fail for long for lack of room.
+        # The age is counted from the held version and not from now, because snapshots may fail for
+        # a long time for lack of room.
         if recent and (
             recent[-1].taken_at < recent[0].taken_at - MIN_KEPT_SECONDS
             or version.lineage.last_break != recent[0].lineage.last_break
@@ -47,7 +53,10 @@ def recent_versions(parts: StoreParts) -> list[VersionRow]:
 
 
 def fullest_recent(parts: StoreParts) -> VersionRow:
-    """Return the last version before a deletion began. A version must be held."""
+    """Return the version of the last seconds that has the most entries which were not emptied.
+
+    That is the last version before a deletion began. The store must have a held version.
+    """
     recent = recent_versions(parts)
 
     def intact(version: VersionRow) -> int:
@@ -59,8 +68,9 @@ def fullest_recent(parts: StoreParts) -> VersionRow:
 def before_deletion(parts: StoreParts) -> VersionRow | None:
     """Return the last version before the deletion that has just emptied the state.
 
-    Return None if that is the held version. A version counts as one from the middle of the deletion
-    if it has fewer entries than the one before, and the deletion went on right after it.
+    Return None if that is the held version. A version is taken to be from the middle of the
+    deletion if it has fewer entries than the version before it, and the deletion went on right
+    after it.
     """
     recent, went_on_at, whole = recent_versions(parts), time.time(), None
     for later, earlier in itertools.pairwise(recent):
@@ -71,9 +81,9 @@ def before_deletion(parts: StoreParts) -> VersionRow | None:
 
 
 def _emptied(parts: StoreParts, since: int, number: int) -> list[tuple[int, bytes, int]]:
-    """Find the empty files of version `number` that had content in version `since` or later.
+    """Return the empty files of version `number` that had content in version `since` or later.
 
-    Returns the root and the path of each, and a version in which it had its last content.
+    Each item has the root, the path, and the number of a version with the file's last content.
     """
     return parts.catalog.db.execute(
         "SELECT new.root, new.path, max(old.born) FROM entries new INDEXED BY entries_born "
@@ -86,7 +96,7 @@ def _emptied(parts: StoreParts, since: int, number: int) -> list[tuple[int, byte
 
 
 class Inodes:
-    """Remembers the inodes of the largest files, to tell a truncated file from a replaced one.
+    """Inodes remembers the inodes of large files, to tell a truncated file from a replaced one.
 
     The catalog does not know the inode of a file that was being written when it was read.
     """
@@ -96,14 +106,17 @@ class Inodes:
         self._known: deque[tuple[tuple[int, int, bytes], int]] = deque(maxlen=16)
 
     def note(self, pending: PendingVersion) -> None:
-        """Remember the changed files of a draft that have a notable share of its bytes."""
+        """Remember the inodes of the changed files that make up a large share of the state."""
         least = int(NOTABLE_SHARE * pending.size)
         query = "SELECT root, path FROM entries WHERE born = ? AND size > ? LIMIT 4"
         for root, path in pending.db.execute(query, (pending.number, least)).fetchall():
             self._known.append(((pending.number, root, path), self._now(root, path)))
 
     def is_replaced(self, row: Row) -> bool:
-        """Return whether another file is in the place of this one, or may be."""
+        """Return whether another inode has taken the path of this file.
+
+        Also return True if the file's old inode is not known.
+        """
         sign = row.sign(self._parts.catalog.live)
         was = inode_in(sign) if sign else dict(self._known).get((row.born, row.root, row.path))
         return was != self._now(row.root, row.path)
@@ -116,7 +129,10 @@ class Inodes:
 
 
 class LossFinder:
-    """Compares a draft with the recent versions. A version must be held. Raises OSError."""
+    """A LossFinder finds the files that a new version has lost, compared with recent versions.
+
+    The store must have a held version. The methods raise OSError.
+    """
 
     def __init__(self, parts: StoreParts, pending: PendingVersion, inodes: Inodes) -> None:
         self._parts, self._pending, self._rows = parts, pending, pending.rows
@@ -137,7 +153,7 @@ class LossFinder:
         )
 
     def lost_rows(self) -> Iterator[Row]:
-        """Yield the files of recent versions that are gone or have shrunk in the draft."""
+        """Yield the files of recent versions that are gone or halved in the new version."""
         for version in self._recent:
             for row in self._rows.only_in(version.id, self._pending.number):
                 now = self._pending.at(row.root, row.path)
@@ -156,10 +172,14 @@ class LossFinder:
         return 2 * gone > top
 
     def _is_rolled_back(self) -> bool:
-        """A file has other content and an older time, which is not the time of its last change.
+        """Return whether a file was replaced by an older one, as `rsync -a`, `cp -a` or `tar x` do.
 
-        So `rsync -a`, `cp -a` and `tar x` leave it. A write after the clock was set back does not.
-        If the scheduler then renames that file, the time before lies after the change.
+        Such a file has other content and an older modification time, and its change time is at
+        least a second after that modification time.
+
+        A write after the clock was set back is not reported, because it sets both times alike. A
+        rename after such a write is not reported either, because the change time is then still
+        before the file's former modification time.
         """
         older = self._changed("new.digest != old.digest AND new.mtime_ns < old.mtime_ns")
         for old in older:
@@ -169,7 +189,7 @@ class LossFinder:
         return False
 
     def _changed(self, condition: str) -> Iterator[Row]:
-        """Yield the files of the held version whose change in the draft meets the condition."""
+        """Yield the old rows of the changed files that meet an SQL condition on `old` and `new`."""
         found = self._pending.db.execute(
             "SELECT new.root, new.path FROM entries new CROSS JOIN entries old "
             "ON new.root = old.root AND new.path = old.path "
@@ -184,10 +204,10 @@ class LossFinder:
     # --- Files that have shrunk ---
 
     def _shrunk(self) -> Iterator[Row]:
-        """Yield each such file as it was before.
+        """Yield the old row of each file that was emptied or has lost most of its length.
 
         A busy scheduler appends to an emptied journal before we see it empty. So a file with a
-        notable share of the state may also count if it has lost more than half of its length.
+        large share of the state may also be reported if it has lost more than half of its length.
         """
         for root, path, number in _emptied(self._parts, self._recent[-1].id, self._pending.number):
             if row := self._rows.at(number, root, path):
@@ -203,7 +223,7 @@ class LossFinder:
         return has_collapsed(old.size, size, is_only=is_only) or self._is_journal(old)
 
     def _is_journal(self, row: Row) -> bool:
-        """Return whether the last change that we know of has appended to this file."""
+        """Return whether the last known change of this file's size was an append."""
         number = self._pending.db.execute(
             "SELECT max(born) FROM entries WHERE root = ? AND path = ? AND died <= ? AND size != ?",
             (row.root, row.path, row.born, row.size),
@@ -222,7 +242,10 @@ class LossFinder:
         )
 
     def _is_rotated(self, old: Row) -> bool:
-        """Example: `a.log` has become `a.log.1`, `old/a.log-20300101` or `a.log.1.gz`."""
+        """Return whether the file seems to have been rotated to a longer name, as a log is.
+
+        For example, `a.log` has become `a.log.1`, `old/a.log-20300101` or `a.log.1.gz`.
+        """
         name = _name_of(old)
         first = bisect_right(self._written, name, key=_name_of)
         for new in islice(self._written, first, first + MOST_COMPARED):
@@ -234,7 +257,7 @@ class LossFinder:
 
     @cached_property
     def _written(self) -> list[Row]:
-        """The files that got their content in the last seconds, sorted by name."""
+        """Return the files that got their content in the last seconds, sorted by base name."""
         rows = self._rows.only_in(self._pending.number, self._recent[-1].id)
         return sorted((row for row in rows if row.size), key=_name_of)
 

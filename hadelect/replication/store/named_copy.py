@@ -1,8 +1,10 @@
-"""What a name of `hadelect state restore` stands for, as one stream of entries and content.
+"""This file reads the argument of `hadelect state restore` as a stream of entries and content.
 
-A kept version and a saved copy give the same stream. Its digest is computed like that of a version,
-so two members can compare their copies, and a saved version can be checked against its why.json.
-All functions block on the disk.
+It also turns such a stream from a peer into a saved copy.
+
+A stored version and a saved copy give the same kind of stream. Its digest is computed like that of
+a version. So two members can compare their copies, and a saved version can be checked against its
+why.json. All functions block on the disk.
 """
 
 import contextlib
@@ -40,10 +42,12 @@ from hadelect.replication.files.manifest import (
 from hadelect.replication.store.saved_copies import Fill, SavedCopies, SavedCopy, Source, files_in
 from hadelect.replication.store.version_store import Store
 
-PIECE = RUN * BLOCK  # Bytes of content in one item; the last piece of a file is shorter.
-ENTRY_BYTES = 4096  # About what an entry takes on a disk besides its content.
-RESERVE = 16 << 20  # Bytes that stay free: the votes are on the same disk.
-INCOMING = "incoming"  # Beside the directory of saved copies: a peer's copy until it is verified.
+# One item has so many bytes of content. The last piece of a file may be shorter.
+PIECE = RUN * BLOCK
+ENTRY_BYTES = 4096  # An entry takes about so many bytes on a disk, besides its content.
+RESERVE = 16 << 20  # So many bytes stay free, because HAD stores its votes on the same disk.
+# A peer's copy is in this directory until it is verified. It lies beside the saved copies.
+INCOMING = "incoming"
 
 # Each directory comes before its entries, and each file is followed by the pieces of its content.
 Item = EntryChange | bytes
@@ -51,20 +55,21 @@ Item = EntryChange | bytes
 
 @frozen_struct
 class Content:
-    """All that tells one copy from another."""
+    """A Content identifies what a version or saved copy contains, by its digest and its totals."""
 
     digest: str
     entries: int
-    size: int  # Bytes of its files.
+    size: int  # `size` is the sum of the sizes of its files, in bytes.
 
 
 class Tally:
-    """Computes the Content of a stream."""
+    """A Tally computes the digest, the number of entries and the size of a stream of files."""
 
     def __init__(self) -> None:
         self.entries = self.size = 0
         self._buckets: list[list[bytes]] = [[] for _ in range(BUCKETS)]
-        self._open: tuple[int, blake3] | None = None  # The bucket and the hash of the last entry.
+        # `_open` has the bucket and the hasher of the last entry, whose content may still follow.
+        self._open: tuple[int, blake3] | None = None
 
     def add(self, item: Item) -> None:
         if isinstance(item, EntryChange):
@@ -90,7 +95,10 @@ class Tally:
 
 
 def items_of(store: Store, source: Version | SavedCopy) -> Generator[Item, None, None]:
-    """Raises StoreError."""
+    """Yield each entry of a version or saved copy, and after each file the pieces of its content.
+
+    Raises StoreError.
+    """
     if isinstance(source, Version):
         yield from _items_of_version(store, source)
         return
@@ -103,7 +111,7 @@ def items_of(store: Store, source: Version | SavedCopy) -> Generator[Item, None,
 
 
 def _items_of_version(store: Store, version: Version) -> Iterator[Item]:
-    """The read-only store verifies each block."""
+    """Yield each entry of a stored version, and after each file its verified content in pieces."""
     changes = store.read_only.changes(version, None)
     entries = [replace(change, first=0, blocks=b"") for change in changes if not change.more]
     for entry in sorted(entries, key=lambda entry: (entry.root, entry.path)):
@@ -136,17 +144,18 @@ def _file(tree: Tree, entry: EntryChange) -> Iterator[Item]:
 
 @frozen_struct
 class Delivery:
-    """A copy that a peer is about to send."""
+    """A Delivery describes a version or saved copy that a peer is about to send to this member."""
 
-    name: str  # What it shall be called here.
+    name: str  # `name` is the name that the saved copy gets on this member.
     because: str
-    content: Content  # What the peer has promised under its seal.
+    content: Content  # `content` is what the peer has announced in an authenticated message.
 
 
 def receive(store: Store, roots: Sequence[Path], wanted: Delivery, items: Iterator[Item]) -> None:
-    """Make a saved copy of the stream, if it is what was promised. Otherwise nothing stays.
+    """Store the stream `items` from a peer as a new saved copy.
 
-    Raises Refused, StoreError, and the errors of `items`.
+    If the stream does not match the digest in `wanted`, raise Refused and leave nothing behind.
+    Also raises StoreError, and the errors of `items`.
     """
     home = store.copies.path.with_name(INCOMING)
     with store_errors(home), contextlib.ExitStack() as opened:
@@ -167,7 +176,7 @@ def receive(store: Store, roots: Sequence[Path], wanted: Delivery, items: Iterat
 
 
 def _require_room(home: Path, content: Content) -> None:
-    """Raises NoRoomToSaveError, OSError."""
+    """Raise NoRoomToSaveError unless the disk of `home` has room for this content and a reserve."""
     needed = content.size + content.entries * ENTRY_BYTES + RESERVE
     if (lacking := needed - shutil.disk_usage(home).free) > 0:
         raise NoRoomToSaveError(f"{lacking} bytes more must be free in {home}: make room there")
@@ -176,7 +185,11 @@ def _require_room(home: Path, content: Content) -> None:
 def _checked_entries(
     items: Iterator[Item], promised: Content, roots: int
 ) -> Iterator[tuple[EntryChange, Fill]]:
-    """Each Fill must be called before the next entry is taken. Raises Refused."""
+    """Yield each entry of a peer's stream, with a function that writes the file's content.
+
+    Call that function before taking the next entry. Raises Refused if an entry is invalid, or if
+    the stream does not match `promised`.
+    """
     tally = Tally()
     for entry in items:
         if not isinstance(entry, EntryChange) or entry.kind is Kind.GONE:
@@ -199,6 +212,6 @@ def _filler(entry: EntryChange, items: Iterator[Item], count: Callable[[Item], N
                 raise Refused(f"the content of {entry.path[:200]!r} breaks off")
             count(piece)
             disk.fill(into, piece, at)
-        disk.truncate(into, entry.size)  # It may end with a hole.
+        disk.truncate(into, entry.size)  # The file may end with a hole.
 
     return fill

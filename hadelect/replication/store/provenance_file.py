@@ -1,6 +1,7 @@
-"""The provenance of the live files on disk, with the boot and the directory for which it holds.
+"""This file stores the provenance, which says whether our scheduler wrote the live files.
 
-It has one sector and is overwritten in place: that is atomic, and works on a full disk.
+The provenance is stored with the boot and the directory for which it is valid. The file has one
+sector and is overwritten in place. That is atomic, and it works on a full disk.
 """
 
 import contextlib
@@ -24,21 +25,26 @@ from hadelect.supervisor.linux import boot_id
 
 NAME = "provenance.json"
 FORMAT = 1  # Readers ignore unknown keys.
-SIZE = 512  # Bytes.
+SIZE = 512  # The file has so many bytes.
 
 # --- Which directory it is ---
 #
-# A path, an inode or a device number does not tell: mounts, exchanges and reboots change them. So
-# the directory above each root gets a random mark. It is an extended attribute, which condor_preen
-# and backups leave alone; on a file system without those it is a file.
+# A path, an inode or a device number does not identify a directory, because mounts, exchanges and
+# reboots change them. So the directory above each path in STATE_FILE gets a random mark. The mark
+# is an extended attribute, which condor_preen and backups leave alone. On a file system without
+# extended attributes, the mark is a file.
 
 ATTRIBUTE = "user.hadelect.directory"
 MARK_FILE = ".hadelect-directory"
-UNMARKED = "unmarked"  # It differs from every directory that has a mark.
+UNMARKED = "unmarked"  # This id differs from that of every directory that has a mark.
 
 
 def identity_of(roots: Sequence[Root]) -> str:
-    """Of the directories above all roots; UNMARKED if one has no mark and cannot get one."""
+    """Return an id of the directories that contain the paths in STATE_FILE.
+
+    The id is made from a random mark on each directory, which is created if it is missing. Return
+    UNMARKED if a directory has no mark and cannot get one.
+    """
     marks = [_mark_of(root.parent) or _new_mark(root.parent) for root in roots]
     return digest_of(b" ".join(marks))[:12].hex() if all(marks) else UNMARKED
 
@@ -68,7 +74,7 @@ def _overwrite(path: Path, content: bytes) -> None:
     fd = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
     try:
         disk.write(fd, content, 0)
-        if os.fstat(fd).st_size > len(content):  # It was damaged.
+        if os.fstat(fd).st_size > len(content):  # A longer file was damaged.
             disk.truncate(fd, len(content))
         disk.sync(fd)
     finally:
@@ -80,22 +86,29 @@ def _overwrite(path: Path, content: bytes) -> None:
 
 @frozen_struct
 class Stored:
+    """Stored is the content of provenance.json."""
+
     format: int = FORMAT
     term: int = NO_TERM
-    phase: Phase | None = None  # None: the policy has not said yet.
+    phase: Phase | None = None  # `phase` is None until the policy has stored a provenance.
     gap: BreakCause | None = None
-    boot: str = ""  # In which these three were written, …
-    at: float = 0.0  # … when, …
-    held_term: int = NO_TERM  # … and the term of the version that was held then.
-    directory: str = ""  # The one that has the held version.
-    home: str = ""  # The one that the operator means: the first, or the last that he accepted.
+    boot: str = ""  # `boot` is the boot in which `term`, `phase` and `gap` were written.
+    at: float = 0.0  # `at` is the time.time() at which they were written.
+    held_term: int = NO_TERM  # `held_term` is the term of the version that was held then.
+    directory: str = ""  # `directory` is the id of the directory that has the held version.
+    # `home` is the id of the directory that the operator means. That is the first directory, or the
+    # last one that the operator accepted.
+    home: str = ""
 
 
 class ProvenanceFile:
-    """Its methods raise OSError. What could not be written is tried again by the next call."""
+    """A ProvenanceFile records on disk in which term and directory our scheduler wrote the state.
+
+    Its methods raise OSError. What could not be written is tried again by the next call.
+    """
 
     def __init__(self, directory: Path, roots: Sequence[Root]) -> None:
-        """Raises NewerError."""
+        """Read provenance.json in `directory`. Raises NewerError if a newer release wrote it."""
         self._path = directory / NAME
         self._roots = roots
         self._here = identity_of(roots)
@@ -103,7 +116,7 @@ class ProvenanceFile:
         self.stored = self._on_disk or Stored()
 
     def _read(self) -> Stored | None:
-        """A damaged file proves nothing, like a missing one."""
+        """Return the content of the file, or None if the file is missing or damaged."""
         try:
             content = json.loads(self._path.read_bytes())
             disk.check_format(self._path, content, FORMAT)
@@ -112,7 +125,12 @@ class ProvenanceFile:
             return None
 
     def provenance(self, held: Lineage | None, store: int) -> Provenance | None:
-        """None if nothing is stored, or an earlier release has led here since."""
+        """Return the stored record of who wrote the live files, or None if there is no valid one.
+
+        The record is outdated if this store has written the version `held` in a later term than the
+        record knows. Then an earlier release, which does not update the file, has led on this head
+        node since.
+        """
         stored = self.stored
         led = held.version.term if held is not None and held.store == store else NO_TERM
         if stored.phase is None or led > max(stored.term, stored.held_term):
@@ -121,11 +139,18 @@ class ProvenanceFile:
 
     @property
     def is_other_directory(self) -> bool:
-        """The held version is not in the directory that is at the place of the state."""
+        """Return whether the directory above the state has changed since the last version.
+
+        That happens if a disk is mounted or unmounted there, for example.
+        """
         return self.stored.directory not in {"", self._here}
 
     @property
     def is_away_from_home(self) -> bool:
+        """Return whether the directory above the state is not the one that the operator means.
+
+        The operator means the first directory that was used, or the last one that was accepted.
+        """
         return self.stored.home not in {"", self._here}
 
     def keep(self, record: Provenance, held: Lineage | None) -> None:
@@ -141,16 +166,23 @@ class ProvenanceFile:
         self._write()
 
     def note_held_version_here(self, *, for_good: bool = False) -> None:
-        """The live files equal the held version. `for_good`: an operator means this directory."""
+        """Record that the directory into which STATE_FILE now leads contains the held version.
+
+        If `for_good` is true, also record this directory as the one that the operator has chosen.
+        """
         self._mark_again()
         home = self._here if for_good else self.stored.home or self._here
-        if home == UNMARKED and not for_good:  # It would look like another one once it has a mark.
+        # Once it gets a mark, an unmarked directory would look like another directory.
+        if home == UNMARKED and not for_good:
             home = ""
         self.stored = replace(self.stored, directory=self._here, home=home)
         self._write()
 
     def _mark_again(self) -> None:
-        """The disk may have room for a mark by now."""
+        """Try again to put an identifying mark on the state's directories, if that failed before.
+
+        The disk may have room for the mark by now.
+        """
         if self._here != UNMARKED:
             return
         self._here, stored = identity_of(self._roots), self.stored

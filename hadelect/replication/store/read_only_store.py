@@ -1,7 +1,8 @@
-"""A read-only view of the store, which serves other members from its own thread.
+"""This file has a read-only view of the store, which serves other members from its own thread.
 
-It writes nothing, so a peer never waits for a snapshot, nor a snapshot for a peer. The files may
-change at any instant: only verified blocks are sent (blocks.py).
+The view writes nothing. So a peer never waits for a snapshot, and a snapshot never waits for a
+peer. The files may change at any instant, so only blocks that match their digests are sent
+(files/blocks.py).
 """
 
 from collections import Counter
@@ -19,9 +20,10 @@ from hadelect.replication.files.manifest import DIGEST, PART, BlockRef, EntryCha
 
 
 class ServedRows(Rows):
-    """Remembers the last digests: those of one version are asked for again as the next one's base.
+    """ServedRows looks up versions in the catalog, and caches the block digests that it read last.
 
-    Use it only for complete versions, which never change.
+    The digests of one version are needed again when the next version is compared with it. Use this
+    class only for complete versions, which never change.
     """
 
     def __init__(self, catalog: Catalog) -> None:
@@ -33,7 +35,10 @@ class ServedRows(Rows):
 
 
 def changes(rows: Rows, number: int, base: int) -> Iterator[EntryChange]:
-    """From the version `base` (NOTHING: from none) to the version `number`."""
+    """Yield the changes of entries that turn version `base` into version `number`.
+
+    If `base` is NOTHING, yield all entries of version `number`.
+    """
     if base != NOTHING:
         for row in rows.only_in(base, number):
             if rows.at(number, row.root, row.path) is None:
@@ -67,9 +72,15 @@ def _changed_blocks(rows: Rows, row: Row, number: int, base: int) -> Iterator[tu
 
 
 class ReadOnlyStore:
+    """A ReadOnlyStore reads the entries and blocks of stored versions, to send them to peers."""
+
     def __init__(self, directory: Path, roots: Sequence[Path]) -> None:
-        """The store in `directory` must be open. Raises StoreError, OSError."""
-        self.pins: Counter[int] = Counter()  # Versions that the store must not drop.
+        """Open a second connection to the store in `directory`, which must be open already.
+
+        Raises StoreError and OSError.
+        """
+        # `pins` counts the readers of each version. The store must not drop these versions.
+        self.pins: Counter[int] = Counter()
         self._catalog = Catalog(directory / "catalog.sqlite", [str(root) for root in roots])
         self._roots = [Root(root) for root in roots]
         self._packs = Packs(directory / "packs", self._catalog)
@@ -84,12 +95,15 @@ class ReadOnlyStore:
         self._catalog.close()
 
     def knows(self, version: Version) -> Lineage | None:
-        """The line of a version whose entries are known here (same term, sequence and digest)."""
+        """Return the lineage of this version, or None if the catalog does not have the version."""
         taken = self._catalog.find(version)
         return taken.lineage if taken is not None else None
 
     def pin(self, version: Version) -> int:
-        """Keep a version until unpin() is called with the result. Raises GoneError."""
+        """Protect a version from deletion until unpin() is called with the returned number.
+
+        Raises GoneError if the version is not stored here.
+        """
         number = self._catalog.need(version).id
         self.pins[number] += 1
         return number
@@ -101,16 +115,20 @@ class ReadOnlyStore:
         self._reader.forget()  # A deleted file takes space while it is open.
 
     def changes(self, version: Version, base: Version | None) -> Iterator[EntryChange]:
-        """The entries that differ from `base`; all entries if that is None or not known here.
+        """Return the entries of `version` that differ from those of the version `base`.
 
-        They come in any order, but the parts of one file are consecutive. Raises GoneError.
+        If `base` is None or is not stored here, return all entries. They come in any order, but the
+        parts of one file are consecutive. Raises GoneError if `version` is not stored here.
         """
         number = self._catalog.need(version).id
         known = self._catalog.find(base)
         return changes(self._reader.rows, number, known.id if known else NOTHING)
 
     def read(self, version: Version, wanted: Iterable[BlockRef]) -> Iterator[bytes]:
-        """One piece (at most 1 MiB) for each ref, verified. Raises GoneError."""
+        """Yield the verified content of each wanted range of blocks, at most 1 MiB at a time.
+
+        Raises GoneError if this disk does not have the version or one of the blocks.
+        """
         number = self._catalog.need(version).id
         self._reader.forget()
         for ref in wanted:
@@ -121,6 +139,7 @@ class ReadOnlyStore:
     def _read(self, number: int, ref: BlockRef) -> bytes:
         try:
             return self._reader.read(number, ref)
-        except GoneError:  # Perhaps a switch came between the reads of shadow and live file.
+        # Perhaps the live files and the shadow copy were exchanged between the two reads.
+        except GoneError:
             self._reader.forget()
             return self._reader.read(number, ref)

@@ -1,7 +1,8 @@
-"""Measures the disks and frees room on them, as core/replication/room.py says.
+"""This file measures the disks and frees room on them, as core/replication/room.py says.
 
-To drop an old version, only its packs are deleted. That needs neither room nor a transaction, so it
-works on a full disk and in the middle of other work. The next pruning removes it from the catalog.
+To drop an old version, only its packs (files/blocks.py) are deleted. That needs neither room nor a
+transaction, so it works on a full disk and in the middle of other work. The next pruning removes
+the version from the catalog.
 """
 
 import os
@@ -30,23 +31,26 @@ from hadelect.replication.store.shadow import PACK_STEP, Shadow
 
 
 class Patch(Enum):
-    """The work for which the shadow is changed."""
+    """A Patch names the kind of work for which the shadow copy of the state is updated."""
 
     SNAPSHOT = auto()
     FETCH = auto()
     CATCH_UP = auto()
-    RESTORE = auto()  # A restore or a repair, which reads from the packs.
+    RESTORE = auto()  # This is a restore or a repair, which reads from the packs.
 
 
 @frozen_struct
 class RoomReport:
-    warnings: tuple[str, ...]  # There is one for each disk on which room is short.
-    dropped_versions: int  # So many old versions were dropped since the last report, …
-    deleted_copies: tuple[str, ...]  # … and these saved copies were deleted.
+    warnings: tuple[str, ...]  # `warnings` has one text for each disk on which room is short.
+    dropped_versions: int  # So many old versions were dropped since the last report.
+    deleted_copies: tuple[str, ...]  # These saved copies were deleted since the last report.
 
 
 class Room:
-    """Its methods raise OSError."""
+    """A Room frees disk space by deleting old versions and saved copies without an alarm.
+
+    Its methods raise OSError.
+    """
 
     def __init__(
         self, catalog: Catalog, roots: list[Root], packs: Packs, copies: SavedCopies
@@ -54,31 +58,36 @@ class Room:
         self._catalog, self._roots, self._packs, self._copies = catalog, roots, packs, copies
         copies.make_room = self._for_copy
         self._store = packs.directory  # This descriptor stands for the disk of HAD_STATE_DIR.
-        self._largest: tuple[int, list[int]] = (-1, [])  # The state's size, and the answer.
+        # `_largest` has the state's size at the last search for the largest files, and their sizes.
+        self._largest: tuple[int, list[int]] = (-1, [])
         self._dropped_versions = 0
         self._deleted_copies: list[str] = []
         self.pins: Collection[int] = ()  # Peers are reading these versions.
-        self.spared_versions: set[int] = set()  # The running work needs these versions …
-        self.spared_copies: set[str] = set()  # … and these saved copies.
+        self.spared_versions: set[int] = set()  # The running work needs these versions.
+        self.spared_copies: set[str] = set()  # The running work needs these saved copies.
 
     # --- Before something is written ---
 
     def for_pack(self, size: int) -> bool:
-        """Return whether the newest pack may grow to this size. Older versions make way for it."""
+        """Return whether the newest pack file may grow to `size` bytes.
+
+        If room is short, older versions are deleted first to make room for it.
+        """
         if self._drop_versions(partial(room.bytes_lacking, size=min(size, PACK_STEP))):
             return True
         return room.is_small_pack(self._measure(self._store), size)
 
     def has_plenty_for(self, source: Source) -> bool:
-        """Return whether this copy can be saved without making room short."""
+        """Return whether a saved copy of `source` fits on the disk without making room short."""
         found = self._measure(self._store)
         is_ample = found.free - source.size >= max(found.ample, room.LEAST_AFTER_COPY)
         return is_ample and not room.inodes_lacking(found, source.count)
 
     def _for_copy(self, source: Source) -> None:
-        """Make room for a saved copy. Raises NoRoomToSaveError.
+        """Make room for a saved copy of `source`, or raise NoRoomToSaveError.
 
-        Nothing is deleted if that cannot be enough: the old versions may be the only way back.
+        Nothing is deleted if deleting cannot free enough, because the old versions may be the only
+        way back.
         """
 
         def lacking(found: Disk) -> int:
@@ -97,9 +106,9 @@ class Room:
         raise NoRoomToSaveError(f"{source.name} cannot be saved in {self._copies.path} ({why})")
 
     def for_patch(self, shadow: Shadow, patch: Patch) -> None:
-        """Make room for what the shadow grows by. Raises StoreError.
+        """Make room for the growth of the shadow copy in this update, or raise StoreError.
 
-        Nothing is deleted if that cannot be enough.
+        Nothing is deleted if deleting cannot free enough.
         """
         _, entries, size = self._newest()
         most = size + entries * DISK_PAGE
@@ -120,7 +129,11 @@ class Room:
                 )
 
     def _free_for_shadow(self, growth: int, fits: Callable[[Disk], bool], needed: int) -> None:
-        """All versions before `needed` may be given up, even the one that the shadow has now."""
+        """Delete old versions and saved copies, so that the shadow copy can grow by `growth` bytes.
+
+        Any version before number `needed` may be deleted, even the one that the shadow copy has
+        now. Nothing is deleted if `fits` would be false even then.
+        """
         lacking, found = partial(room.bytes_lacking, size=growth), self._measure(self._store)
         if not fits(found) and not fits(replace(found, free=found.free + self._freeable(needed))):
             return
@@ -132,7 +145,11 @@ class Room:
         self._free(lacking)
 
     def _growth(self, shadow: Shadow, device: int, *, shares: bool) -> int:
-        """`shares` means that large files will share their blocks with the live ones."""
+        """Return by about how many bytes this update makes the shadow copy grow on `device`.
+
+        `shares` means that large files will share their disk blocks with the live files, and need
+        no room.
+        """
         here = [_device(root.parent) == device for root in self._roots]
         growth = -sum(
             bytes_on_disk(shadow.trees[root], path)
@@ -148,7 +165,11 @@ class Room:
     # --- From time to time: others fill the disk, too ---
 
     def check(self) -> RoomReport:
-        """Free the floor of the disk of HAD_STATE_DIR, and say where room is short."""
+        """Free space if the disk of HAD_STATE_DIR has too little, and return a report.
+
+        The report has a warning for each disk on which room is short, and says what was deleted
+        since the last report.
+        """
         self._free(lambda found: room.bytes_lacking(found, 0))
         places = [(root.parent, root.path.parent) for root in self._roots]
         places.append((self._store, self._copies.path.parent))
@@ -161,7 +182,11 @@ class Room:
     # --- Freeing ---
 
     def _free(self, lacking: Callable[[Disk], int], entries: int = 0) -> None:
-        """Delete what may be deleted, until no bytes are lacking and so many entries fit."""
+        """Delete old versions, and then saved copies without an alarm, until there is enough room.
+
+        There is enough room when `lacking` returns 0 and the disk has inodes for `entries` more
+        entries.
+        """
 
         def is_enough() -> bool:
             found = self._measure(self._store)
@@ -175,7 +200,7 @@ class Room:
                 return
 
     def _drop_versions(self, lacking: Callable[[Disk], int]) -> bool:
-        """Drop the oldest versions until no bytes are lacking. Return whether that was reached."""
+        """Delete the oldest versions until `lacking` returns 0. Return whether that was reached."""
         if not lacking(self._measure(self._store)):
             return True
         first = self._first_needed()
@@ -194,13 +219,20 @@ class Room:
         self._dropped_versions += 1
 
     def _first_needed(self) -> int:
-        """Return the oldest version that must stay. It needs the packs of all later ones."""
+        """Return the number of the oldest version that is in use, and so must not be deleted.
+
+        To read that version, the pack files of all later versions are needed.
+        """
         sides = self._catalog.version_of(0), self._catalog.version_of(1)
         needed = (*sides, *tuple(self.pins), *self.spared_versions)
         return min(filter(None, needed), default=0)
 
     def _deletable(self) -> list[SavedCopy]:
-        """Return the copies without an alarm, oldest first; those that an operator caused last."""
+        """Return the saved copies that may be deleted to make room, in the order of deletion.
+
+        These are the copies without an alarm, oldest first. The copies that hadelect makes
+        routinely come before those that an operator has caused.
+        """
         copies = [one for one in self._copies.all() if not one.alarms]
         copies = [one for one in copies if one.name not in self.spared_copies]
         return sorted(copies, key=lambda copy: copy.series is None)
@@ -218,7 +250,7 @@ class Room:
         return replace(_statvfs(fd), largest_file=largest)
 
     def _largest_files(self) -> list[int]:
-        """Return the bytes that the largest file of each root takes, without its holes.
+        """Return the disk space of the largest file below each path in STATE_FILE, without holes.
 
         The search reads the whole catalog, so it is repeated only when the state's size has changed
         by more than one percent.
@@ -230,7 +262,10 @@ class Room:
         return largest
 
     def _newest(self) -> tuple[int, int, int]:
-        """Return number, entries and size of the newest version whose entries are all known."""
+        """Return the number of the newest version, its count of entries, and its size.
+
+        A version whose entries are still being collected is skipped.
+        """
         query = "SELECT id, entries, size FROM versions WHERE size NOTNULL ORDER BY id DESC LIMIT 1"
         number, entries, size = self._catalog.db.execute(query).fetchone() or (NOTHING, 0, 0)
         return number, entries, size
@@ -260,7 +295,10 @@ def _megabytes(size: int) -> str:
 
 
 def _warning(found: Disk, path: Path) -> str:
-    """The text leaves out how much is free, because it would then change all the time."""
+    """Return the warning that room is short on the disk of `path`.
+
+    The text leaves out how much is free, because it would then change all the time.
+    """
     wanted = float(f"{found.ample / MIB:.2g}")
     return (
         f"room is short on the disk of {path}: less than about {wanted:.10g} MiB are free. Make"

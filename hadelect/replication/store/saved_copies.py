@@ -1,11 +1,13 @@
-"""Saved copies: state that was replaced by something that does not continue it, as plain files.
+"""This file writes, lists and deletes saved copies, which are directories of plain files.
 
-    aside/7.42/why.json      what it is
-    aside/7.42/0.job_queue   the first entry of STATE_FILE, as it was in version 7.42
-    aside/7.42-files/…       live files that differed from that version
+A saved copy has state that was replaced by something that does not continue it.
 
-A copy that has its final name is whole and on disk. Only an operator deletes a copy with an alarm.
-core/replication/room.py says when the others are deleted.
+    aside/7.42/why.json      says what the saved copy is
+    aside/7.42/0.job_queue   is the first path in STATE_FILE, as it was in version 7.42
+    aside/7.42-files/…       has live files that differed from that version
+
+A copy that has its final name is complete and on disk. Only an operator deletes a copy with an
+alarm. core/replication/room.py says when the other copies are deleted.
 """
 
 import contextlib
@@ -40,21 +42,26 @@ from hadelect.replication.files.manifest import (
 )
 
 WHY = "why.json"
-FORMAT = 1  # Of why.json. Readers ignore unknown keys; a file without `format` has format 1.
+# FORMAT is that of why.json. Readers ignore unknown keys. A file without `format` has format 1.
+FORMAT = 1
 PARTIAL = ".partial"
-PREFIXES = {Series.DRILL: "drill-", Series.PRECAUTION: "precaution-"}  # How their names begin.
+# The names of these kinds of saved copies begin with these prefixes.
+PREFIXES = {Series.DRILL: "drill-", Series.PRECAUTION: "precaution-"}
 
 
 @dataclass(frozen=True, slots=True)
 class SavedCopy:
-    name: str  # What `hadelect state restore` and `forget` take.
+    """A SavedCopy describes one directory with replaced state, and why that state was saved."""
+
+    name: str  # `name` is the argument of `hadelect state restore` and `hadelect state forget`.
     path: Path
     because: str
     taken_at: float
-    concern: Concern = Concern.KEPT  # Earlier releases did not say.
-    digest: str = ""  # Of the version, if it is one.
-    size: int = 0  # It takes about so many bytes. Earlier releases did not say.
-    cause: BreakCause | None = None  # The cause of the break that replaced it, if that is known.
+    concern: Concern = Concern.KEPT  # Earlier releases did not record `concern`.
+    digest: str = ""  # `digest` is the version's digest if the copy is of a version, or else empty.
+    size: int = 0  # `size` is about the disk space in bytes. Earlier releases did not record it.
+    # `cause` says why the state that replaced this one did not continue it, if that is known.
+    cause: BreakCause | None = None
 
     @property
     def alarms(self) -> bool:
@@ -67,33 +74,36 @@ class SavedCopy:
         return next((one for one, prefix in PREFIXES.items() if self.name.startswith(prefix)), None)
 
     def is_named(self, name: str) -> bool:
-        """By its name or its path."""
+        """Return whether `name` is the name or the path of this saved copy."""
         return name.rstrip("/") in {self.name, str(self.path)}
 
 
 # --- What is copied ---
 
-Fill = Callable[[int], None]  # Writes a file's content to the open descriptor.
+Fill = Callable[[int], None]  # A Fill writes a file's content to an open descriptor.
 
 
 @dataclass(frozen=True, slots=True)
 class Source:
+    """A Source supplies the name, the entries and the content for a new saved copy."""
+
     name: str
-    size: int  # About the bytes that the copy takes.
-    entries: Iterable[tuple[EntryChange, Fill]]  # Each directory before its content.
+    size: int  # `size` says about how many bytes the saved copy will take.
+    # In `entries`, each directory comes before its content.
+    entries: Iterable[tuple[EntryChange, Fill]]
     digest: str = ""
-    count: int = 0  # It has so many entries.
+    count: int = 0  # `count` is the number of entries.
 
 
 def files_in(trees: list[Tree], name: str) -> Source:
-    """Raises OSError."""
+    """Return a Source from which a saved copy of these file trees can be made. Raises OSError."""
     sizes = [found.st_blocks * 512 for tree in trees for _, found in tree.walk()]
     entries = (one for index, tree in enumerate(trees) for one in _entries_of(index, tree))
     return Source(name, sum(sizes), entries, count=len(sizes))
 
 
 def bytes_on_disk(tree: Tree, path: bytes) -> int:
-    """Return the bytes that one entry takes on its disk, or 0 if that cannot be seen."""
+    """Return the disk space that the entry at `path` takes, or 0 if stat() fails."""
     with contextlib.suppress(OSError):
         if found := tree.stat(path):
             return found.st_blocks * 512
@@ -126,27 +136,31 @@ def _copy_file(tree: Tree, path: bytes, into: int) -> None:
         for at, length in _pieces_with_data(source, size):
             if data := os.pread(source, length, at):
                 disk.fill(into, data, at)
-        disk.truncate(into, size)  # It may end with a hole.
+        disk.truncate(into, size)  # The file may end with a hole.
     finally:
         os.close(source)
 
 
 def _pieces_with_data(fd: int, size: int) -> Iterator[tuple[int, int]]:
-    """Offset and length of pieces of at most 1 MiB. Holes are left out."""
+    """Yield offset and length of the file's data in pieces of at most 1 MiB, skipping holes."""
     end = 0
     while end < size:
         try:
             start = os.lseek(fd, end, os.SEEK_DATA)
             end = min(size, os.lseek(fd, start, os.SEEK_HOLE))
         except OSError as error:
-            if error.errno != errno.ENXIO:  # Only a hole follows.
+            if error.errno != errno.ENXIO:  # ENXIO means that only a hole follows.
                 raise
             return
         yield from ((at, min(RUN * BLOCK, end - at)) for at in range(start, end, RUN * BLOCK))
 
 
 def kept_version(reader: Reader, version: VersionRow) -> Source:
-    """Each block is verified. Reading it raises GoneError if this disk has lost one."""
+    """Return a Source from which a saved copy of this stored version can be made.
+
+    Each block is verified when the Source is read. Reading raises GoneError if this disk has lost a
+    block.
+    """
     rows, number = reader.rows, version.id
     size = sum(room_for(rows, number, row) for row in rows.of(number))
     entries = (
@@ -158,7 +172,7 @@ def kept_version(reader: Reader, version: VersionRow) -> Source:
 
 
 def room_for(rows: Rows, number: int, row: Row) -> int:
-    """Return about how many bytes this entry takes on a disk. Holes take none."""
+    """Return about how many bytes an entry of version `number` takes on disk, without its holes."""
     size = row.size
     if size > RUN * BLOCK:
         size = sum(length_of(ref, row.size) for ref, _ in _runs_with_data(rows, number, row))
@@ -166,7 +180,10 @@ def room_for(rows: Rows, number: int, row: Row) -> int:
 
 
 def _runs_with_data(rows: Rows, number: int, row: Row) -> Iterator[tuple[BlockRef, bytes]]:
-    """The blocks of a file, 1 MiB at a time, with their digests. Holes are left out."""
+    """Yield the blocks of a file in ranges of up to 1 MiB, each with its digests.
+
+    Ranges that have only zeros are skipped.
+    """
     for start, digests in rows.digests(row.file, number):
         for at in range(0, len(digests), RUN * DIGEST):
             wanted = digests[at : at + RUN * DIGEST]
@@ -176,9 +193,10 @@ def _runs_with_data(rows: Rows, number: int, row: Row) -> Iterator[tuple[BlockRe
 
 
 def write_file(reader: Reader, number: int, row: Row, into: int) -> None:
-    """Give an empty file the content of this row of a version. Raises GoneError, OSError.
+    """Write the content that the file `row` has in version `number` to the empty file `into`.
 
-    It shares blocks with the live file where that has them and the file system can.
+    Blocks that the live file still has are reflinked, if the file system supports that. Raises
+    GoneError and OSError.
     """
     for ref, wanted in _runs_with_data(reader.rows, number, row):
         data, is_there = reader.read_and_clone(ref, row.size, into)
@@ -186,11 +204,14 @@ def write_file(reader: Reader, number: int, row: Row, into: int) -> None:
             data, is_there = reader.read(number, ref), False
         if not is_there:
             disk.fill(into, data, ref.index * BLOCK)
-    disk.truncate(into, row.size)  # It may end with a hole.
+    disk.truncate(into, row.size)  # The file may end with a hole.
 
 
 def has_entry(tree: Tree, rows: Rows, number: int, row: Row) -> bool:
-    """Whether the tree has the content of this row of a version. Raises OSError."""
+    """Return whether the file tree has the entry `row` with its content of version `number`.
+
+    Mode, owner and time are not compared. Raises OSError.
+    """
     found = tree.stat(row.path)
     if found is None or kind_of(found) != row.kind:
         return False
@@ -210,11 +231,14 @@ def has_entry(tree: Tree, rows: Rows, number: int, row: Row) -> bool:
 
 
 class SavedCopies:
+    """SavedCopies manages the directory that contains all saved copies."""
+
     def __init__(self, directory: Path, roots: list[Root]) -> None:
-        """Removes a copy that was interrupted."""
+        """Open or create the directory, and remove a saved copy that was left unfinished."""
         directory.mkdir(mode=0o700, exist_ok=True)
         self.path = directory
-        self.make_room: Callable[[Source], None] = lambda _: None  # Room puts its own here.
+        # Room (room.py) replaces `make_room` by a function that frees disk space for a new copy.
+        self.make_room: Callable[[Source], None] = lambda _: None
         self._names = [f"{index}.{root.path.name}" for index, root in enumerate(roots)]
         self._fd = os.open(directory, disk.DIRECTORY)
         self._remove_partial()
@@ -226,12 +250,12 @@ class SavedCopies:
         return disk.is_replaced(self._fd, self.path)
 
     def all(self) -> list[SavedCopy]:
-        """Oldest first."""
+        """Return all saved copies, oldest first."""
         found = [_read_saved_copy(path) for path in self.path.iterdir() if path.name != PARTIAL]
         return sorted(found, key=lambda copy: (copy.taken_at, copy.name))
 
     def named(self, name: str) -> SavedCopy:
-        """By its name or its path. Raises StoreError."""
+        """Return the saved copy with this name or path. Raises StoreError if there is none."""
         for copy in self.all():
             if copy.is_named(name):
                 return copy
@@ -240,7 +264,7 @@ class SavedCopies:
 
     @contextlib.contextmanager
     def trees_of(self, path: Path) -> Iterator[list[Tree]]:
-        """The roots of the copy in that directory."""
+        """Open the saved copy at `path`, and give one file tree for each path in STATE_FILE."""
         fd = os.open(path, disk.DIRECTORY)
         trees = [Tree(fd, path / name) for name in self._names]
         try:
@@ -251,9 +275,10 @@ class SavedCopies:
             os.close(fd)
 
     def holds(self, copy: SavedCopy, rows: Rows, number: int) -> bool:
-        """Whether the copy has just the names and contents of that version. It is read whole.
+        """Return whether the saved copy has exactly the names and contents of version `number`.
 
-        Its why.json is no proof: an administrator may have moved a file out of it.
+        The whole copy is read for this. The digest in its why.json is no proof, because an
+        administrator may have moved a file out of the copy.
         """
         try:
             with self.trees_of(copy.path) as trees:
@@ -265,13 +290,19 @@ class SavedCopies:
             return False
 
     def bytes_on_disk(self, copy: SavedCopy) -> int:
-        """Return the bytes that it takes on the disk, as far as we may look."""
+        """Return the disk space that a saved copy takes.
+
+        If the copy cannot be read, return the size that was recorded when it was made.
+        """
         with contextlib.suppress(OSError), self.trees_of(copy.path) as trees:
             return files_in(trees, copy.name).size
         return copy.size
 
     def save(self, source: Source, how: Save, cause: BreakCause | None = None) -> SavedCopy:
-        """Raises NoRoomToSaveError, GoneError, OSError; then nothing is left of the attempt."""
+        """Write a new saved copy of `source`, sync it to disk, and return its description.
+
+        Raises NoRoomToSaveError, GoneError or OSError, and then leaves no partial copy behind.
+        """
         self.make_room(source)
         self._remove_partial()
         try:
@@ -297,7 +328,7 @@ class SavedCopies:
             for entry, fill in source.entries:
                 _make(trees[entry.root], entry, fill)
                 directories += [entry] if entry.kind is Kind.DIRECTORY else []
-            for entry in reversed(directories):  # Last, because a mode may lock us out.
+            for entry in reversed(directories):  # This comes last, because a mode may lock us out.
                 fd = trees[entry.root].directory(entry.path)
                 disk.set_mode(fd, entry.mode, entry.uid, entry.gid)
             why = {"format": FORMAT, "because": how.because, "taken_at": time.time()}
@@ -318,7 +349,7 @@ class SavedCopies:
         return name
 
     def forget(self, name: str) -> None:
-        """Raises StoreError, OSError."""
+        """Delete the saved copy with this name. Raises StoreError if there is none, and OSError."""
         copy = self.named(name)
         self._remove_partial()
         disk.move(self._fd, os.fsencode(copy.name), PARTIAL.encode())
@@ -326,7 +357,11 @@ class SavedCopies:
         self._remove_partial()
 
     def forget_surplus(self, latest: list[SavedCopy]) -> None:
-        """Those in `latest` count as the newest, whatever the clock said when they were made."""
+        """Delete the oldest saved copies of each recurring kind, such as drills, beyond its limit.
+
+        The copies in `latest` are treated as the newest, whatever the clock said when they were
+        made.
+        """
         copies = sorted(self.all(), key=lambda copy: copy in latest)[::-1]
         for series in Series:
             alike = [copy for copy in copies if copy.series is series]
@@ -355,7 +390,10 @@ def _make(tree: Tree, entry: EntryChange, fill: Fill) -> None:
 
 
 def _read_saved_copy(path: Path) -> SavedCopy:
-    """A copy that does not say what it is alarms: nobody knows what it holds."""
+    """Return the description of the saved copy at `path`, from its why.json.
+
+    If that file cannot be read, the copy gets an alarm, because nobody knows what it contains.
+    """
     try:
         why = json.loads((path / WHY).read_text())
         check_format(path / WHY, why, FORMAT)

@@ -1,4 +1,10 @@
-"""Saves what a piece of work is about to replace, as core/replication/saving.py says."""
+"""This file makes saved copies of the state that an operation is about to replace.
+
+core/replication/saving.py says what is saved. The held version is the last version that was taken
+of the live files or installed in them. A break is a version that does not continue the version
+before it, such as a restore or a mass deletion. A precaution is a saved copy without an alarm, of a
+version after which the scheduler itself has probably removed much of the state.
+"""
 
 import contextlib
 import dataclasses
@@ -35,23 +41,31 @@ from hadelect.replication.store.store_parts import StoreParts
 
 
 class Saver:
-    """Its methods raise NoRoomToSaveError and OSError."""
+    """A Saver makes saved copies of versions and live files before the store replaces them.
+
+    Its methods raise NoRoomToSaveError and OSError.
+    """
 
     def __init__(self, parts: StoreParts) -> None:
         self._parts = parts
         self._copies, self._room = parts.copies, parts.room
-        self._made: list[SavedCopy] = []  # By the piece of work that runs, or ran last.
+        # `_made` has the saved copies that the current or last operation has made.
+        self._made: list[SavedCopy] = []
         self._waived = False
         self._inodes = Inodes(parts)
-        self._compared: frozenset[int] = frozenset()  # The changes that this work has dealt with.
-        self.saved: list[SavedCopy] = []  # The same, and copies that were there already.
-        self.lost = ""  # A warning from switched_out().
+        # `_compared` has the fingerprints of the changed files that this operation has dealt with.
+        self._compared: frozenset[int] = frozenset()
+        # `saved` has the copies of what the operation replaces, including copies that existed
+        # before.
+        self.saved: list[SavedCopy] = []
+        self.lost = ""  # `lost` is a warning from save_late_writes(), or is empty.
 
     @contextlib.contextmanager
     def piece_of_work(self, *, waived: bool) -> Iterator[None]:
-        """Its copies are deleted again if it fails and has replaced nothing.
+        """Track the saved copies that one operation of the store makes in the `with` block.
 
-        `waived`: it goes on without a copy if there is no room for one.
+        If the operation fails and has replaced nothing, its saved copies are deleted again. If
+        `waived` is true, the operation goes on without a saved copy if there is no room for one.
         """
         catalog = self._parts.catalog
         before = catalog.live, catalog.live_number
@@ -66,9 +80,10 @@ class Saver:
             raise
         finally:
             self._room.spared_copies = set()
-        self._room.spared_versions = set()  # After a failure they stay, for the next attempt.
+        # After a failure, the versions stay spared for the next attempt.
+        self._room.spared_versions = set()
         if self._made:
-            with contextlib.suppress(OSError):  # The next one tries again.
+            with contextlib.suppress(OSError):  # The next operation tries again.
                 self._copies.forget_surplus([*self.saved, *self._made])
 
     def _forget_made(self) -> None:
@@ -82,7 +97,11 @@ class Saver:
     def before_version(
         self, pending: PendingVersion, lineage_of: LineageOf, gap: BreakCause | None
     ) -> Lineage:
-        """Save what a stable draft does not continue, and return the draft's line."""
+        """Return the lineage of the new version, after saving the held version if necessary.
+
+        The held version is saved if the new version does not continue it. That is the case if `gap`
+        gives a cause, or if the changes look like an accident.
+        """
         lineage, held = lineage_of(pending.digest()), self._held()
         self._inodes.note(pending)
         if held is None or held.lineage.version.digest == lineage.version.digest:
@@ -94,7 +113,11 @@ class Saver:
         return as_break(lineage, gap)
 
     def before_install(self, lineage: Lineage, live: Save | None, how: Save | None) -> None:
-        """Save the live files as `live` says, and the held version as `how` says."""
+        """Make the saved copies that are due before the version `lineage` is installed.
+
+        The live files are saved as `live` says, and the held version as `how` says. None means that
+        no such copy is wanted.
+        """
         catalog = self._parts.catalog
         held, new = self._held(), catalog.need(lineage.version)
         held_stays = continues(lineage, held.lineage if held else None)
@@ -104,7 +127,10 @@ class Saver:
             self.live(live, others=(new.id, catalog.live_number if held_stays else NOTHING))
 
     def before_restore(self, source: VersionRow | SavedCopy, *, dirty: bool) -> None:
-        """Save the held version, and the live files if they have more."""
+        """Save the held version before a restore replaces it.
+
+        `dirty` means that the live files differ from that version. Then they are saved too.
+        """
         if isinstance(source, SavedCopy):
             self._room.spared_copies.add(source.name)
         else:
@@ -115,7 +141,10 @@ class Saver:
             self.live(how, others=(self._parts.catalog.live_number if is_saved else NOTHING,))
 
     def for_drill(self, version: VersionRow, because: str) -> SavedCopy:
-        """Older copies of drills make way for it. Also raises GoneError."""
+        """Make a saved copy of this version for a drill, and delete surplus copies of older drills.
+
+        Raises GoneError if this disk has lost a block of the version.
+        """
         copy = self._copies.save(self._source(version, Series.DRILL), Save(because, Concern.KEPT))
         self._copies.forget_surplus([copy])
         return copy
@@ -126,7 +155,11 @@ class Saver:
     # --- Changes under a running scheduler ---
 
     def _accident_in(self, pending: PendingVersion, held: VersionRow) -> BreakCause | None:
-        """Return the cause if the draft must be a break. Otherwise save a precaution, if needed."""
+        """Return the cause if the changes since `held` look like an accident, and otherwise None.
+
+        If much has shrunk or gone but the scheduler probably did that itself, save a copy without
+        an alarm.
+        """
         finder = LossFinder(self._parts, pending, self._inodes)
         losses = finder.losses()
         cause = accidents.accident_in(losses)
@@ -139,9 +172,11 @@ class Saver:
         return cause
 
     def after_deletion(self) -> Version | None:
-        """Save the last whole version if the held one is from the middle of a deletion; return it.
+        """Save and return the last version before the deletion that has emptied the live files.
 
-        The live files are empty now, so no new version would raise the alarm.
+        Return None, and save nothing, if that is the held version. Otherwise the held version is
+        from the middle of the deletion. The saved copy raises the alarm, because no new version is
+        taken of empty files.
         """
         whole = before_deletion(self._parts)
         if whole is None:
@@ -151,10 +186,11 @@ class Saver:
         return whole.lineage.version
 
     def _is_same_deletion(self, finder: LossFinder, held: VersionRow) -> bool:
-        """Return whether the last break was a deletion, and its alarm has all that is lost now.
+        """Return whether the files that are lost now belong to a deletion that is already saved.
 
-        One `rm -rf` may take many snapshots. A copy that is younger than `held` is of an attempt
-        that failed: no other member knows of that one.
+        One `rm -rf` may last for many snapshots. The newest saved copy with an alarm must contain
+        all lost files. A saved copy that is younger than `held` is ignored: it comes from an
+        attempt that failed, so no other member knows of that deletion.
         """
         last, rows = held.lineage.last_break, self._parts.reader.rows
         alarms = [one for one in self._copies.all() if one.alarms and one.taken_at <= held.taken_at]
@@ -166,7 +202,10 @@ class Saver:
         return False
 
     def _precaution(self, version: VersionRow, how: Save, cause: BreakCause | None = None) -> bool:
-        """Return whether it is saved. A precaution is left out if it would make room short."""
+        """Make a saved copy of this version, but only if the disk has plenty of room.
+
+        Return whether the version has a saved copy now.
+        """
         if any(copy.digest == version.lineage.version.digest for copy in self._copies.all()):
             return True
         with contextlib.suppress(GoneError, NoRoomToSaveError, OSError):
@@ -179,9 +218,10 @@ class Saver:
     # --- One copy ---
 
     def _held_version(self, held: VersionRow, how: Save, cause: BreakCause | None) -> bool:
-        """Return whether it is saved.
+        """Make a saved copy of the version `held`, and return whether it is saved.
 
-        It may be from the middle of a deletion. Then the fullest version before it is saved first.
+        If files have vanished, `held` may be from the middle of the deletion. Then the recent
+        version with the most files is saved first.
         """
         whole = fullest_recent(self._parts) if cause is BreakCause.VANISHED else held
         self._room.spared_versions.add(whole.id)
@@ -190,7 +230,11 @@ class Saver:
         return self.version(held, how, cause)
 
     def version(self, version: VersionRow, how: Save, cause: BreakCause | None = None) -> bool:
-        """Whether it is saved: of a version that this disk has lost, only peers have a copy."""
+        """Make a saved copy of this version, unless it is empty or a suitable copy exists already.
+
+        Return False if a copy is needed but none was made. That happens if this disk has lost
+        blocks of the version, or if the operator allows the work without room for a copy.
+        """
         how, digest = self._with_final_concern(how), version.lineage.version.digest
         if not version.size or any(copy.digest == digest for copy in self.saved):
             return True
@@ -212,7 +256,10 @@ class Saver:
         return dataclasses.replace(source, name=f"{prefix}{source.name}")
 
     def live(self, how: Save, *, others: tuple[int, ...]) -> None:
-        """Save the live files, unless these versions or a saved copy have all that is in them."""
+        """Make a saved copy of the live files, unless their content is already stored elsewhere.
+
+        It is stored elsewhere if the versions `others`, or an existing saved copy, have all of it.
+        """
         how, catalog = self._with_final_concern(how), self._parts.catalog
         name = self._name_of_files(catalog.live_number)
         self._compared = late_writes.fingerprints_of_changes(self._parts)
@@ -227,9 +274,9 @@ class Saver:
             self._save(lambda: files_in(snapshot.trees, name), how)
 
     def save_late_writes(self) -> None:
-        """After a switch: save the former live files, if somebody wrote to them during this work.
+        """Save the files that were just replaced, if somebody wrote to them during the replacement.
 
-        Sets `lost` if they cannot be saved; the switch is done all the same.
+        If they cannot be saved, set `lost` to a warning. The replacement is not undone.
         """
         name = self._name_of_files(self._parts.catalog.shadow_number)
         how = saving.WRITTEN_LATE
@@ -244,7 +291,11 @@ class Saver:
         return f"{version.lineage.version}-files" if version else "none"
 
     def _reuse_copy(self, copies: list[SavedCopy], number: int, how: Save) -> bool:
-        """Whether one of them holds that version, with no lower concern. It counts as saved."""
+        """Return whether one of `copies` can serve as the saved copy of version `number`.
+
+        The copy must have the version's content, and at least the level of concern that `how` asks
+        for. Such a copy is added to `saved`.
+        """
         for copy in copies:
             is_enough = saving.is_enough(copy.concern, how) and copy.series is not Series.PRECAUTION
             if is_enough and self._copies.holds(copy, self._parts.reader.rows, number):
@@ -261,7 +312,11 @@ class Saver:
     def _save(
         self, source: Callable[[], Source], how: Save, cause: BreakCause | None = None
     ) -> bool:
-        """A file that we may not read is like a lack of room: only an operator gives it up."""
+        """Make a saved copy of `source`. Raises NoRoomToSaveError if there is no room for it.
+
+        An unreadable file raises the same error, because only an operator may decide to lose that
+        file. If the operator has allowed that, return False instead of raising.
+        """
         try:
             copy = self._copies.save(source(), how, cause)
         except (NoRoomToSaveError, PermissionError) as error:
@@ -282,7 +337,11 @@ class Saver:
 
 
 def _has_more_than(snapshot: Snapshot, numbers: tuple[int, ...]) -> bool:
-    """Directories do not count, nor empty files before the first copy: packages make those."""
+    """Return whether the snapshot has a file or link that none of these versions has unchanged.
+
+    Directories are ignored. Empty files are ignored too as long as no version is held, because
+    installing a package creates such files.
+    """
     rows = snapshot.pending.rows
     return any(
         not any(

@@ -1,9 +1,12 @@
-"""The shadow: the complete second copy beside every root, patched from one version to another.
+"""This file updates the shadow copy from one version to another, and checks it for damage.
 
-1. A block that a kept version needs is copied to a pack before it is overwritten. If there is no
-   room for that, the older versions are given up.
-2. The catalog is trusted only for a file whose signature is unchanged. Any other file is
-   doubtful: it is read and hashed. So an interrupted patch is simply repeated.
+The shadow copy is the complete second copy beside each path in STATE_FILE. To patch it means to
+write only the entries and blocks that differ between the two versions.
+
+1. A block that a stored version needs is copied to a pack (files/blocks.py) before it is
+   overwritten. If there is no room for that, the older versions can no longer be restored.
+2. The catalog is trusted only for a file whose stat() signature is unchanged. Any other file is
+   doubtful, which means that it is read and hashed. So an interrupted patch is simply repeated.
 """
 
 import contextlib
@@ -41,20 +44,25 @@ from hadelect.replication.watching.watches import Paths
 
 WRITEBACK_BYTES = 8 << 20  # Start the writeback of a file after so many bytes.
 PACK_STEP = 4 * BLOCK  # The room is measured again after a pack has grown by so many bytes.
-FEW = 64  # So many files are synced one by one; more: the whole file system at once.
+FEW = 64  # Up to so many files are synced one by one. With more, the whole file system is synced.
 _NO_FILE = {errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENXIO}
 _READ_AND_ENTER = stat.S_IRUSR | stat.S_IXUSR
 
-# The source of blocks for a patch. Takes a file's row, the first block, the wanted digests and the
-# open shadow file (to clone into). Yields (first block, data) for the blocks that it has.
+# A Fill supplies the blocks for a patch. It takes a file's row, the first block, the wanted digests
+# and the open file of the shadow copy, into which it may reflink. It yields (first block, data) for
+# the blocks that it has.
 Fill = Callable[[Row, int, bytes, int], Iterable[tuple[int, bytes]]]
 
 
-Gone = tuple[int, bytes, Row | None]  # Root and path; the row, if it is known what was there.
+# This is the root and the path of an entry to remove, and its row if the catalog knows the entry.
+Gone = tuple[int, bytes, Row | None]
 
 
 class Shadow:
-    """Patches the shadow to version `number`, whose rows are in the catalog."""
+    """A Shadow updates the second copy of the state, the shadow copy, to version `number`.
+
+    The entries of that version must already be in the catalog.
+    """
 
     def __init__(self, catalog: Catalog, roots: list[Root], number: int) -> None:
         self.catalog = catalog
@@ -62,17 +70,26 @@ class Shadow:
         self.number = number
         self.side = 1 - catalog.live
         self._sign_query = f"UPDATE entries SET sign{self.side} = ? WHERE id = ?"
+        # `have` is the number of the version that the shadow copy has before the patch.
         self.have = catalog.version_of(self.side)
         self.trees = [root.shadow for root in roots]
         self._live = [root.live for root in roots]
         self.parents = [root.parent for root in roots]
-        self._intact = array("q")  # Doubtful rows that proved intact.
-        self._is_many = False  # The whole file system will be synced, so no file is opened for it.
-        self._made = array("q")  # The rows of create_small(), …
-        self._signatures = bytearray()  # … and their signatures.
+        self._intact = array("q")  # `_intact` has the ids of doubtful rows that proved intact.
+        # `_is_many` means that the whole file system will be synced, so no file is opened to sync
+        # it.
+        self._is_many = False
+        # `_made` has the ids of the rows that create_small() has written, and `_signatures` has
+        # their signatures in the same order.
+        self._made = array("q")
+        self._signatures = bytearray()
 
     def survey(self, paths: Paths) -> None:
-        """Mark files with a changed signature as doubtful; within a transaction."""
+        """Compare these paths of the shadow copy with the catalog by stat().
+
+        The entries that differ are marked, so that the next update checks their content. If `paths`
+        is None, compare all entries. Call this within a transaction.
+        """
         for root, tree in enumerate(self.trees):
             tree.forget()
             scan = Scan(View(self.rows, self.have, self.side, root, tree))
@@ -80,23 +97,30 @@ class Shadow:
             self.doubt((root, path) for path in (*scan.skipped, *scan.unreadable))
 
     def doubt(self, entries: Iterable[tuple[int, bytes]]) -> None:
+        """Record that these entries of the shadow copy must be hashed before they are trusted."""
         query = "INSERT OR IGNORE INTO doubtful VALUES (?, ?)"
         for entry in entries:
             self.catalog.db.execute(query, entry)
 
     def doubt_patched_entries(self) -> None:
-        """Mark all entries as doubtful that a patch to this version may have changed."""
+        """Mark the entries that an interrupted update of the shadow copy may have changed.
+
+        The next update checks their content before it trusts them.
+        """
         for one, other in ((self.number, self.have), (self.have, self.number)):
             self.doubt((row.root, row.path) for row in self.rows.only_in(one, other))
 
     # --- What differs ---
 
     def wanted(self) -> Iterator[Row]:
-        """The entries to create or repair; a directory comes before its content."""
+        """Yield the entries to create or repair in the shadow copy, each directory first."""
         yield from self.rows.to_make(self.number, self.have)
 
     def unwanted(self) -> Iterator[Gone]:
-        """Entries that are not in the version (any more), or of another kind: the deepest first."""
+        """Yield the entries to remove from the shadow copy, each directory after its content.
+
+        The new version does not have these entries, or has entries of another kind at their paths.
+        """
         both = self._gone(), self._strays()
         return heapq.merge(*both, key=lambda entry: entry[:2], reverse=True)
 
@@ -115,12 +139,13 @@ class Shadow:
         query = "SELECT 1 FROM doubtful WHERE root = ? AND path = ?"
         return self.catalog.db.execute(query, (root, path)).fetchone() is not None
 
-    # --- Keep what older versions need ---
+    # --- Preserve the blocks that older versions need ---
 
     def preserve(self, packs: Packs, has_room: Callable[[int], bool]) -> None:
-        """Copy the blocks that older versions need to a pack. Commit this before patch().
+        """Copy the blocks that the update will overwrite to a pack file, for the older versions.
 
-        `has_room` says whether the pack may grow to so many bytes.
+        Commit the transaction before calling patch(). `has_room` says whether the pack may grow to
+        so many bytes. If it may not, the older versions can no longer be restored.
         """
         if self.have == NOTHING:
             return
@@ -139,9 +164,12 @@ class Shadow:
         packs.sync()
 
     def _replaced(self) -> Iterator[tuple[Row | None, Row | None]]:
-        """Yield each entry that the patch changes, as it is now and as it will be."""
+        """Yield each entry that the update changes, as a pair of its old row and its new row.
+
+        The old row is None for a new entry, and the new row is None for a removed entry.
+        """
         for row in self.wanted():
-            if row.born > self.have:  # Otherwise it is doubtful, but the same in both versions.
+            if row.born > self.have:  # Any other row is doubtful, but is the same in both versions.
                 yield self.rows.at(self.have, row.root, row.path), row
         for _, _, old in self.unwanted():
             yield old, None
@@ -152,7 +180,7 @@ class Shadow:
         if old is None or old.kind != Kind.FILE:
             return
         tree = self.trees[old.root]
-        packed = b""  # Saves a query for each block of a hole.
+        packed = b""  # Remembering the last packed digest saves a query for each block of a hole.
         for start, had in self.rows.digests(old.file, self.have):
             now = b""
             if new is not None and new.kind == Kind.FILE:
@@ -164,7 +192,7 @@ class Shadow:
                     continue
                 data = file.read(tree, old.path, (start + first) * BLOCK, BLOCK)
                 data = data[: min(BLOCK, old.size - (start + first) * BLOCK)]
-                if digest_of(data) != digest:  # An interrupted patch overwrote it.
+                if digest_of(data) != digest:  # An interrupted patch overwrote the block.
                     data = packs.read(digest) or b""
                 if data:
                     yield digest, data
@@ -172,12 +200,15 @@ class Shadow:
     # --- Patch ---
 
     def patch(self, fill: Fill, copies: EarlyCopies | None = None) -> None:
-        """Write the differences; call finish() afterwards. Raises OSError."""
+        """Write all that differs from the new version into the shadow copy. Raises OSError.
+
+        `fill` supplies the blocks. Call finish() afterwards.
+        """
         for _ in self.steps(fill, copies):
             pass
 
     def steps(self, fill: Fill, copies: EarlyCopies | None = None) -> Generator[None, None, None]:
-        """As patch(), but yields after each piece of at most 1 MiB."""
+        """Write the differences into the shadow copy, yielding after each MiB or each entry."""
         for root, path, _ in self.unwanted():
             tree = self.trees[root]
             with (
@@ -209,9 +240,10 @@ class Shadow:
         return self._is_many and row.size <= BLOCK and bool(row.path)
 
     def create_small(self, row: Row, content: bytes | memoryview) -> bool:
-        """Create, fill and finish one of many small files with one open().
+        """Create a file of at most one block with its content and metadata, using one open().
 
-        False if it is none of those, or exists: patch() creates all others. Raises OSError.
+        This shortcut applies only if the update writes many entries. Return False, and write
+        nothing, if the shortcut does not apply or the file exists. Raises OSError.
         """
         if not self._is_small(row):
             return False
@@ -240,7 +272,10 @@ class Shadow:
             self._label(row.root, tree.directory(b""))
 
     def _label(self, root: int, fd: int) -> None:
-        """Give a new shadow the SELinux label of the live root. Its entries inherit it."""
+        """Copy the SELinux label of the live files to the top of a new shadow copy.
+
+        The entries below it inherit the label.
+        """
         disk.copy_label(self._live[root].full_path(b""), fd)
 
     def _link(self, row: Row) -> None:
@@ -282,7 +317,11 @@ class Shadow:
             os.close(fd)
 
     def _open(self, row: Row) -> tuple[int, Row | None]:
-        """Open the file for writing. Also returns its old row, if the signature still matches."""
+        """Open this file of the shadow copy for writing, and create it if needed.
+
+        Return the descriptor and the file's old row. The old row is None unless stat() shows that
+        the file still has the content which that row describes.
+        """
         tree = self.trees[row.root]
         found = tree.stat(row.path)
         if found is None or not stat.S_ISREG(found.st_mode) or found.st_nlink != 1:
@@ -295,7 +334,7 @@ class Shadow:
             known = False
         try:
             return tree.open(row.path, disk.WRITE), old if known else None
-        except OSError as error:  # It is another user's, or a program that still runs.
+        except OSError as error:  # The file is another user's, or is a program that runs.
             if error.errno not in {errno.EACCES, errno.EPERM, errno.ETXTBSY}:
                 raise
             return self._create(row, exists=True), None
@@ -313,7 +352,11 @@ class Shadow:
     def _current_digests(
         self, row: Row, fd: int, known: Row | None
     ) -> Generator[None, None, Callable[[int], bytes]]:
-        """Return a lookup of the file's current digests by chunk. A doubtful file is hashed."""
+        """Return a function that gives the block digests which the open file has now, by chunk.
+
+        If the catalog cannot be trusted for this file, hash the file first, and yield after each
+        piece.
+        """
         if known is not None and not self.doubted(row.root, row.path):
             return lambda chunk: self.rows.chunk(known.file, self.have, chunk)
         found = bytearray()
@@ -325,7 +368,10 @@ class Shadow:
     # --- Finish ---
 
     def finish(self) -> None:
-        """Set modes, owners and times, then sync; within a transaction. Raises OSError."""
+        """Set the modes, owners and times of the written entries, and sync them to disk.
+
+        Call this within a transaction. Raises OSError.
+        """
         fds: list[int] = []
         names = 0
         for at, row_id in enumerate(self._made):
@@ -346,12 +392,16 @@ class Shadow:
                 for parent in {os.fstat(fd).st_dev: fd for fd in self.parents}.values():
                     disk.sync_all(parent)
                 return
-            for fd in fds:  # One after the other: the first one brings the journal up to date.
+            # The first fsync commits the file system's journal, also for the other files.
+            for fd in fds:
                 disk.sync(fd)
             self._sync_directories()
 
     def _to_finish(self) -> Iterator[Row]:
-        """The rows of _touched(). A directory whose mode may lock us out is left for the end."""
+        """Yield the written entries whose mode, owner and time can be set at once.
+
+        A directory whose mode would forbid us to enter it is left for _lock_directories().
+        """
         for row in self._touched():
             if row.kind == Kind.DIRECTORY and row.mode & _READ_AND_ENTER != _READ_AND_ENTER:
                 self.trees[row.root].unlocked.add(row.path)
@@ -359,10 +409,14 @@ class Shadow:
                 yield row
 
     def _lock_directories(self) -> bool:
-        """Give the unlocked directories their modes, the deepest first; whether there were any."""
+        """Give their proper modes to the directories that had extra permissions for the update.
+
+        The deepest directory comes first. Return whether there were any.
+        """
         is_locked = False
         for root, tree in enumerate(self.trees):
-            while tree.unlocked:  # The way to one may unlock those above it.
+            # Opening one directory may add permissions to the directories above it.
+            while tree.unlocked:
                 path = max(tree.unlocked)
                 row = self.rows.at(self.number, root, path)
                 if row is not None and row.kind == Kind.DIRECTORY:
@@ -375,7 +429,7 @@ class Shadow:
         return is_locked
 
     def _touched(self) -> Iterator[Row]:
-        """The rows of wanted(), without those that the patch has finished or found intact."""
+        """Yield the entries that the update has written and that still need their metadata set."""
         done = array("q", sorted(self._intact + self._made))
         for row in self.wanted():
             at = bisect_left(done, row.id)
@@ -383,7 +437,7 @@ class Shadow:
                 yield row
 
     def _open_to_finish(self, row: Row) -> int | None:
-        """None: a link, which cannot be opened."""
+        """Open this entry to set its metadata. Return None for a link, which cannot be opened."""
         if row.kind == Kind.SYMLINK:
             return None
         flags = disk.READ if row.kind == Kind.FILE else disk.DIRECTORY
@@ -409,7 +463,7 @@ class Shadow:
 
 
 def _set_header(row: Row, fd: int) -> bytes:
-    """Give an open file or directory its mode, owner and time. Returns its signature."""
+    """Give an open file or directory the metadata of `row`, and return its stat() signature."""
     disk.set_mode(fd, row.mode, row.uid, row.gid)
     if row.kind == Kind.FILE:
         disk.set_time(fd, row.mtime_ns)
@@ -417,7 +471,10 @@ def _set_header(row: Row, fd: int) -> bytes:
 
 
 def _make_hole(fd: int, first: int, digests: bytes, old_size: int) -> bool:
-    """If these blocks are all zeros, make them a hole without reading them anywhere."""
+    """If the blocks with these digests are all zeros, make them a hole in the open file.
+
+    Return whether they are a hole now, so that their content need not be read from anywhere.
+    """
     count = len(digests) // DIGEST
     if digests != ZERO_DIGEST * count:
         return False
@@ -426,32 +483,44 @@ def _make_hole(fd: int, first: int, digests: bytes, old_size: int) -> bool:
 
 # --- Rot: a failing disk altered a file of the shadow, and stat() shows no change ---
 #
-# Before the shadow is patched for a switch, the next AT_ONCE bytes of it are verified; a
-# smaller state is verified completely. So in a state of n times AT_ONCE, rot can go live for
-# at most n versions. It is never served (blocks.py checks each block).
+# Before a received version is written to the shadow copy, the next AT_ONCE bytes of the shadow copy
+# are verified. A smaller state is verified completely. So in a state of n times AT_ONCE bytes, rot
+# can go live for at most n versions. Rot is never sent to a peer, because files/blocks.py checks
+# each block.
 #
-# A version in which only journals grow verifies nothing. The periodic comparison reads both sides
+# A version in which only journals grow verifies nothing. The periodic comparison reads both copies
 # instead (background_comparison.py).
 
 AT_ONCE = 32 << 20
-FILES = 1000  # Per check: small files take longer to open than to read.
+# One check opens at most so many files, because small files take longer to open than to read.
+FILES = 1000
 
 
 class RotCheck:
+    """A RotCheck finds files of the shadow copy that the disk has damaged unnoticed by stat()."""
+
     def __init__(self) -> None:
-        self._next = (-1, b"", 0)  # Root, path, block.
+        self._next = (-1, b"", 0)  # The next check begins at this root, path and block.
         self._rotten: list[tuple[int, bytes]] = []
-        self._added: tuple[dict[EntryPath, bool], ...] = {}, {}  # By side; True means rot.
+        # `_added` has the entries from add(), for each of the two sides. True means rot.
+        self._added: tuple[dict[EntryPath, bool], ...] = {}, {}
 
     def add(self, side: int, entry: EntryPath, *, is_rot: bool) -> None:
-        """Note an entry that differs from its version. It is repaired when it is in the shadow."""
+        """Remember an entry that differs from its version, in copy 0 or 1 of the state.
+
+        The entry is repaired when that copy is the shadow copy. `is_rot` means that the content
+        differs although stat() shows no change.
+        """
         self._added[side][entry] = is_rot
 
     def has_added(self, side: int) -> bool:
         return bool(self._added[side])
 
     def doubt_added(self, shadow: Shadow) -> None:
-        """Mark what still differs of the entries from add() as doubtful; within a transaction."""
+        """Mark the entries of the shadow copy that add() has recorded, if they still differ.
+
+        The next update checks and repairs their content. Call this within a transaction.
+        """
         added = self._added[shadow.side]
         rotten = sorted(entry for entry, is_rot in added.items() if is_rot)
         if added:
@@ -461,12 +530,15 @@ class RotCheck:
         added.clear()
 
     def rotten(self) -> list[tuple[int, bytes]]:
-        """Root and path of the damaged files found since the last call."""
+        """Return the root and the path of each damaged file that was found since the last call."""
         found, self._rotten = self._rotten, []
         return found
 
     def walk(self, shadow: Shadow) -> None:
-        """Mark damaged files as doubtful. Call after survey(), in the same transaction."""
+        """Verify the next 32 MiB of the shadow copy, and mark the damaged files for repair.
+
+        Call this after Shadow.survey(), in the same transaction.
+        """
         left = AT_ONCE // BLOCK
         root, path, first = self._next
         self._next = (-1, b"", 0)
@@ -486,10 +558,13 @@ class RotCheck:
 
 
 def _is_intact(shadow: Shadow, row: Row, first: int, last: int) -> bool:
-    """Whether these blocks are intact."""
+    """Return whether blocks `first` up to `last` of a shadow copy's file match their digests.
+
+    A file that we may not read is taken as intact.
+    """
     try:
         fd = shadow.trees[row.root].open(row.path, disk.READ)
-    except PermissionError:  # Its mode forbids it, and we are not root.
+    except PermissionError:  # The file's mode forbids reading, and we are not root.
         return True
     except OSError as error:
         if error.errno not in _NO_FILE:

@@ -1,13 +1,14 @@
-"""A consistent snapshot of files that are being written: all of them at one instant.
+"""This file takes a snapshot: a version of the scheduler's files as they all were at one instant.
 
-First collect the changed entries. Then collect those that were written meanwhile (watches.py),
-until a round finds no change. The result is the content at one instant: if a scheduler writes one
-file and then another, no version has the second without the first. Files that only grow need not
-stop; they are taken at the length that they had at that instant.
+The scheduler goes on writing to these live files meanwhile. A snapshot first collects the changed
+entries into the pending version, which is the next version in the catalog. Then it collects the
+entries that were written meanwhile (watching/watches.py), until a round finds no change. So if a
+scheduler writes one file and then another, no version has the second write without the first. Files
+that only grow need not stop growing. They are taken at the length that they had at that instant.
 
-Then copy the changed blocks to the shadow. Small files and large new ones come from the caches in
-blocks.py, others from the live files. Each block is verified; if one has changed meanwhile, the
-attempt is repeated.
+Then the snapshot copies the changed blocks to the shadow copy (shadow.py). Small files and large
+new files come from the caches in files/blocks.py, and other blocks from the live files. Each block
+is verified. If a block has changed meanwhile, the attempt is repeated.
 """
 
 import contextlib
@@ -64,48 +65,63 @@ from hadelect.replication.store.store_parts import StoreParts
 from hadelect.replication.watching.journals import Journal
 from hadelect.replication.watching.watches import EVERYWHERE, Watches, is_small
 
-# --- Collect: every live entry whose signature has changed goes into the draft ---
+# --- Collect: each live entry whose stat() signature has changed goes into the pending version ---
 #
-# 1. An entry's signature is taken before its content is read. If it is the same afterwards (and
-#    old enough to prove anything), the content was the same all the while.
-# 2. A file whose content is read twice and is the same block by block had this content at the
-#    instant between the two readings. Of a file that grows, the content of an instant is what
-#    it begins with later, up to the size that it had then.
-# 3. Of a journal only the end is read, as long as journals.py allows that. Its entry then gets no
-#    signature, because a signature says that all of the content was read.
+# 1. An entry's signature is taken before its content is read. If the signature is the same
+#    afterwards, and is old enough to be trusted, then the content was the same all the while.
+# 2. If two readings of a file give the same blocks, the file had this content at the instant
+#    between the readings. For a file that only grows, the content at an instant is the beginning of
+#    the later content, up to the size at that instant.
+# 3. A journal is a file to which the scheduler only appends. Only its end is read, as long as
+#    watching/journals.py allows that. Its entry then gets no signature, because a signature says
+#    that all of the content was read.
 #
-# An entry that cannot be copied stops nothing: the version keeps what it had there, and a warning
-# names the entry until it has been copied.
+# An entry that cannot be copied does not stop the snapshot. The version retains the entry's older
+# content, and a warning names the entry until it has been copied.
 
-# A version names every block, also of a hole: 1 TiB takes 768 MiB in the catalog.
-MAX_HOLES = 1 << 40  # Bytes in one file.
-LEAST_JOURNAL = 3 * BLOCK  # Bytes. A shorter journal has no middle that could be skipped.
+# A file may have at most MAX_HOLES bytes of holes. A version lists every block, even in a hole, so
+# 1 TiB takes 768 MiB in the catalog.
+MAX_HOLES = 1 << 40
+LEAST_JOURNAL = 3 * BLOCK  # A journal of fewer bytes has no middle that could be skipped.
 
 
 class Collector:
-    """Puts what is found on the live side into a draft."""
+    """A Collector reads changed files, and records them in the version that is being made."""
 
     def __init__(
         self, pending: PendingVersion, side: int, trees: list[Tree], fresh: OnNewBlock
     ) -> None:
-        """`fresh` is called for each new block of a small file."""
+        """Prepare to read from `trees` into the version `pending`.
+
+        `side` says which of the state's two copies is live. `fresh` is called for each new block of
+        a small file.
+        """
         self.pending = pending
         self.side = side
         self.trees = trees
-        # Files that were only appended to since they were read.
+        # `growing` has the files that were only appended to since they were read.
         self.growing: set[EntryPath] = set()
-        self.unproven: set[EntryPath] = set()  # Too recent for their signature to be trusted.
-        self.unreadable: dict[EntryPath, str] = {}  # Not copied, and why.
+        # `unproven` has the entries that changed too recently for their signature to be trusted.
+        self.unproven: set[EntryPath] = set()
+        # `unreadable` has the entries that were not copied, each with the reason.
+        self.unreadable: dict[EntryPath, str] = {}
         self.first_round_is_over = (
-            False  # The first round is over; before, rows may be from earlier reads.
+            # Until the first round is over, the rows of the pending version may be from earlier
+            # readings.
+            False
         )
         self._fresh = fresh
-        self.early_copies: EarlyCopies | None = None  # None: only compare, do not copy.
-        self.watches: Watches | None = None  # None: journals are read whole, like other files.
+        # If `early_copies` is None, files are only compared, and not copied.
+        self.early_copies: EarlyCopies | None = None
+        # If `watches` is None, journals are read whole, like other files.
+        self.watches: Watches | None = None
         self._seed: int = pending.catalog.get("seed")
 
     def collect(self, found: Found) -> bool:
-        """Whether the draft changed. Raises OSError."""
+        """Bring one entry of the pending version up to date with the disk. Raises OSError.
+
+        Return True if the entry has changed, or if it was removed or replaced while it was read.
+        """
         row = self.pending.at(found.root, found.path)
         if found.stat is None:
             if row is not None:
@@ -119,7 +135,7 @@ class Collector:
                     return self._link(found)
                 case _:
                     return self._directory(found)
-        except (FileNotFoundError, NotADirectoryError):  # Removed while we looked.
+        except (FileNotFoundError, NotADirectoryError):  # The entry was removed meanwhile.
             if row is not None:
                 self.pending.drop(row)
             return True
@@ -130,7 +146,11 @@ class Collector:
             raise
 
     def _leave_out(self, found: Found, why: str) -> bool:
-        """Keep the last copy of a file that cannot be read now. Whether the draft changed."""
+        """Record why this file cannot be copied, and return whether the pending version changed.
+
+        If the version already has a file at this path, that older content stays. An entry of
+        another kind is removed.
+        """
         self.unreadable[found.root, found.path] = why
         row = self.pending.at(found.root, found.path)
         if row is None or row.kind == Kind.FILE:
@@ -139,10 +159,10 @@ class Collector:
         return True
 
     def drop_orphans(self) -> bool:
-        """Drop the entries that are in no directory; whether there were any.
+        """Remove the entries whose parent directory is missing, and return whether there were any.
 
-        Peers refuse a version with one, and no scan reaches it. Earlier releases left them behind
-        when a file took the place of a directory.
+        Peers refuse a version with such an entry, and no scan reaches it. Earlier releases left
+        such entries behind when a file took the place of a directory.
         """
         number = self.pending.number
         waiting = self.pending.db.execute(
@@ -178,7 +198,7 @@ class Collector:
         except OSError as error:
             if error.errno != errno.EINVAL:
                 raise
-            return True  # It is no link any more.
+            return True  # The entry is no longer a link.
         header = self._header(found, found.stat, Kind.SYMLINK)
         change = replace(header, target=os.fsencode(target))
         sign = self._sign(found, found.stat)
@@ -191,8 +211,8 @@ class Collector:
         return self.side, None
 
     def read_growing(self, found: Found) -> None:
-        """Read a growing file up to the size that it had when it was found."""
-        # The next round notices that.
+        """Read a growing file into the pending version, up to the size that `found` gives."""
+        # If the file has gone or cannot be read, the next round notices that.
         with contextlib.suppress(FileNotFoundError, NotADirectoryError, PermissionError):
             self._file(found, None)
 
@@ -202,7 +222,7 @@ class Collector:
         except OSError as error:
             if error.errno not in {errno.ELOOP, errno.ENXIO}:
                 raise
-            return True  # A symbolic link or a socket by now.
+            return True  # The entry has become a symbolic link or a socket.
         try:
             stat = _stat_before_growth(found, os.fstat(fd))
             if kind_of(stat) is not Kind.FILE:
@@ -221,7 +241,7 @@ class Collector:
             os.close(fd)
 
     def _was_only_appended(self, fd: int, stat: os.stat_result, row: Row) -> bool:
-        """Whether the file begins with what was read of it before."""
+        """Return whether the open file still begins with the content that `row` has recorded."""
         if self._may_skip_middle(fd, stat, row):
             return True
         found = pieces(fd, row.size, self._known(row.file))
@@ -232,7 +252,7 @@ class Collector:
         return b"".join(digests for _, digests in chunks)
 
     def _known(self, file: int) -> KnownBlocks:
-        """The digests and sums that the draft has of a file."""
+        """Return a lookup of the digests and checksums that the pending version has for a file."""
 
         def known(first: int) -> tuple[bytes, bytes]:
             chunk, at = divmod(first, CHUNK)
@@ -249,7 +269,7 @@ class Collector:
             known = self._known(blocks.file)
         if self.early_copies is not None:
             self.early_copies.drop(entry)
-            # Otherwise it will be read again.
+            # A file without a trusted signature will be read again, so an early copy is useless.
             if blocks.fresh and sign is not None and sign[1] is not None:
                 known = replace(known, copy=self.early_copies.begin(entry, fd))
         size = _put_pieces(blocks, 0, pieces(fd, stat.st_size, known))
@@ -289,9 +309,10 @@ class Collector:
         return changed
 
     def _read_end(self, fd: int, stat: os.stat_result, old: Row) -> list[Piece] | None:
-        """Return what follows the full blocks of `old`, or None if the whole file must be read.
+        """Hash only the end of an append-only file, from the last incomplete block of `old` on.
 
-        The checks come last, so that they also notice a change during this reading.
+        Return None if the whole file must be read instead. The checks that decide this come last,
+        so that they also notice a change during this reading.
         """
         if old.size < LEAST_JOURNAL:
             return None
@@ -312,7 +333,7 @@ class Collector:
         )
 
     def _is_unchanged(self, fd: int, row: Row, first: int, size: int) -> bool:
-        """Return whether the file is as in `row`, from block `first` up to `size`."""
+        """Return whether the open file matches `row`, from block `first` up to byte `size`."""
         data = os.pread(fd, size - first * BLOCK, first * BLOCK)
         count = blocks_of(size) - first
         wanted = self.pending.rows.expected(row.file, self.pending.number, first, count)
@@ -320,7 +341,7 @@ class Collector:
 
 
 def _put_pieces(blocks: PendingFile, first: int, found: Iterable[Piece]) -> int:
-    """Put the pieces that begin at block `first` into the draft, and return where they end."""
+    """Record the hashed pieces of a file from block `first` on, and return their end in bytes."""
     size = first * BLOCK
     for piece in found:
         if piece.length and size % BLOCK == 0:
@@ -330,7 +351,10 @@ def _put_pieces(blocks: PendingFile, first: int, found: Iterable[Piece]) -> int:
 
 
 def _stat_before_growth(found: Found, now: os.stat_result) -> os.stat_result:
-    """The earlier stat() if the file has grown since, so that the growth is ignored."""
+    """Return the earlier stat() in `found` if the file has grown since, and otherwise `now`.
+
+    So the snapshot ignores what was appended after the scan.
+    """
     then = found.stat
     if then is not None and then.st_ino == now.st_ino and then.st_size < now.st_size:
         return then
@@ -339,21 +363,26 @@ def _stat_before_growth(found: Found, now: os.stat_result) -> os.stat_result:
 
 # --- The snapshot ---
 
-ROUNDS = 5  # Try at least so many rounds until the files stop changing …
-SETTLE_CPU_SECONDS = 1.0  # … and so many seconds of CPU time, since the machine may be busy.
-ATTEMPTS = 3  # Times that a block may change between the look and the copy.
+# A snapshot waits for the files to stop changing for at least ROUNDS rounds and at least
+# SETTLE_CPU_SECONDS of CPU time. It counts CPU time because the machine may be busy.
+ROUNDS = 5
+SETTLE_CPU_SECONDS = 1.0
+ATTEMPTS = 3  # A snapshot is tried so many times if blocks change between hashing and copying.
 
-MAX_WARNINGS = 20  # At most so many warnings about skipped entries.
+MAX_WARNINGS = 20  # There are at most so many warnings of each kind about entries.
 
 LineageOf = Callable[[str], Lineage]
 
 
 @frozen_struct
 class PathsToCheck:
-    """The paths to scan. `exact`: read all files, whatever their signatures say.
+    """PathsToCheck says which paths a snapshot scans, and which files it must read.
 
-    Files in `notified` are always read: the kernel sets the time when a write begins, but inotify
-    reports it when it has ended.
+    If `paths` is None, all paths are scanned. If `exact` is true, all scanned files are read, even
+    those whose stat() is unchanged.
+
+    The files in `notified` are always read. Their stat() may look unchanged, because the kernel
+    sets the time when a write begins, while inotify reports the write when it has ended.
     """
 
     paths: tuple[EntryPath, ...] | None = EVERYWHERE
@@ -362,7 +391,10 @@ class PathsToCheck:
 
 
 def has_content(tree: Tree) -> bool:
-    """Whether it has a file with a byte in it, or may have one that we cannot see."""
+    """Return whether the file tree has a file that is not empty.
+
+    Also return True if a part of the file tree cannot be searched for lack of permission.
+    """
     try:
         return any(kind_of(found) is Kind.FILE and found.st_size for _, found in tree.walk())
     except PermissionError:
@@ -370,7 +402,10 @@ def has_content(tree: Tree) -> bool:
 
 
 class Snapshot:
-    """Collects the live files into a draft. The caller owns the transaction."""
+    """A Snapshot reads the scheduler's files into a new, pending version in the catalog.
+
+    The caller begins and ends the transaction.
+    """
 
     def __init__(
         self,
@@ -378,8 +413,10 @@ class Snapshot:
         early_copies: EarlyCopies | None = None,
         trees: list[Tree] | None = None,
     ) -> None:
-        """`early_copies`: receives large new files while they are read. `trees`: a saved copy's,
-        in place of the live ones.
+        """Begin a pending version. Raises StoreError if a path in STATE_FILE cannot be replicated.
+
+        `early_copies` receives large new files while they are read. If `trees` is given, the
+        snapshot reads these file trees of a saved copy instead of the live files.
         """
         self.parts = parts
         for root in parts.roots:
@@ -388,21 +425,25 @@ class Snapshot:
         self.side = parts.catalog.live
         self.pending = PendingVersion(parts.catalog)
         self.held = parts.catalog.version_of(self.side)
-        if parts.catalog.version_of(1 - self.side) > self.held:  # Received, not installed.
+        # The shadow copy has a version that was received but not installed.
+        if parts.catalog.version_of(1 - self.side) > self.held:
             self.pending.rewind_to(self.held)
         self.trees = trees or [root.live for root in parts.roots]
         self.skipped: set[EntryPath] = set()
         self._collector = Collector(self.pending, self.side, self.trees, parts.block_cache.put)
         self._collector.early_copies = early_copies
-        self._linked = False  # A hard-linked file was written; inotify reported only one name.
-        self.growing: frozenset[EntryPath] = frozenset()  # Files that grew after the instant.
+        # `_linked` means that a hard-linked file was written. inotify reports only one of its
+        # names.
+        self._linked = False
+        # `growing` has the files that have grown since the instant of the snapshot.
+        self.growing: frozenset[EntryPath] = frozenset()
 
     def read_only_ends(self) -> None:
-        """Skip the middle of journals, where that is allowed."""
+        """Let this snapshot skip the middle of append-only files, where that is safe."""
         self._collector.watches = self.parts.watches
 
     def collect(self, to_check: PathsToCheck) -> bool:
-        """Whether anything differs from before."""
+        """Read the changed entries into the pending version. Return whether there were any."""
         changed = False
         self._linked = False
         for found in self._found(to_check):
@@ -423,7 +464,11 @@ class Snapshot:
                 self._collector.unreadable[index, path] = why
 
     def settle(self, to_check: PathsToCheck) -> bool:
-        """Collect until the files stop changing; False: no change at all. Raises UnstableError."""
+        """Read the changed files in rounds, until a round finds that nothing has changed again.
+
+        Return False if the first round found no change at all. Raises UnstableError if the files do
+        not stop changing.
+        """
         healed = to_check.paths is EVERYWHERE and self._collector.drop_orphans()
         if not self.collect(to_check) and not self.pending.retimed and not healed:
             return False
@@ -434,7 +479,8 @@ class Snapshot:
             moved = self.collect(self._next_paths())
             self.growing = frozenset(self._collector.growing)
             if not moved and self.growing <= taken:
-                if self.pending.orphan() is not None:  # It was seen, and its directory was not.
+                # A scan may have seen an entry, but not its directory.
+                if self.pending.orphan() is not None:
                     self._collector.drop_orphans()
                 return True
             if turn >= ROUNDS and time.thread_time() >= until:
@@ -443,7 +489,7 @@ class Snapshot:
         raise UnstableError("the files of STATE_FILE change faster than they can be read")
 
     def _next_paths(self) -> PathsToCheck:
-        """The paths for the next round."""
+        """Return the paths that may have changed since the snapshot's last round of reading."""
         written = self.parts.watches.poll()
         again, self._collector.unproven = self._collector.unproven, set()
         notified = self.parts.watches.unseen.mapped.union(written or (), again)
@@ -452,7 +498,10 @@ class Snapshot:
         return PathsToCheck(tuple(sorted(notified)), notified=notified)
 
     def _read_growing_files(self) -> None:
-        """Read all growing files at their sizes of one instant, after all other files."""
+        """Read all files that are still growing, up to the sizes that they had at one instant.
+
+        This is done after all other files have been read.
+        """
         found = self._growing()
         for _ in range(ROUNDS):
             before, found = found, self._growing()
@@ -468,27 +517,33 @@ class Snapshot:
         return [Found(root, path, found, None) for root, path, found in every if found is not None]
 
     def dirty(self, to_check: PathsToCheck) -> bool:
-        """As collect(), but the first difference is enough."""
+        """Return whether the files at these paths differ from the held version.
+
+        The comparison stops at the first difference.
+        """
         unseen = self.parts.watches.unseen.take()
         found = self._found(replace(to_check, notified=to_check.notified | unseen))
         return any(map(self._collector.collect, found)) or self._collector.drop_orphans()
 
     def missing_root(self) -> str:
-        """A message if a root of the held version is missing, else ""."""
+        """Return a message if a path in STATE_FILE has vanished since the held version.
+
+        Return an empty string if no path has vanished.
+        """
         for index, tree in enumerate(self.trees):
             if self.pending.rows.at(self.held, index, b"") and tree.stat(b"") is None:
                 return f"{self.parts.roots[index].path} is not there any more"
         return ""
 
     def emptied(self) -> bool:
-        """Whether the held version has content and the live files have none."""
+        """Return whether the held version has content, but all live files are empty or gone."""
         held = self.parts.catalog.version(self.held)
         if held is None or not held.size:
             return False
         return not any(map(has_content, self.trees))
 
     def refuse_empty(self) -> None:
-        """Raises EmptyStateError."""
+        """Raise EmptyStateError if a path in STATE_FILE has vanished, or no content is left."""
         why = self.missing_root()
         if not why and self.emptied():
             why = "the files of STATE_FILE are all empty, but had content before"
@@ -509,7 +564,10 @@ class Snapshot:
         return special + rewritten + self.not_copied()
 
     def not_copied(self) -> tuple[str, ...]:
-        """A sentence for each entry that the copies lack, or have in an older state."""
+        """Return a warning for each entry that this snapshot could not read, up to a limit.
+
+        The standbys lack these entries, or have older content for them.
+        """
         entries = sorted(self._collector.unreadable.items())[:MAX_WARNINGS]
         return tuple(f"{self._shown(entry)} is not replicated: {why}" for entry, why in entries)
 
@@ -530,32 +588,42 @@ def _is_linked(found: os.stat_result) -> bool:
 
 
 class _BlockChanged(Exception):
-    """A block changed between the look and the copy."""
+    """This error says that a block changed after it was hashed and before it was copied."""
 
 
 @frozen_struct
 class SnapshotResult:
-    lineage: Lineage | None  # None: nothing has changed.
+    lineage: Lineage | None  # `lineage` is that of the new version, or None if nothing has changed.
     warnings: tuple[str, ...]
-    not_copied: tuple[str, ...]  # Those of the warnings that mean a loss at a failover.
-    again: frozenset[EntryPath]  # For the next snapshot: they have grown since, or were not read.
-    shadow: Shadow | None = None  # To be patched to this version.
+    not_copied: tuple[str, ...]  # `not_copied` has the warnings that mean a loss at a failover.
+    # `again` has the entries that the next snapshot must read, because they have grown since or
+    # could not be read.
+    again: frozenset[EntryPath]
+    shadow: Shadow | None = None  # `shadow` updates the shadow copy to the new version.
 
 
 @frozen_struct
 class Order:
-    """See Store.snapshot."""
+    """An Order has the options for taking one snapshot.
 
-    name: Callable[
-        [PendingVersion], Lineage
-    ]  # Called when the draft is stable, before the shadow changes.
+    `exact` asks to read all files, even those that look unchanged. `accept_empty` allows a version
+    in which the state is missing or empty.
+    """
+
+    # `name` returns the lineage of the new version. It is called when the pending version is
+    # stable, and before the shadow copy changes.
+    name: Callable[[PendingVersion], Lineage]
     exact: bool
     accept_empty: bool
-    always: bool = False  # Make a version even if nothing has changed.
+    always: bool = False  # `always` asks for a version even if nothing has changed.
 
 
 def take_snapshot(parts: StoreParts, order: Order) -> SnapshotResult:
-    """Raises as Store.snapshot, and OSError."""
+    """Make the live files a new version if they have changed, and copy it to the shadow copy.
+
+    Raises UnstableError if the files keep changing, and EmptyStateError if they are missing or
+    empty. Also raises OSError, and the errors of `order.name`.
+    """
     try:
         for _ in range(ATTEMPTS):
             taken = _attempt(parts, order)
@@ -571,7 +639,7 @@ def take_snapshot(parts: StoreParts, order: Order) -> SnapshotResult:
 
 
 def _attempt(parts: StoreParts, order: Order) -> SnapshotResult | None:
-    """None: a block changed between the look and the copy."""
+    """Try once to take a snapshot. Return None if a block changed before it was copied."""
     parts.reader.forget()
     held = parts.catalog.version(parts.catalog.live_number)
     parts.early_copies.reset(held.size if held is not None else 0)
@@ -595,7 +663,11 @@ def _attempt(parts: StoreParts, order: Order) -> SnapshotResult | None:
 
 
 def _make_pending_version(parts: StoreParts, order: Order) -> SnapshotResult:
-    """Make a stable draft and prepare the shadow for it."""
+    """Record the live files as the next version, and prepare the shadow copy to receive it.
+
+    If nothing has changed and `order.always` is false, no version is made, and the result has no
+    lineage.
+    """
     snapshot = Snapshot(parts, parts.early_copies)
     snapshot.read_only_ends()
     if order.exact:
@@ -628,7 +700,7 @@ def _make_pending_version(parts: StoreParts, order: Order) -> SnapshotResult:
 
 
 def _blocks(parts: StoreParts) -> Fill:
-    """Take blocks from the cache, else from the live files."""
+    """Return a function that supplies a snapshot's blocks from the cache or the live files."""
 
     def fill(row: Row, first: int, wanted: bytes, into: int) -> Iterator[tuple[int, bytes]]:
         kept = parts.block_cache.find(wanted)

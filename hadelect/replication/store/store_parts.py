@@ -1,4 +1,8 @@
-"""The parts that a store works on; which versions it keeps; how its shadow catches up."""
+"""This file has the parts of a store, the choice of versions to keep, and the catch-up.
+
+The held version is the version of the live files. The shadow copy is the second copy beside the
+live files (shadow.py). A catch-up updates the shadow copy to the held version.
+"""
 
 import time
 from collections.abc import Generator, Iterable, Iterator, Sequence
@@ -17,28 +21,33 @@ from hadelect.replication.watching.watches import EVERYWHERE, Paths, Watches, is
 
 # --- Retention: which versions are kept to be restored ---
 #
-# The newest, and older ones ever farther apart. Otherwise a scheduler that writes every second
-# would leave a few seconds of history.
+# The store keeps the newest version, and older versions that are ever farther apart. Otherwise a
+# scheduler that writes every second would leave only a few seconds of history.
 #
-# If three or more are kept, one is between one and two days old (if there was such a version).
-# So a file that was deleted by mistake within the last day can be restored.
+# If three or more versions are kept, one of them is between one and two days old, provided that
+# there was such a version. So a file that was deleted by mistake within the last day can be
+# restored.
 
-SHORT = 60.0  # Seconds. Younger versions count as equally old.
-LONG = 86400.0  # Seconds. One version older than this is enough.
+SHORT = 60.0  # Versions that are younger than so many seconds are taken as equally old.
+LONG = 86400.0  # One version that is older than so many seconds is enough.
 
 
 def retained(taken: Sequence[tuple[int, float]], keep: int, now: float) -> set[int]:
-    """Numbers of `keep` versions at most. `taken`: number and time of each, newest first."""
+    """Return the numbers of at most `keep` versions to keep, ever farther apart as they get older.
+
+    `taken` has the number and the time of each version, newest first.
+    """
     if keep < 2:
         return {number for number, _ in taken[:keep]}
     kept = [(number, max(SHORT, now - at)) for number, at in taken]
     while len(kept) > keep:
-        # Once the oldest is a day old, protect the next one: it will take its place.
+        # Once the oldest version is a day old, protect the next one, which will take its place.
         successor = kept[-1][1] >= LONG
         between = range(1, len(kept) - 1 - successor)
         if kept[-2][1] >= LONG or not between:
             kept.pop()
-        elif kept[2][1] == SHORT:  # The search below would choose it, too, but takes longer.
+        # The search below would choose this version too, but takes longer.
+        elif kept[2][1] == SHORT:
             kept.pop(1)
         else:
             kept.pop(min(between, key=lambda i: kept[i + 1][1] / kept[i - 1][1]))
@@ -46,9 +55,11 @@ def retained(taken: Sequence[tuple[int, float]], keep: int, now: float) -> set[i
 
 
 def versions_to_keep(versions: Sequence[VersionRow], keep: int, now: float) -> set[int]:
-    """As retained(); but for a day after a restore, all versions stay that were there before it.
+    """Return the numbers of the versions that should stay available for a restore.
 
-    So an operator can try one after the other.
+    These are at most `keep` versions, ever farther apart as they get older. But for a day after a
+    restore, all versions from before the restore stay too, so that an operator can try one after
+    the other.
     """
     restores = [one.id for one in versions if _is_restore(one) and abs(now - one.taken_at) < LONG]
     last = max(restores, default=0)
@@ -64,14 +75,17 @@ def _is_restore(version: VersionRow) -> bool:
 
 # --- The parts ---
 
-MIN_KEPT_SECONDS = 10.0  # Seconds.
-# A standby keeps a version only so long if the next one has just added lines to it. Each of these
-# versions takes up to 48 KiB in the catalog, which SQLite must copy unless it can use them again.
+MIN_KEPT_SECONDS = 10.0  # A version is kept for at least so long after the next one was made.
+# A standby keeps a version only so long if the next version has merely appended to journals. Each
+# such version takes up to 48 KiB in the catalog. SQLite must copy these pages, unless it can reuse
+# them.
 EXTENDED_KEPT_SECONDS = 1.0
 
 
 @frozen_struct
 class StoreParts:
+    """StoreParts bundles the open catalog, file trees, caches and watches of one store."""
+
     catalog: Catalog
     roots: list[Root]
     packs: Packs
@@ -82,12 +96,16 @@ class StoreParts:
     early_copies: EarlyCopies
     copies: SavedCopies
     room: Room
-    extended: set[int]  # In the version that we received after each of these, only journals grew.
+    # `extended` has the numbers of the versions whose received successor has only appended to
+    # journals.
+    extended: set[int]
 
     def survey(self, number: int, *, everywhere: bool = False) -> Shadow:
-        """The shadow, to be patched to that version; what was written in it is doubtful.
+        """Check the shadow copy for changes, and return the Shadow that updates it to `number`.
 
-        Call it within a transaction, and watches.surveyed() after that is committed.
+        Changed entries are marked to be hashed again. If `everywhere` is true, all entries are
+        checked, and not only those that inotify reported. Call this within a transaction, and call
+        watches.surveyed() after the commit.
         """
         self.reader.forget()
         shadow, written = Shadow(self.catalog, self.roots, number), self.watches.since_survey()
@@ -98,12 +116,18 @@ class StoreParts:
         return shadow
 
     def differences(self, paths: Paths, *, shadow: bool = False) -> Iterator[Found]:
-        """Where the live files, or the shadow, have another signature than their version."""
+        """Yield the entries at `paths` whose stat() differs from what their version has recorded.
+
+        The live files are compared, or the shadow copy if `shadow` is true.
+        """
         for scan in self.scans(shadow=shadow):
             yield from scan.among(paths)
 
     def scans(self, *, shadow: bool = False) -> Iterator[Scan]:
-        """One for each root of the live files, or of the shadow."""
+        """Yield a Scan of the live files for each path in STATE_FILE.
+
+        If `shadow` is true, the scans are of the shadow copy instead.
+        """
         side = self.catalog.live ^ shadow
         number = self.catalog.version_of(side)
         for index, root in enumerate(self.roots):
@@ -112,22 +136,28 @@ class StoreParts:
             yield Scan(View(self.reader.rows, number, side, index, tree))
 
     def abandon(self, number: int) -> None:
-        """Give up an unfinished version, and mark its changes to the shadow as doubtful."""
+        """Remove an unfinished version from the catalog.
+
+        The entries that it may have changed in the shadow copy are marked to be hashed again.
+        """
         with self.catalog.transaction():
             Shadow(self.catalog, self.roots, number).doubt_patched_entries()
             self.catalog.erase(number)
 
     def whole_versions(self) -> list[VersionRow]:
-        """Return the versions that were not given up for lack of room, newest first."""
+        """Return the versions whose blocks were not deleted for lack of room, newest first."""
         first = min(self.packs.restorable_from, self.catalog.live_number)
         return [version for version in self.catalog.versions() if version.id >= first]
 
     def prune(self, keep: int, pinned: Iterable[int]) -> None:
-        """Drop the versions that chosen() does not keep.
+        """Delete the old versions that versions_to_keep() does not choose, and free their blocks.
 
-        A version stays if it is pinned, on one of the two sides, or was held a moment ago: a peer
-        may be about to request it, or it may be the last one before an accident (losses.py).
-        A version that was given up for lack of room stays only while it is on a side.
+        A version also stays if it is in `pinned`, or is in the live files or the shadow copy. A
+        version that was replaced only seconds ago stays too, because a peer may be about to request
+        it, and because it may be the last version before an accident (losses.py).
+
+        A version whose blocks were deleted for lack of room stays only while it is in the live
+        files or the shadow copy.
         """
         now = time.time()
         taken = [(version.id, version.taken_at) for version in self.catalog.versions()]
@@ -164,25 +194,28 @@ class StoreParts:
         self.catalog.close()
 
 
-# --- Catch-up: the shadow is patched to the held version, a piece at a time ---
+# --- Catch-up: the shadow copy is updated to the held version, a piece at a time ---
 #
-# After an installation the shadow is one version behind, and only the live files have the new
-# blocks. Once a scheduler overwrites them, that version can be neither served nor restored. Also,
-# the next installation would have to copy the whole difference first.
+# After an installation the shadow copy is one version behind, and only the live files have the new
+# blocks. Once a scheduler overwrites these blocks, that version can be neither served nor restored.
+# Also, the next installation would have to copy the whole difference first.
 #
-# 1. A catch-up is recorded in the catalog before it changes the shadow. After an interruption,
-#    all entries that it may have changed are doubtful.
+# 1. A catch-up is recorded in the catalog before it changes the shadow copy. After an interruption,
+#    all entries that it may have changed are hashed again.
 # 2. The live files are only read, and each block is verified.
 
 
 def is_behind(parts: StoreParts) -> bool:
-    """Whether the shadow holds an older version than the live files do (or none)."""
+    """Return whether the shadow copy has an older version than the live files, or no version."""
     catalog = parts.catalog
     return catalog.shadow_number < catalog.live_number
 
 
 def recover_catch_up(parts: StoreParts) -> None:
-    """Mark the entries as doubtful that an interrupted catch-up may have changed."""
+    """Clean up after an interrupted background update of the shadow copy, if there was one.
+
+    The entries that it may have changed are marked, so that the next update checks their content.
+    """
     number = parts.catalog.get("catching_up")
     if number is None:
         return
@@ -192,15 +225,18 @@ def recover_catch_up(parts: StoreParts) -> None:
 
 
 class CatchUp:
-    """One catch-up. Close it before any other change of the shadow or the live side."""
+    """A CatchUp updates the shadow copy to the version of the live files, in short steps.
+
+    Close it before anything else changes the shadow copy or replaces the live files.
+    """
 
     def __init__(self, parts: StoreParts) -> None:
-        """Raises OSError."""
+        """Record in the catalog that the update of the shadow copy begins. Raises OSError."""
         catalog = parts.catalog
         self._parts = parts
         self.number = catalog.live_number
         with catalog.transaction():
-            # Our scheduler may have changed it after its last version.
+            # Our scheduler may have changed these files after its last version.
             self._shadow = parts.survey(self.number, everywhere=catalog.has_doubtful())
             self._shadow.preserve(parts.packs, parts.room.for_pack)
             catalog.put("catching_up", self.number)
@@ -212,7 +248,10 @@ class CatchUp:
         yield from self._shadow.steps(self._fill)
 
     def advance(self, seconds: float) -> bool:
-        """Work for about so long; False when done. Close it after any error."""
+        """Update the shadow copy for about `seconds`, and return whether more is to be done.
+
+        After any error, call close().
+        """
         until, catalog = time.monotonic() + seconds, self._parts.catalog
         with catalog.reading():
             if any(time.monotonic() >= until for _ in self._steps):
@@ -225,7 +264,7 @@ class CatchUp:
         return False
 
     def close(self) -> None:
-        """Has no effect on a finished catch-up."""
+        """Abandon the update of the shadow copy. This has no effect if the update is finished."""
         self._steps.close()
         recover_catch_up(self._parts)
 

@@ -1,4 +1,8 @@
-"""Replaces the live files by a received, restored or repaired version."""
+"""This file replaces the live files by a received, restored or repaired version.
+
+A root is one of the paths in STATE_FILE. The new version is first built in the shadow copy beside
+each root (shadow.py). In a switch, the live files and the shadow copy then exchange their names.
+"""
 
 import contextlib
 import fcntl
@@ -27,21 +31,24 @@ from hadelect.replication.store.snapshot import LineageOf, PathsToCheck, Snapsho
 from hadelect.replication.store.store_parts import StoreParts
 from hadelect.supervisor import state_lock
 
-# --- The switch: live files and shadow change places, under the lock ---
+# --- The switch: the live files and the shadow copy change places, under state.lock ---
 #
-# 1. What will be exchanged is in the catalog before the first exchange; the next use of the
-#    store ends a switch that was interrupted. Each root is old or new at every instant.
-# 2. Nothing is exchanged while a scheduler holds the lock.
-# 3. If a part of the new version was lost meanwhile, all roots are the old one again.
+# 1. The plan is in the catalog before the first exchange. So the next use of the store can finish a
+#    switch that was interrupted. At every instant, each root is either old or new.
+# 2. Nothing is exchanged while a scheduler has locked state.lock.
+# 3. If a part of the new version was lost meanwhile, all roots get the old version back.
 
 
-# For each root, the inode that will be live; None if the version has no such root.
+# A Plan has the inode that will be live for each root, or None if the version has no such root.
 Plan = list[int | None]
 
 
 @contextmanager
 def exclusive_lock(path: Path) -> Iterator[None]:
-    """Holds the lock exclusively. Raises LockedError."""
+    """Lock state.lock exclusively for the `with` block, so that no scheduler can start.
+
+    Raises LockedError if a scheduler runs.
+    """
     fd = state_lock.open_lock(str(path))
     try:
         try:
@@ -57,7 +64,7 @@ def exclusive_lock(path: Path) -> Iterator[None]:
 
 
 def is_locked(path: Path) -> bool:
-    """Whether a scheduler runs."""
+    """Return whether a scheduler runs, which shows in a lock on the file state.lock at `path`."""
     try:
         with exclusive_lock(path):
             return False
@@ -75,13 +82,16 @@ def _is_in_place(root: Root, inode: int | None) -> bool:
 
 
 def _is_lost(root: Root, inode: int | None) -> bool:
-    """Whether the planned inode is on neither side, and another one is live."""
+    """Return whether the file or directory `inode`, which was to become live, has vanished.
+
+    It has vanished if it is neither live nor in the shadow copy, and something else is live.
+    """
     live = _inode(root.live)
     return live is not None and inode is not None and inode not in {live, _inode(root.shadow)}
 
 
 def _exchange(root: Root) -> None:
-    """Swap live tree and shadow; one of them may be missing."""
+    """Swap the names of the live files and their shadow copy. Either of them may be missing."""
     live, shadow = _inode(root.live), _inode(root.shadow)
     one, other = root.live.top.name, root.shadow.top.name
     if live is not None and shadow is not None:
@@ -97,6 +107,8 @@ def _gone(root: Root) -> GoneError:
 
 
 class Switch:
+    """A Switch makes the shadow copy the live files, and the live files the shadow copy."""
+
     def __init__(self, parts: StoreParts) -> None:
         self.catalog = parts.catalog
         self.rows = Rows(parts.catalog)
@@ -104,14 +116,20 @@ class Switch:
         self._watches = parts.watches
 
     def plan(self) -> Plan:
-        """Record that the shadow will become live; within a transaction. Raises GoneError."""
+        """Record in the catalog that the shadow copy is about to become live, and return the plan.
+
+        Call this within a transaction. Raises GoneError if a part of the shadow copy is missing.
+        """
         number = self.catalog.shadow_number
         plan = [self._planned(number, index) for index in range(len(self.roots))]
         self.catalog.put("switching", json.dumps(plan))
         return plan
 
     def recover(self, lock: Path) -> None:
-        """Finish an interrupted switch. Raises LockedError if a scheduler prevents that."""
+        """Finish an exchange of the live files and the shadow copy that was interrupted, if any.
+
+        Raises LockedError if files must still be exchanged and a scheduler runs.
+        """
         noted = self.catalog.get("switching")
         if noted is None:
             return
@@ -123,7 +141,10 @@ class Switch:
             self.carry_out(plan)
 
     def _planned(self, number: int, index: int) -> int | None:
-        """The inode that will be live; None: the version has no such root."""
+        """Return the inode that will become live at the path with this index in STATE_FILE.
+
+        Return None if version `number` has nothing at that path.
+        """
         if self.rows.at(number, index, b"") is None:
             return None
         found = self.roots[index].shadow.stat(b"")
@@ -132,7 +153,11 @@ class Switch:
         return found.st_ino
 
     def carry_out(self, plan: Plan) -> None:
-        """Raises GoneError after a rollback, if a root is lost. After OSError, call recover()."""
+        """Exchange the live files with the shadow copy as planned, and record that in the catalog.
+
+        If a part of the new version has vanished, put the old files back and raise GoneError. After
+        an OSError, call recover().
+        """
         with self._watches.switching():
             for root, inode in zip(self.roots, plan, strict=True):
                 root.forget()
@@ -152,9 +177,11 @@ class Switch:
                 self._update_signatures(index, root, side)
 
     def _doubt_files_of_own_scheduler(self) -> None:
-        """Mark the files as doubtful that our own scheduler wrote, as they become the shadow.
+        """Mark all live files as untrusted if our own scheduler wrote their version.
 
-        They may differ from our last version without a new signature, for example by mapped memory.
+        These files are about to become the shadow copy, whose next update must then check their
+        content. They may differ from our last version although stat() shows no change, for example
+        after a write through mapped memory.
         """
         number = self.catalog.live_number
         taken = self.catalog.version(number)
@@ -176,7 +203,11 @@ class Switch:
             self.catalog.put("switching", None)
 
     def _update_signatures(self, index: int, root: Root, side: int) -> None:
-        """Update the signatures of a root that is a file: the exchange changed its ctime."""
+        """Record the new change time of a single file in STATE_FILE, and of its shadow copy.
+
+        Exchanging the two files has changed that time. Without this update they would look
+        modified.
+        """
         for tree, its_side in ((root.live, side), (root.shadow, 1 - side)):
             row = self.rows.at(self.catalog.version_of(its_side), index, b"")
             found = tree.stat(b"")
@@ -184,16 +215,20 @@ class Switch:
             if row is None or found is None or was is None or not stat.S_ISREG(found.st_mode):
                 continue
             now = signature(found)
-            if now[:16] + now[24:] == was[:16] + was[24:]:  # All but the ctime.
+            # This compares all fields except the ctime.
+            if now[:16] + now[24:] == was[:16] + was[24:]:
                 query = f"UPDATE entries SET sign{its_side} = ? WHERE id = ?"
                 self.catalog.db.execute(query, (now, row.id))
 
 
-# --- Restore an old version; repair the one that is held ---
+# --- Restore an old version, or repair the held version ---
 
 
 def restore_version(parts: StoreParts, old: VersionRow, lineage_of: LineageOf) -> Lineage:
-    """Make `old` live as a new version. The caller holds the lock. Raises GoneError, OSError."""
+    """Replace the live files by the content of the version `old`, as a new version.
+
+    The caller must have locked state.lock. Raises GoneError and OSError.
+    """
     with parts.catalog.transaction():
         pending = PendingVersion(parts.catalog)
         pending.rewind_to(old.id)
@@ -205,7 +240,11 @@ def restore_version(parts: StoreParts, old: VersionRow, lineage_of: LineageOf) -
 
 
 def restore_files(parts: StoreParts, trees: list[Tree], lineage_of: LineageOf) -> Lineage:
-    """As restore_version(), for a copy of the files in these trees. Raises EmptyStateError, too."""
+    """Replace the live files by the content of a saved copy's file trees, as a new version.
+
+    The caller must have locked state.lock. Raises EmptyStateError if the saved copy has only
+    directories. Also raises GoneError and OSError.
+    """
     found = (one for tree in trees for _, one in tree.walk())
     if all(stat.S_ISDIR(one.st_mode) for one in found):
         raise EmptyStateError(f"{disk.printable(trees[0].full_path(b''))} has nothing to restore")
@@ -213,7 +252,8 @@ def restore_files(parts: StoreParts, trees: list[Tree], lineage_of: LineageOf) -
         with parts.catalog.transaction():
             snapshot = Snapshot(parts, trees=trees)
             snapshot.collect(PathsToCheck(exact=True))
-            for why in snapshot.not_copied():  # It would be a mixture with the held version.
+            # If a file cannot be read, the result would be a mixture with the held version.
+            for why in snapshot.not_copied():
                 raise StoreError(why)
             lineage = lineage_of(snapshot.pending.digest())
             snapshot.pending.set_lineage(lineage)
@@ -226,9 +266,10 @@ def restore_files(parts: StoreParts, trees: list[Tree], lineage_of: LineageOf) -
 
 
 def repair_version(parts: StoreParts, held: VersionRow) -> None:
-    """Rebuild the held version from the shadow, the packs and the live files.
+    """Make the live files match the version `held` again, from the blocks that this disk has.
 
-    A newer received version is given up, because it occupies the shadow.
+    A newer version that was received but not installed is discarded, because the repair needs the
+    shadow copy.
     """
     if parts.catalog.shadow_number > held.id:
         with parts.catalog.transaction():
@@ -250,7 +291,8 @@ def _patch_and_switch(parts: StoreParts, shadow: Shadow, fill: Fill) -> None:
     parts.room.for_patch(shadow, Patch.RESTORE)
     shadow.patch(fill)
     switch = Switch(parts)
-    with parts.catalog.transaction():  # After a crash it is either switched in or abandoned.
+    # With one transaction, a crash leaves the version either planned for a switch or abandoned.
+    with parts.catalog.transaction():
         shadow.finish()
         parts.catalog.finish(shadow.number, (shadow.side,))
         plan = switch.plan()

@@ -1,13 +1,19 @@
-"""The store: turns files on this disk into versions, and back. No network, no asyncio, no policy.
+"""The store turns the files on this disk into versions, and versions back into files.
 
-1. At every instant, and after a crash at every instant, the live files are the old version or
-   the new one, never a mixture; a version that was reported as held is held.
-2. Nothing is installed while a scheduler holds the lock.
-3. Nothing outside the roots, their shadows and the store is touched, whatever a peer says.
+It uses no network and no asyncio, and leaves the decisions to the policy in core/replication. The
+live files are the files that the scheduler uses. The held version is the last version that was
+taken of them or installed in them. The shadow copy is the second copy beside them, in which the
+next version is built.
 
-One thread at a time (`read_only` has its own); calls block on the disk. Anything may raise
-StoreError (the disk is full, broken, read-only): then the live files are what they were, and the
-call may be repeated.
+1. At every instant, and after a crash at any instant, the live files are the old version or the new
+   one, never a mixture. A version that was reported as held is on disk.
+2. Nothing is installed while a scheduler has locked state.lock.
+3. Whatever a peer sends, nothing is touched outside the paths in STATE_FILE, their shadow copies
+   and the store's directory.
+
+Only one thread at a time may use a Store, except that `read_only` has its own thread. Calls block
+on the disk. Any call may raise StoreError, for example if the disk is full, broken or read-only.
+Then the live files are unchanged, and the call may be repeated.
 """
 
 import contextlib
@@ -80,38 +86,52 @@ from hadelect.supervisor import state_lock
 
 @frozen_struct
 class Options:
-    lock: Path  # $(HAD_STATE_DIR)/state.lock: held shared while a scheduler runs.
-    keep: int = 10  # REPLICATION_KEEP: how many versions can be restored, the newest included.
-    append_only: tuple[str, ...] = ()  # These are the base names of the journals (journals.py).
+    # `lock` is $(HAD_STATE_DIR)/state.lock. It has a shared lock while a scheduler runs.
+    lock: Path
+    # `keep` is REPLICATION_KEEP: so many versions can be restored, including the newest.
+    keep: int = 10
+    # `append_only` has the base names of the files to which the scheduler only appends.
+    append_only: tuple[str, ...] = ()
 
 
 @frozen_struct
 class Comparison:
-    """The live files compared with the held version."""
+    """A Comparison says how the live files differ from the last version taken or installed."""
 
-    dirty: bool  # They differ from it, or files exist although no version is held.
-    missing: str = ""  # A message if a root of the held version is missing.
-    empty: bool = False  # The held version has content, the live files have none.
-    warnings: tuple[str, ...] = ()  # Sockets, devices, ... that are left out; one sentence each.
-    other_directory: bool = False  # They differ, and are not where the held version was.
+    # `dirty` means that the live files differ from the held version, or that files exist although
+    # no version is held.
+    dirty: bool
+    # `missing` is a message if the live files lack an expected path. Otherwise it is empty.
+    missing: str = ""
+    # `empty` means that the held version has content, and the live files have none.
+    empty: bool = False
+    # `warnings` has one sentence for each entry that is left out, such as a socket or a device.
+    warnings: tuple[str, ...] = ()
+    # `other_directory` means that the live files differ, and are in another directory than the one
+    # that had the held version.
+    other_directory: bool = False
 
 
 @frozen_struct
 class KeptVersion:
-    """A version that can be shown and restored."""
+    """A KeptVersion describes a stored version that an operator can list and restore."""
 
     lineage: Lineage
-    taken_at: float  # When it came here; time.time(), for people.
+    # `taken_at` is the time.time() at which the version was stored on this machine.
+    taken_at: float
     entries: int
-    size: int  # Bytes of its files.
-    live: bool  # It is the held version.
+    size: int  # `size` is the sum of the sizes of its files, in bytes.
+    live: bool  # `live` means that this is the held version.
 
 
 # --- Opening, with recovery from a crash ---
 
 
 def open_parts(directory: Path, roots: Sequence[Path], options: Options) -> tuple[StoreParts, int]:
-    """Return the parts and the descriptor of the store's own lock. Raises StoreError, OSError."""
+    """Lock and open the store's directory, and recover from a crash of the last run.
+
+    Return the parts of the store and the descriptor of its lock. Raises StoreError and OSError.
+    """
     for root in roots:
         if why := _root_error(root):
             raise StoreError(f"STATE_FILE {root}: {why}")
@@ -164,14 +184,21 @@ def _root_error(root: Path) -> str:
 
 
 class ExpectedFiles:
-    """The list of the held version's roots, which the supervisor checks before a start."""
+    """ExpectedFiles maintains state.expected, which lists the paths that the state must have.
+
+    The supervisor checks that list before it starts a scheduler.
+    """
 
     def __init__(self, parts: StoreParts, lock: Path) -> None:
         self._parts = parts
         self._path = state_lock.precheck_path(str(lock))
 
     def write(self, *, seen: bool = True) -> None:
-        """Write the list if it changed. On a full disk the old one stays until the next version."""
+        """Update state.expected with those paths in STATE_FILE that the held version has.
+
+        `seen` means that the live files are known to match the held version now. If the disk is
+        full, the old list stays until the next version.
+        """
         parts = self._parts
         held = parts.catalog.live_number
         taken = parts.catalog.version(held) if held != NOTHING else None
@@ -186,41 +213,59 @@ class ExpectedFiles:
             state_lock.write_precheck(self._path, roots, filled, content=content, seen=seen)
 
     def missing(self) -> str:
-        """Why a start would be refused now; "" = it would not."""
+        """Return a message if expected files are missing, so that no scheduler may start.
+
+        Return an empty string if nothing is missing.
+        """
         return state_lock.precheck(self._path)
 
     def waive(self) -> None:
-        """Expect no files until the next version or installation. Thread-safe. Raises OSError."""
+        """Let the scheduler start without its files, until the next version is taken or installed.
+
+        Any thread may call this method. Raises OSError.
+        """
         state_lock.write_precheck(self._path, [], [], content=False)
 
 
 # --- The store ---
 
-CATCH_UP_SECONDS = 0.05  # Seconds of work that others have to wait for.
-LEADER_CATCH_UP_SECONDS = 0.2  # Seconds that a new leader may have to wait for the shadow.
+CATCH_UP_SECONDS = 0.05  # Other work waits at most about so long for an update of the shadow copy.
+LEADER_CATCH_UP_SECONDS = 0.2  # A new leader waits at most about so long for the shadow copy.
 
 
 class Store:
-    """Create it with open(), and close() it after use."""
+    """A Store takes, receives, installs and restores the versions of the state on this head node.
 
-    held: Lineage | None  # The last version installed (standby) or taken (leader), if any.
-    received: Lineage | None  # Complete on this disk and not installed yet (the lock was held).
-    warnings: tuple[str, ...]  # Of the last look or snapshot.
-    not_copied: tuple[str, ...] = ()  # Of the last snapshot: the entries that it could not read.
-    was_deleted: bool = False  # Somebody has deleted a part of the store: open it anew.
-    watches: Watches  # Any thread may use them.
-    read_only: ReadOnlyStore  # Serves the peers, in another thread.
-    keep: int  # As in Options; may be set at any time, counts from the next version on.
-    # Why nothing may be written now, with path and remedy; "" = it may. The argument: whether the
-    # work serves to replace the live files. Otherwise it takes a version of them.
+    Create it with open(), and call close() after use.
+    """
+
+    # `held` is the last version that a standby has installed or a leader has taken, if any.
+    held: Lineage | None
+    # `received` is a version that is complete in the shadow copy, but is not installed yet.
+    received: Lineage | None
+    warnings: tuple[str, ...]  # `warnings` are those of the last look() or snapshot().
+    # `not_copied` has the warnings about the entries that the last snapshot could not read.
+    not_copied: tuple[str, ...] = ()
+    # `was_deleted` means that somebody has deleted a part of the store. Open the store again.
+    was_deleted: bool = False
+    watches: Watches  # Any thread may use `watches`.
+    read_only: ReadOnlyStore  # `read_only` serves the peers, in another thread.
+    # `keep` is as in Options. It may be set at any time, and applies from the next version on.
+    keep: int
+    # `obstacle` returns why nothing may be written now, with the path and the remedy, or "" if
+    # nothing is in the way. Its argument is True for work that serves to replace the live files,
+    # and False for work that takes a version of them.
     obstacle: Callable[[bool], str]
 
     @classmethod
     def open(cls, directory: Path, roots: Sequence[Path], options: Options) -> Self:
-        """`directory`: $(HAD_STATE_DIR)/replication, made if needed, for one process at a time.
+        """Open or create the store in `directory`, and finish any interrupted installation.
 
-        Ends an installation that was interrupted. Raises StoreError: a root is a mount point, a
-        symbolic link or not absolute; the catalog is damaged; no space; it is open elsewhere.
+        `directory` is $(HAD_STATE_DIR)/replication. Raises StoreError in these cases:
+
+        - A path in `roots` is a mount point, is a symbolic link, or is not absolute.
+        - The catalog is damaged, or the disk is full.
+        - Another process has the store open.
         """
         with store_errors(directory), ExitStack() as held:
             parts, lock = open_parts(directory, roots, options)
@@ -231,7 +276,7 @@ class Store:
         return store
 
     def __init__(self, parts: StoreParts, lock: int, directory: Path, options: Options) -> None:
-        """Takes ownership of the results of open_parts()."""
+        """Take ownership of the parts and the lock that open_parts() has returned."""
         self.warnings = ()
         self._parts, self._lock, self._options = parts, lock, options
         self.keep = options.keep
@@ -248,11 +293,14 @@ class Store:
         self._catch_up: CatchUp | None = None
         self._comparison: BackgroundComparison | None = None
         self._gaps_before_comparison = 0
-        self._lost = NOTHING  # The version that the shadow cannot catch up with.
+        # `_lost` is the number of a version to which the shadow copy cannot be updated, because a
+        # scheduler has overwritten one of its blocks.
+        self._lost = NOTHING
         self.expected_files = ExpectedFiles(parts, options.lock)
         self._read_held()
         self.expected_files.write(seen=False)
-        if not self.provenance_file.stored.directory:  # An earlier release has not said.
+        # Earlier releases did not record the directory.
+        if not self.provenance_file.stored.directory:
             self._note_directory()
 
     def close(self) -> None:
@@ -264,13 +312,14 @@ class Store:
 
     @property
     def number(self) -> int:
-        """See Catalog.number."""
+        """Return a random number that identifies this store. A recreated store has another one."""
         return self._parts.catalog.number
 
     def _end_unfinished_work(self, *, shadow: bool = True) -> None:
-        """Finish or abandon interrupted work. `shadow`: stop a running catch-up too.
+        """Finish or abandon all interrupted work, so that the next work begins in a clean state.
 
-        Raises ParentReplacedError if our open directories are no longer in their places.
+        If `shadow` is true, also stop a background update of the shadow copy. Raises
+        ParentReplacedError if a directory that the store has open was deleted or replaced.
         """
         with store_errors("STATE_FILE"):
             if hidden := [
@@ -292,7 +341,10 @@ class Store:
         self._read_held()
 
     def _refuse_deleted_store(self) -> None:
-        """Raises ParentReplacedError. A new process makes anew what is missing."""
+        """Raise ParentReplacedError if the store's directory, or a part of it, was deleted.
+
+        The replication daemon then restarts, and creates the missing parts again.
+        """
         with store_errors(self._directory):
             if not self.was_deleted and deleted_store.is_deleted(self._parts):
                 self.was_deleted = True
@@ -303,7 +355,10 @@ class Store:
             )
 
     def check_room(self) -> RoomReport:
-        """Free room if it is short. Call it every few seconds. Raises ParentReplacedError, too."""
+        """Free disk space if it is short, and return the warnings and what was deleted.
+
+        Call this every few seconds. Raises ParentReplacedError if the store was deleted.
+        """
         self._refuse_deleted_store()
         with store_errors(self._directory):
             return self._parts.room.check()
@@ -321,7 +376,10 @@ class Store:
         self.received = received.lineage if received is not None and whole else None
 
     def _after_new_version(self, *, seen: bool = True) -> None:
-        """Drop the versions that are no longer kept. `seen`: the live files match the new one."""
+        """Update the records about the held version, and drop the old versions that are surplus.
+
+        `seen` means that the live files are known to match the held version now.
+        """
         self._read_held()
         self.expected_files.write(seen=seen)
         if seen:
@@ -329,7 +387,11 @@ class Store:
         self._parts.prune(self.keep, tuple(self.read_only.pins))
 
     def _note_directory(self, *, for_good: bool = False) -> None:
-        """If that fails, the next run takes the files for another directory's, and saves them."""
+        """Record that the held version is in the directory that now contains the live files.
+
+        `for_good` means that an operator has chosen this directory. A write error is ignored. The
+        next run of the daemon then takes the files for those of another directory, and saves them.
+        """
         if self.held is not None:
             with contextlib.suppress(OSError):
                 self.provenance_file.note_held_version_here(for_good=for_good)
@@ -339,19 +401,20 @@ class Store:
             self.provenance_file.keep(record, self.held)
 
     def is_in_use(self) -> bool:
-        """Whether a scheduler runs on the live files."""
+        """Return whether a scheduler runs on the live files."""
         with store_errors(self._options.lock):
             return is_locked(self._options.lock)
 
     def last_changed(self) -> float:
-        """When anybody changed the live files last; time.time()."""
+        """Return the wall-clock time of the last change of any kind to the live files."""
         with store_errors("STATE_FILE"):
             return damage.last_changed(self._parts.roots)
 
     def look(self, *, exact: bool = False) -> Comparison:
         """Compare the live files with the held version. An unchanged entry costs one stat().
 
-        `exact`: read all files, whatever their times say (memory-mapped writers).
+        If `exact` is true, read all files, because a write through mapped memory may not change a
+        file's times.
         """
         self._end_unfinished_work(shadow=False)
         catalog = self._parts.catalog
@@ -381,13 +444,18 @@ class Store:
         gap: BreakCause | None = None,
         unsaved: bool = False,
     ) -> Lineage | None:
-        """Take a consistent snapshot of the live files, as the version that `lineage_of` names.
+        """Make a consistent snapshot of the live files the next version, and return its lineage.
 
-        Reads only the files that inotify reported; with `exact`, all. Returns None, without calling
-        `lineage_of`, if nothing has changed; mark() makes a version in that case. `gap` and
-        `unsaved`
-        are as in the policy's Snapshot. Raises UnstableError, NoRoomToSaveError, and
-        EmptyStateError unless `accept_empty`.
+        `lineage_of` makes that lineage from the version's digest. If nothing has changed, return
+        None without calling `lineage_of`. Use mark() to make a version in that case.
+
+        Only the files that were reported as written, or whose stat() has changed, are read. If
+        `exact` is true, all files are read. `gap` says why the files do not continue the held
+        version, which is then saved first. `unsaved` allows the snapshot even without room for that
+        saved copy.
+
+        Raises UnstableError if the files keep changing, and NoRoomToSaveError. Raises
+        EmptyStateError if the files are missing or empty, unless `accept_empty` is true.
         """
         self._refuse_obstacle(replaces=False)
         self._end_unfinished_work()
@@ -401,12 +469,20 @@ class Store:
             return self._take(Order(name, exact, accept_empty))
 
     def after_deletion(self) -> Version | None:
-        """Call it after EmptyStateError. See Saver.after_deletion()."""
+        """Save and return the last version before the deletion that has emptied the state.
+
+        Return None, and save nothing, if that is the held version. Call this after a snapshot has
+        raised EmptyStateError.
+        """
         with store_errors("the last version before the deletion"):
             return self._saver.after_deletion()
 
     def _refuse_unused_directory(self) -> None:
-        """A disk that is mounted under the scheduler is not the state until that writes to it."""
+        """Raise EmptyStateError if STATE_FILE now leads to files that the scheduler never used.
+
+        For example, somebody has mounted a disk under the running scheduler. The files on that disk
+        are taken for the state only if they were written after the held version was taken.
+        """
         held = self._parts.catalog.version(self._parts.catalog.live_number)
         if held is None or not self.provenance_file.is_other_directory:
             return
@@ -414,18 +490,27 @@ class Store:
             raise EmptyStateError("STATE_FILE is another directory, not written by the scheduler")
 
     def compare_early(self) -> None:
-        """The scheduler is about to stop: do now what last_snapshot() need not wait for."""
-        with contextlib.suppress(OSError, StoreError):  # That one tries again, and reports it.
+        """Compare all entries by stat() before the scheduler is stopped in a planned move.
+
+        The last snapshot, for which the next scheduler waits, then takes less time.
+        """
+        # After an error, last_snapshot() tries again and reports the error.
+        with contextlib.suppress(OSError, StoreError):
             self._last_writes.compare()
 
     def last_snapshot(self, lineage_of: LineageOf, *, unsaved: bool = False) -> Lineage | None:
-        """As an exact snapshot(), after the scheduler has ended. It reads less."""
+        """Take the final snapshot after the scheduler has exited. Return None if nothing changed.
+
+        To save time, it reads only the files that may have changed (last_writes.py). If these are
+        not known, it reads all files.
+        """
         self._end_unfinished_work(shadow=False)
-        self._comparison = None  # What it reports would only delay the move.
+        self._comparison = None  # The reports of the periodic comparison would only delay the move.
         with store_errors("STATE_FILE"):
             exact = not self._last_writes.note_suspects()
         lineage = self.snapshot(lineage_of, exact=exact, unsaved=unsaved)
-        self.watches.narrow(EVERYWHERE)  # All are compared once more before they are replaced.
+        # All entries are compared once more before they are replaced.
+        self.watches.narrow(EVERYWHERE)
         return lineage
 
     def _take(self, order: Order) -> Lineage | None:
@@ -438,10 +523,11 @@ class Store:
         return taken.lineage
 
     def mark(self, lineage_of: LineageOf) -> Lineage:
-        """Make a new version with the held content (the first of a term); costs one commit.
+        """Make a new version with the same content as the held version, and return its lineage.
 
-        The shadow catches up first, if that is quick. Raises GoneError, and EmptyStateError if the
-        live files are missing.
+        This is how a leader makes the first version of its term. It costs one commit. Before that,
+        the shadow copy is brought up to date if that is quick. Raises GoneError if no version is
+        held, and EmptyStateError if the live files are missing.
         """
         self.catch_up(LEADER_CATCH_UP_SECONDS)
         self._end_unfinished_work(shadow=False)
@@ -463,22 +549,23 @@ class Store:
         return lineage
 
     def catch_up(self, seconds: float = CATCH_UP_SECONDS) -> bool:
-        """Patch the shadow towards the held version; return whether more is to be done.
+        """Update the shadow copy towards the held version for about `seconds`.
 
-        Call it when idle: until it is done, only the live files have all of the last installed
-        version. Raises StoreError.
+        Return whether more is to be done. Call this when idle, because until it is done only the
+        live files have all of the last installed version. Raises StoreError.
         """
         behind = is_behind(self._parts) and self._incoming is None
         if not behind or self._lost == self._parts.catalog.live_number:
             return False
-        if self.obstacle(True):  # No error: a new leader's mark() must go on.
+        if self.obstacle(True):  # This raises no error, because a new leader's mark() must go on.
             return False
         more = False
         try:
             with store_errors("the shadow of STATE_FILE"):
                 self._catch_up = self._catch_up or CatchUp(self._parts)
                 more = self._catch_up.advance(seconds)
-        except GoneError:  # A scheduler overwrote a block; the next snapshot fills the shadow.
+        # A scheduler overwrote a block. The next snapshot updates the shadow copy.
+        except GoneError:
             self._lost = self._parts.catalog.live_number
         finally:
             if not more:
@@ -488,9 +575,10 @@ class Store:
         return more
 
     def scan_ahead(self, *, again: bool = False) -> None:
-        """Call it when idle, so that the next version need not wait for a long scan.
+        """Scan the changed parts of both copies now, so that the next version need not wait for it.
 
-        `again`: scan all of the shadow, for the writes that cause no event. Raises OSError.
+        Call this when idle. If `again` is true, scan the whole shadow copy, to find the writes that
+        cause no inotify event. Raises OSError.
         """
         parts = self._parts
         number = parts.catalog.shadow_number
@@ -507,13 +595,19 @@ class Store:
     # --- The periodic comparison, in pieces ---
 
     def begin_comparison(self, *, is_written: bool) -> None:
-        """See BackgroundComparison. Raises StoreError."""
+        """Begin the periodic comparison of all files with their versions. Raises StoreError.
+
+        continue_comparison() does the work. `is_written` means that our scheduler runs.
+        """
         with store_errors("STATE_FILE"):
             self._gaps_before_comparison = self._last_writes.gaps()
             self._comparison = BackgroundComparison(self._parts, is_written=is_written)
 
     def continue_comparison(self, seconds: float) -> Compared:
-        """Work for about so long. What it finds is read by the next look or snapshot."""
+        """Continue the periodic comparison of all files for about `seconds`.
+
+        The entries that differ are read by the next call of look() or snapshot().
+        """
         comparison = self._comparison
         if comparison is None:
             return Compared(is_done=True)
@@ -530,16 +624,19 @@ class Store:
     # --- Receiving ---
 
     def receive(self, lineage: Lineage, base: Version | None) -> IncomingVersion:
-        """Begin to receive a version, as changes relative to `base` (None: all entries).
+        """Begin to receive a version from a peer, as changes relative to the version `base`.
 
-        Closes an earlier one. The held version may be received again, to repair it. Raises
-        GoneError if the base is unknown, and Refused if the version is older than the held one or
-        has no digest.
+        If `base` is None, the peer sends all entries. An earlier, unfinished reception is
+        abandoned. The held version may be received again, to repair it.
+
+        Raises GoneError if `base` is not stored here. Raises Refused if the version is older than
+        the held version or has no digest.
         """
         self._refuse_obstacle(replaces=True)
         self._end_unfinished_work()
         held = self.held.version if self.held is not None else None
-        # Not the whole line: an earlier release has stored ours without its last break.
+        # Compare versions and not lineages, because an earlier release may have stored the held
+        # lineage without `last_break`.
         if lineage.version != held and not newer(lineage.version, held):
             raise Refused(f"version {lineage.version} is not newer than {held}, which is held")
         if len(lineage.version.digest) != 64 or set(lineage.version.digest) - set(
@@ -559,9 +656,13 @@ class Store:
         *,
         unsaved: bool = False,
     ) -> None:
-        """Switch the live files to the received version. After LockedError it stays received.
+        """Replace the live files by the received version, or repair them to match the held version.
 
-        What it replaces is saved first, under the same lock, as in the policy's Install.
+        First the live files are saved as `save_live` says, and the held version as `save_held`
+        says. No scheduler can start meanwhile. `unsaved` allows the installation even without room
+        for these saved copies.
+
+        Raises LockedError if a scheduler runs. The received version then stays ready.
         """
         self._refuse_obstacle(replaces=True)
         self._end_unfinished_work()
@@ -583,7 +684,10 @@ class Store:
                     disk.sync_all(root.parent)
 
     def _doubt_received(self) -> None:
-        """A version in which the comparison has found damage must be received again."""
+        """Check the received version again if the periodic comparison has found differences in it.
+
+        If it is damaged, it is no longer taken as received, so it must be fetched again.
+        """
         parts = self._parts
         if self.received is not None and parts.rot_check.has_added(1 - parts.catalog.live):
             with store_errors("the shadow of STATE_FILE"), parts.catalog.transaction():
@@ -593,7 +697,11 @@ class Store:
 
     @contextlib.contextmanager
     def _replacing(self, what: str, *, unsaved: bool) -> Iterator[None]:
-        """For work that may switch the live files. `what`: the subject of its errors."""
+        """Run a `with` block that may replace the live files, while no scheduler can start.
+
+        Afterwards, writes that reached the replaced files meanwhile are saved. Error messages begin
+        with `what`.
+        """
         side = self._parts.catalog.live
         with (
             store_errors(what),
@@ -605,14 +713,14 @@ class Store:
                 self._last_writes.mark_content_known(self._last_writes.gaps())
                 self.watches.journals.forget()
                 self._saver.save_late_writes()
-            self.expected_files.write()  # Before the lock allows a start.
+            self.expected_files.write()  # This must be done before the lock allows a start.
         self._parts.reader.forget()
         self._after_new_version()
 
     # --- Old versions and saved copies ---
 
     def versions(self) -> list[KeptVersion]:
-        """Newest first, without those that are about to be dropped."""
+        """Return the restorable versions, newest first, except those about to be dropped."""
         live = self._parts.catalog.live_number
         taken = self._parts.whole_versions()
         kept = versions_to_keep(taken, self.keep, time.time())
@@ -623,16 +731,20 @@ class Store:
         ]
 
     def entries(self, version: Version) -> Iterator[EntryChange]:
-        """For people: each entry once, without blocks. Raises GoneError."""
+        """Return the entries of a version without their block digests, to show them to people.
+
+        Raises GoneError if the version is not stored here.
+        """
         number = self._parts.catalog.need(version).id
         return (change_of(row) for row in self._parts.reader.rows.of(number))
 
     def restore(
         self, source: Version | str, lineage_of: LineageOf, *, unsaved: bool = False
     ) -> Lineage:
-        """Make an old version or a saved copy live again, as a break. What it replaces is saved.
+        """Replace the live files by an old version or a saved copy, as a new version.
 
-        Raises GoneError, LockedError, NoRoomToSaveError.
+        The replaced state is saved first. The new version is marked as one that does not continue
+        the version before it. Raises GoneError, LockedError and NoRoomToSaveError.
         """
         self._refuse_obstacle(replaces=True)
         self._end_unfinished_work()
@@ -652,9 +764,10 @@ class Store:
         return lineage
 
     def adopt(self, lineage_of: LineageOf, *, unsaved: bool = False) -> Lineage:
-        """Make the live files a version, as a break. The held version is saved.
+        """Make the live files a new version as they are, after saving the held version.
 
-        Raises EmptyStateError, LockedError, NoRoomToSaveError, UnstableError.
+        The new version is marked as one that does not continue the version before it. Raises
+        EmptyStateError, LockedError, NoRoomToSaveError and UnstableError.
         """
         self._refuse_obstacle(replaces=False)
         self._end_unfinished_work()
@@ -676,7 +789,11 @@ class Store:
         return lineage
 
     def save_for_drill(self, because: str) -> SavedCopy | None:
-        """Save the held version, if there is one. Raises GoneError, NoRoomToSaveError."""
+        """Make a saved copy of the held version before a drill, and return that copy.
+
+        Return None if no version is held, or if it is empty. Raises GoneError and
+        NoRoomToSaveError.
+        """
         held = self._parts.catalog.version(self._parts.catalog.live_number)
         if held is None or not held.size:
             return None
@@ -684,43 +801,53 @@ class Store:
             return self._saver.for_drill(held, because)
 
     def second_copy_was_written(self) -> bool:
-        """Whether somebody else has written to the shadow. Raises StoreError."""
+        """Return whether another process has written to the hidden second copy of the state.
+
+        Raises StoreError.
+        """
         with store_errors("the shadow of STATE_FILE"):
             return late_writes.has_late_write(self._parts, frozenset())
 
     def save_other_files(self, source: Source, how: Save) -> SavedCopy:
-        """Save files that are neither live nor a version. Raises NoRoomToSaveError, OSError."""
+        """Make a saved copy of files that are neither the live files nor a version.
+
+        Raises NoRoomToSaveError and OSError.
+        """
         return self._copies.save(source, how)
 
     @property
     def just_saved(self) -> list[SavedCopy]:
-        """What the last piece of work has saved; the live files first."""
+        """Return the saved copies that contain what the last operation has replaced.
+
+        The copy of the live files comes first.
+        """
         return self._saver.saved
 
     @property
     def just_lost(self) -> str:
-        """A warning if the last piece of work has replaced writes that it could not save."""
+        """Return a warning if the last operation replaced writes that it could not save, or ""."""
         return self._saver.lost
 
     def saved_copies(self) -> list[SavedCopy]:
-        """Oldest first."""
+        """Return all saved copies, oldest first."""
         return self._copies.all()
 
     @property
     def copies(self) -> SavedCopies:
-        """For named_copy.py, which reads saved copies in another thread."""
+        """Return the directory of saved copies, which named_copy.py reads in another thread."""
         return self._copies
 
     def saved_copy(self, name: str) -> SavedCopy:
-        """By its name or path. Raises StoreError if there is none."""
+        """Return the saved copy with this name or path. Raises StoreError if there is none."""
         with store_errors(name):
             return self._copies.named(name)
 
     def source_named(self, name: str) -> Version | str:
-        """What `state restore NAME` means: a kept version, or a saved copy. Raises StoreError.
+        """Return the version or the saved copy that `hadelect state restore NAME` means.
 
-        A warning names the copy, so that wins if both have this name. Not a copy of an earlier
-        release, which held other files than its version, nor one that has lost a file.
+        A saved copy is returned as its name. If a version and a saved copy both have this name, the
+        saved copy is preferred, because that is what a warning tells the operator to restore.
+        Raises StoreError if nothing has this name.
         """
         kept = {str(one.lineage.version): one.lineage.version for one in reversed(self.versions())}
         with store_errors(name):
@@ -739,6 +866,11 @@ class Store:
         )
 
     def _is_preferred_to_version(self, copy: SavedCopy, version: Version) -> bool:
+        """Return whether a restore should use this saved copy instead of the version of its name.
+
+        It should, with two exceptions. A copy that an earlier release saved has other files than
+        its version. And a copy of this very version may have lost a file.
+        """
         if copy.digest != version.digest:
             return bool(copy.digest)
         number = self._parts.catalog.need(version).id
@@ -750,6 +882,6 @@ class Store:
             self._copies.forget(name)
 
     def rotten(self) -> list[Path]:
-        """The damaged files that were found and repaired since the last call."""
+        """Return the files that were found damaged and were repaired since the last call."""
         found = self._parts.rot_check.rotten()
         return [self._parts.roots[root].path / os.fsdecode(path) for root, path in found]
