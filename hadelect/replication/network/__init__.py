@@ -1,1 +1,1 @@
-"""Connections with the other replication daemons, and the transfer of versions between them."""
+"""This package connects to the other replication daemons, and transfers versions between them."""

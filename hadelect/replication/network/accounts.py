@@ -1,4 +1,7 @@
-"""Compares accounts between members by name, because a version keeps owners by number."""
+"""This file checks that users and groups have the same numbers on all members.
+
+The check is needed because a version stores the owners of files by number.
+"""
 
 import contextlib
 import grp
@@ -11,7 +14,11 @@ from hadelect.replication.network.wire import Account
 
 
 def own_accounts(user: str, roots: Sequence[Path]) -> tuple[Account, ...]:
-    """The scheduler's user with its group, and the owners of the roots, if they have names."""
+    """Return the users and groups whose numbers should be the same on all members.
+
+    These are the scheduler's `user` with its group, and the owners of the paths in STATE_FILE. An
+    owner without a name is left out.
+    """
     found: list[Account] = []
     owners: list[tuple[int, int]] = []
     with contextlib.suppress(KeyError):
@@ -30,7 +37,7 @@ def own_accounts(user: str, roots: Sequence[Path]) -> tuple[Account, ...]:
 
 
 def account_faults(peer: Name, theirs: Iterable[Account]) -> Iterator[str]:
-    """The accounts of that peer that have another number here."""
+    """Yield a warning for each user or group of the peer that has another number on this member."""
     for account in theirs:
         here = _number_here(account)
         if here not in {None, account.number}:

@@ -1,7 +1,10 @@
-"""Daemons tell each other what a name of `hadelect state restore` means, and send that copy.
+"""This file lets daemons describe and send the copy that `hadelect state restore NAME` names.
 
-1. Only peers are answered, as in transfer.py, and each with few calls at a time.
-2. A description is sealed. The content that follows must match its digest, or it is thrown away.
+Such a copy is a stored version or a saved copy.
+
+1. Only peers are answered, as in transfer.py, and each peer gets only a few calls at a time.
+2. A description has a seal, which is a keyed hash (peers.py). The content that follows must match
+   the digest in the description, or it is thrown away.
 3. Copies are read in short pieces, so that transfers of versions go on meanwhile.
 """
 
@@ -42,21 +45,24 @@ from hadelect.runtime.net.wire import HEX_256, MAX_WORDS, ProtocolError, bounded
 from hadelect.runtime.threads import in_a_daemon_thread
 
 SERVICE = "/hadelect.v1.Replication"
-LATEST_TIME = 1 << 36  # Seconds since 1970, in the year 4147.
+LATEST_TIME = 1 << 36  # This many seconds after 1970 is a time in the year 4147.
 
 
 @frozen_struct
 class Description:
-    """One member's copy of some name."""
+    """A Description says what one member's version or saved copy of a given name contains."""
 
     member: Name
     content: Content
     taken_at: float
     because: str
-    altered: bool = False  # It is a saved version, and no longer has that version's digest.
+    # `altered` means that this saved copy of a version no longer has that version's digest.
+    altered: bool = False
 
 
 class CopyExchange:
+    """A CopyExchange describes, sends and downloads versions and saved copies for a restore."""
+
     def __init__(
         self,
         ours: LocalMember,
@@ -75,7 +81,10 @@ class CopyExchange:
     # --- This member's own copies ---
 
     async def source_named(self, name: str) -> Version | SavedCopy:
-        """Raises GoneError if there is none, and StoreError."""
+        """Return this member's stored version or saved copy with this name.
+
+        Raises GoneError if there is none, and StoreError if the store cannot be read.
+        """
         store = self._deps.store
 
         def look() -> Version | SavedCopy:
@@ -85,7 +94,10 @@ class CopyExchange:
         return await self._deps.worker.do(look)
 
     async def describe_own(self, source: Version | SavedCopy) -> Description:
-        """A saved copy is read whole for this. Raises StoreError."""
+        """Return the digest, size and time of one of this member's versions or saved copies.
+
+        A saved copy is read whole for this. Raises StoreError.
+        """
         me = self._local.me
         if isinstance(source, SavedCopy):
             content = await self.read_through(source)
@@ -98,7 +110,10 @@ class CopyExchange:
         raise GoneError(f"version {source} is not kept here any more")
 
     async def read_through(self, source: Version | SavedCopy) -> Content:
-        """Raises StoreError."""
+        """Read all of a version or saved copy, and return its digest, entry count and size.
+
+        Raises StoreError.
+        """
         tally = Tally()
 
         def read_some(items: Iterator[Item]) -> bool:
@@ -114,7 +129,11 @@ class CopyExchange:
 
     @contextlib.asynccontextmanager
     async def _opened(self, source: Version | SavedCopy) -> AsyncIterator[Iterator[Item]]:
-        """A version is pinned meanwhile. Use the iterator only in the thread of the uploads."""
+        """Give an iterator over the entries and the content of a version or saved copy.
+
+        A version is protected from deletion meanwhile. Use the iterator only in the thread of the
+        uploads.
+        """
         store, worker = self._deps.store, self._deps.upload_worker
         opened, items = contextlib.ExitStack(), named_copy.items_of(store, source)
 
@@ -165,13 +184,13 @@ class CopyExchange:
 
     @contextlib.asynccontextmanager
     async def _admitted(self, request: pb.CopyRequest, context: Any) -> AsyncIterator[None]:
-        """Admit a request, and turn errors into the status of the call."""
+        """Check a peer's request, and turn errors in the `with` block into a gRPC status."""
         try:
             peer = self._local.answerable(request.asker)
             self._local.admit(peer, context, self._host(peer))
         except HandshakeRefused as error:
             await context.abort(grpc.StatusCode.PERMISSION_DENIED, str(error))
-            raise AssertionError from error  # Not reached: abort raises.
+            raise AssertionError from error  # This is not reached, because abort() raises.
         if self._running[peer] >= UPLOADS:
             await context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, f"{peer} is reading already")
         self._running[peer] += 1
@@ -188,7 +207,10 @@ class CopyExchange:
     # --- Asking a peer ---
 
     async def describe(self, peer: Name, name: str) -> Description | None:
-        """None means that the peer has no copy of that name. Raises PeerError."""
+        """Ask a peer for the description of its version or saved copy `name`.
+
+        Return None if the peer has nothing of that name. Raises PeerError.
+        """
         async with self._calling(peer, name) as (channel, request):
             ask: Any = channel.unary_unary(f"{SERVICE}/DescribeCopy")
             message = wire.parsed(pb.CopyDescription, await ask(request))
@@ -197,7 +219,10 @@ class CopyExchange:
             return _take_description(peer, message) if message.digest else None
 
     async def download(self, peer: Name, name: str, wanted: Delivery) -> None:
-        """Make the peer's copy a saved copy of this member. Raises PeerError, StoreError."""
+        """Download the peer's version or saved copy `name`, and store it here as a saved copy.
+
+        Raises PeerError and StoreError.
+        """
         loop = asyncio.get_running_loop()
         async with self._calling(peer, name) as (channel, request):
             ask: Any = channel.unary_stream(f"{SERVICE}/ReadCopy")
@@ -217,14 +242,14 @@ class CopyExchange:
                 await asyncio.gather(writing, return_exceptions=True)
 
     async def _next(self, call: Any) -> bytes:
-        """Return the next part, or nothing at the end."""
+        """Return the next message of a download, or no bytes if it is finished or cancelled."""
         while True:
             try:
                 async with asyncio.timeout(IDLE_SECONDS):
                     part = await call.read()
             except TimeoutError:
                 raise PeerError(f"it sent nothing for {IDLE_SECONDS:g} s") from None
-            except asyncio.CancelledError:  # The download is given up.
+            except asyncio.CancelledError:  # The download was cancelled.
                 return b""
             if not isinstance(part, bytes):
                 return b""
@@ -237,7 +262,10 @@ class CopyExchange:
     async def _calling(
         self, peer: Name, name: str
     ) -> AsyncGenerator[tuple[grpc.aio.Channel, bytes], None]:
-        """Give a connection and the request for it. Whatever the peer does wrong is a PeerError."""
+        """Give a gRPC channel to the peer, and the serialized request for its copy `name`.
+
+        Every fault of the peer or the connection in the `with` block is raised as PeerError.
+        """
         life = self._peers.life(peer)
         if not life:
             raise PeerError(f"its replication daemon is not connected: {self._peers.trouble(peer)}")
@@ -272,7 +300,7 @@ def _put_description(copy: Description) -> pb.CopyDescription:
 
 
 def _take_description(peer: Name, message: pb.CopyDescription) -> Description:
-    """Raises ProtocolError."""
+    """Decode a peer's description of a copy. Raises ProtocolError if it is invalid."""
     if not HEX_256.fullmatch(message.digest):
         raise ProtocolError("a digest is 64 hexadecimal digits")
     content = Content(message.digest, message.entries, message.bytes)
@@ -297,7 +325,10 @@ def _put_item(item: Item) -> pb.CopyItem:
 
 
 def _take_item(message: pb.CopyItem) -> Item:
-    """Raises Refused, ProtocolError."""
+    """Decode one item of a downloaded copy, which is an entry or a piece of a file's content.
+
+    Raises Refused or ProtocolError if the item is invalid.
+    """
     if message.HasField("entry"):
         return wire.take_entry(message.entry)
     return message.content or bytes(bounded(message.zeros, "zeros", PIECE))

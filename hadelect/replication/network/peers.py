@@ -1,4 +1,9 @@
-"""Connections with the other replication daemons: seals, admission, one stream per pair."""
+"""This file maintains one authenticated stream to each other replication daemon.
+
+Each message has a seal, which is a keyed hash. A stream begins with a greeting from each daemon.
+Then the daemons send adverts, which are their status messages. `life` is the random id of one
+daemon process.
+"""
 
 import asyncio
 import dataclasses
@@ -39,39 +44,55 @@ from hadelect.runtime.telemetry.log import RateLimited, and_more
 
 # --- Seals: proof that a message or a request comes from a member of this pool (keyed BLAKE3) ---
 #
-# 1. The key never leaves this object; seals are compared in constant time.
-# 2. Every kind of seal has its own prefix, and every part its length: no two contents share
-#    one.
+# 1. The key never leaves the Seal object. Seals are compared in constant time.
+# 2. Each kind of seal has its own prefix, and each part is hashed with its length. So two different
+#    contents never give the same input to the hash.
 #
-# Without REPLICATION_KEY_FILE the key comes from the pool's name: seals then show damage and
-# mix-ups, not forgery.
+# Without REPLICATION_KEY_FILE, the key comes from the pool's name. Seals then reveal damage and
+# mix-ups, but not forgery.
 
 CONTEXT = "hadelect 2026-11-25 replication seals"
-SIZE = 32  # Bytes of a seal.
+SIZE = 32  # A seal has so many bytes.
 
 
 class Seal:
+    """A Seal computes the keyed hashes (seals) that prove that a message comes from this pool."""
+
     def __init__(self, pool: str, secret: bytes = b"") -> None:
         material = secret.strip() or pool.encode()
         self._key = blake3(material, derive_key_context=CONTEXT).digest()
         self._pool = pool.encode()
 
     def of_lineage(self, lineage: Lineage) -> bytes:
-        """Seal a version and, by its digest, its content. No store numbers: old peers lack them."""
+        """Return the keyed hash of a version's name, digest and ancestry.
+
+        Through the digest, the hash also covers the version's content. The numbers of the stores
+        are left out, because peers of earlier releases do not have them.
+        """
         version = lineage.version
         ends = " ".join(f"{end.term}.{end.sequence}" for end in lineage.ends)
         return self._of(b"line", f"{version} {version.digest}".encode(), ends.encode())
 
     def of_word(self, stream: bytes, sender: Name, number: int, message: bytes) -> bytes:
-        """Seal the n-th message of `sender`. `stream` is the transcript of both greetings."""
+        """Return the keyed hash of a message that `sender` sends on a stream.
+
+        `number` is the message's position in the stream. `stream` identifies the stream, and
+        consists of the greetings of both daemons.
+        """
         return self._of(b"word", stream, sender.encode(), str(number).encode(), message)
 
     def of_asker(self, sender: Name, life: bytes) -> bytes:
-        """Seal a request of `sender` to the daemon with that `life`."""
+        """Return the keyed hash that authenticates a request from `sender`.
+
+        `life` is the random id of the daemon process that receives the request.
+        """
         return self._of(b"asker", sender.encode(), life)
 
     def of_copy(self, name: str, facts: str) -> bytes:
-        """Seal what a member says about its copy of that name, and by its digest the content."""
+        """Return the keyed hash of a member's description of the version or saved copy `name`.
+
+        `facts` includes the digest of the copy, so the hash also covers the content.
+        """
         return self._of(b"copy", name.encode(), facts.encode())
 
     def _of(self, *parts: bytes) -> bytes:
@@ -83,7 +104,7 @@ class Seal:
 
 
 def read_key(path: Path | None) -> bytes:
-    """The content of REPLICATION_KEY_FILE. Raises OSError."""
+    """Return the content of REPLICATION_KEY_FILE, or no bytes if it is not set. Raises OSError."""
     return path.read_bytes() if path is not None else b""
 
 
@@ -93,16 +114,18 @@ def read_key(path: Path | None) -> bytes:
 
 
 class HandshakeRefused(Exception):
-    """The peer is not admitted; the message says why."""
+    """This error says that a peer's connection or request is not admitted, and why."""
 
 
 @dataclasses.dataclass
 class LocalMember:
-    """This daemon's identity and credentials."""
+    """A LocalMember has the identity and the credentials of this replication daemon."""
 
     pool: str
     me: Name
-    members: tuple[Name, ...]  # Those of REPLICATION_LIST, until HAD names others.
+    # `members` comes from REPLICATION_LIST, until HAD sends its own list.
+    members: tuple[Name, ...]
+    # `roots` is the number of paths in STATE_FILE.
     roots: int
     life: bytes
     seal: Seal
@@ -114,7 +137,7 @@ class LocalMember:
         return tuple(name for name in self.members if name != self.me)
 
     def admit(self, sender: Name, context: Any, host: str) -> None:
-        """With TLS, check that the caller's certificate is for `host`. Raises HandshakeRefused."""
+        """Raise HandshakeRefused if TLS is on and the caller's certificate is not for `host`."""
         if self.tls is None:
             return
         names = transport.certified_names(context.auth_context())
@@ -123,12 +146,15 @@ class LocalMember:
             raise HandshakeRefused(f"the certificate of {sender} is for {shown}")
 
     def asker(self, life: bytes) -> pb.Asker:
-        """Our credentials for a request to the daemon with that `life`."""
+        """Return our credentials for a request to the daemon process whose random id is `life`."""
         seal = self.seal.of_asker(self.me, life)
         return pb.Asker(pool=self.pool, sender=self.me, protocol=PROTOCOL, seal=seal)
 
     def answerable(self, asker: pb.Asker) -> Name:
-        """Check the credentials of a request and return its sender. Raises HandshakeRefused."""
+        """Check the credentials of a peer's request, and return the peer's name.
+
+        Raises HandshakeRefused if the request must not be answered.
+        """
         name = Name(asker.sender)
         if asker.pool != self.pool or name not in self.peers:
             raise HandshakeRefused(
@@ -147,7 +173,10 @@ class LocalMember:
 
 
 def check_protocol(opened: Envelope, where: str) -> None:
-    """Call before parsing the greeting, which depends on the protocol. Raises HandshakeRefused."""
+    """Raise HandshakeRefused if the peer's message has another protocol version than ours.
+
+    Call this before parsing the greeting, whose format depends on the protocol.
+    """
     if opened.protocol != PROTOCOL:
         age = "a newer" if opened.protocol > PROTOCOL else "an older"
         raise HandshakeRefused(
@@ -157,7 +186,10 @@ def check_protocol(opened: Envelope, where: str) -> None:
 
 
 def check_greeting(ours: LocalMember, opened: Envelope, greeting: Greeting, where: str) -> None:
-    """Raises HandshakeRefused."""
+    """Raise HandshakeRefused if the peer's greeting does not fit this member's configuration.
+
+    This checks the pool's name, the members and their order, and the number of paths in STATE_FILE.
+    """
     because = _greeting_error(ours, opened, greeting, where)
     if because:
         raise HandshakeRefused(because)
@@ -175,7 +207,8 @@ def _greeting_error(ours: LocalMember, opened: Envelope, greeting: Greeting, whe
         return stranger(opened.sender)
     if ours.me not in greeting.members:
         return f"{sender} says: {stranger(ours.me)}"
-    # Members learn of changes one after the other, but two must agree which of them dials.
+    # Members learn of a new list at different times, so their lists may differ. But these two
+    # members must agree on which of them dials.
     pair = (ours.me, opened.sender)
     mine, theirs = (
         [name for name in names if name in pair] for names in (ours.members, greeting.members)
@@ -193,55 +226,73 @@ def _greeting_error(ours: LocalMember, opened: Envelope, greeting: Greeting, whe
 
 # --- One stream between two daemons, after the greetings ---
 #
-# 1. Every message is sealed for this stream and its position in it. A wrong seal ends the
-#    stream.
-# 2. A newer advert replaces one that still waits, so a slow peer costs memory for only one.
-# 3. `run` returns why the stream ended. Nothing that a peer sends makes it raise.
+# 1. Every message is sealed for this stream and for its position in the stream. A wrong seal closes
+#    the stream.
+# 2. A newer advert replaces one that still waits, so a slow peer costs memory for only one advert.
+# 3. `run` returns why the stream closed. Nothing that a peer sends makes it raise.
 
-SILENT_SECONDS = 10.0  # Nothing heard for so long: the stream is dead, whatever TCP says.
+# If nothing is received for so long, the stream is closed, whatever TCP says.
+SILENT_SECONDS = 10.0
 
 
 @frozen_struct
 class MessageSealer:
-    """Seals outgoing messages and checks the seals of incoming ones."""
+    """A MessageSealer adds a keyed hash to outgoing messages, and checks that of incoming ones."""
 
     pool: str
     me: Name
     seal: Seal
 
     def word(self, message: bytes, stream: bytes, number: int) -> bytes:
+        """Return the message in its envelope, with a keyed hash for this position in the stream."""
         seal = self.seal.of_word(stream, self.me, number, message)
         word = pb.Word(pool=self.pool, sender=self.me, protocol=PROTOCOL, seal=seal, said=message)
         return word.SerializeToString()
 
     def sealed(self, opened: Envelope, stream: bytes, number: int) -> bool:
+        """Return whether a message has the right keyed hash for its position in the stream."""
         expected = self.seal.of_word(stream, opened.sender, number, opened.payload)
         return secrets.compare_digest(opened.seal, expected)
 
 
 def transcript(greetings: tuple[bytes, bytes]) -> bytes:
-    """Both greetings, the dialler's first. All later messages are sealed with this."""
+    """Join the two greetings, the caller's first, into the bytes that identify a stream.
+
+    The keyed hash of every later message on the stream covers these bytes.
+    """
     return b"".join(len(greeting).to_bytes(4, "big") + greeting for greeting in greetings)
 
 
 async def read_word(stream: Any) -> Envelope:
-    """Raises StreamEnded, ProtocolError."""
+    """Read the next message from a peer's stream, and return it with its seal not checked yet.
+
+    Raises StreamEnded and ProtocolError.
+    """
     return wire.open_word(await transport.read(stream))
 
 
 class SetupCheck(Protocol):
-    """Compares this member's set-up with that of its peers (setup_watch.py)."""
+    """A SetupCheck compares this member's accounts and disks with those of its peers.
 
-    accounts: tuple[Account, ...]  # Ours.
+    daemon/setup_watch.py implements it.
+    """
+
+    accounts: tuple[Account, ...]  # These are this member's accounts.
 
     def heard_accounts(self, peer: Name, accounts: tuple[Account, ...]) -> None: ...
 
     async def compare_files(self, peer: Name, connection: bytes, exchange: Exchange | None) -> None:
-        """`exchange` is None if the peer is an earlier release."""
+        """Find out whether `peer` has its STATE_FILE on a disk that it shares with this member.
+
+        `exchange` is None if the peer is of an earlier release, which takes no part in this test.
+        """
 
 
 class PeerStream:
-    """After both greetings: the comparison of the files, then adverts both ways."""
+    """A PeerStream is the stream to one peer, after both daemons have sent their greetings.
+
+    The daemons first test whether they share a disk, and then send each other status messages.
+    """
 
     def __init__(
         self, stream: Any, sealer: MessageSealer, peer: Name, transcript: bytes, setup: SetupCheck
@@ -265,7 +316,10 @@ class PeerStream:
             self._ended.set_result(because)
 
     async def run(self, heard: Callable[[Advert], None]) -> str:
-        """Read and write until the end; returns why it ended."""
+        """Send and receive status messages until the stream closes, and return why it closed.
+
+        `heard` is called for each received message.
+        """
         loop = asyncio.get_running_loop()
         reader = loop.create_task(self._read_all(heard))
         writer = loop.create_task(self._write_all())
@@ -287,7 +341,10 @@ class PeerStream:
         return "cancelled"
 
     async def compare_files(self, greeting: Greeting) -> None:
-        """Call before `run`. Raises StreamEnded, ProtocolError."""
+        """Test together with the peer whether both have their STATE_FILE on one shared disk.
+
+        Call this before run(). Raises StreamEnded and ProtocolError.
+        """
 
         async def exchange(answer: bool) -> bool:
             await self._write(wire.put_markers(answer=answer))
@@ -340,31 +397,36 @@ class PeerStream:
         await transport.write(self._stream, data)
 
 
-# --- The streams to all peers: one per pair; the member of lower priority dials ---
+# --- The streams to all peers ---
 #
-# 1. A peer that is down costs nothing but its own retries.
-# 2. A refused peer is told why, and tried again slowly.
-# 3. Of two streams of one peer the newer one counts.
-# 4. Whatever a peer does, it makes few lines in the log.
-# 5. A member that was removed gets nothing more.
-# 6. A caller is accepted once it has sealed our greeting together with its own: one that only
-#    repeats recorded messages is refused.
+# Each pair of daemons has one stream. The member that is later in the list of members dials.
+#
+# 1. A peer that is down costs nothing but the attempts to reach it.
+# 2. A refused peer is told why, and is tried again slowly.
+# 3. If a peer has two streams, the older one is closed.
+# 4. Whatever a peer does, it causes only a few lines in the log.
+# 5. Nothing more is sent to a member that was removed.
+# 6. A caller is accepted once it has sealed our greeting together with its own. So a caller that
+#    only repeats recorded messages is refused.
 
 WATCH = "/hadelect.v1.Replication/Watch"
 GREETING_SECONDS = 5.0
-BEAT_MS, SILENT_MS = 500, 3000  # For the connection's own keepalive; it only cleans up.
+# These times are for gRPC's own keepalive, which only cleans up dead connections.
+BEAT_MS, SILENT_MS = 500, 3000
 LONGEST_BACKOFF, REFUSED_SECONDS = 1.0, 5.0
-STEADY_SECONDS = 1.0  # A stream that lived shorter was no success: the next one waits longer.
-MAX_MESSAGE = 8 << 20  # Bytes; of a BlocksPart, the longest.
-LOOKAHEAD = 4 << 20  # Bytes in flight. If gRPC sizes the window, it grows without bound.
+# A stream that closes sooner is a failed attempt, so the next attempt waits longer.
+STEADY_SECONDS = 1.0
+MAX_MESSAGE = 8 << 20  # This limit in bytes fits the longest message, a BlocksPart.
+# So many bytes may be in flight. If gRPC sizes the window itself, the window grows without bound.
+LOOKAHEAD = 4 << 20
 
 
 class Unreachable(Exception):
-    """The stream could not be opened, or ended at once; the message says why."""
+    """This error says that the stream to a peer could not be opened or closed at once, and why."""
 
 
 class StreamListener(Protocol):
-    """Receives the events of all streams."""
+    """A StreamListener is told of each peer's connections, status messages and refusals."""
 
     def peer_up(self, name: Name) -> None: ...
     def peer_down(self, name: Name, because: str) -> None: ...
@@ -375,14 +437,14 @@ class StreamListener(Protocol):
 
 @dataclasses.dataclass
 class Link:
-    """One peer: its stream, if any, and its last known state."""
+    """A Link has the open stream to one peer, if there is one, and what is known of that peer."""
 
     name: Name
     log: "RateLimited[str]"
     peer_stream: PeerStream | None = None
     life: bytes = b""
     trouble: str = "not reached yet"
-    advert: Advert | None = None  # The last one on this stream.
+    advert: Advert | None = None  # `advert` is the last advert on the peer's latest stream.
 
 
 def options() -> Options:
@@ -394,6 +456,8 @@ def options() -> Options:
 
 
 class Peers:
+    """Peers dials and accepts the streams to the other replication daemons, one for each peer."""
+
     def __init__(
         self, ours: LocalMember, book: AddressBook, listener: StreamListener, setup: SetupCheck
     ) -> None:
@@ -404,7 +468,7 @@ class Peers:
         self._listener = listener
         self._links = {name: self._new_link(name) for name in ours.peers}
         self._dialling: set[Name] = set()
-        self._tasks = asyncio.TaskGroup()  # Started by run().
+        self._tasks = asyncio.TaskGroup()  # run() enters this group.
         self._runs = False
         self._log_refusal = RateLimited[str](
             lambda text, more: listener.note(and_more(text, more), warning=True)
@@ -419,7 +483,7 @@ class Peers:
     # --- Used by the rest of the daemon ---
 
     def announce(self, to: Name, advert: Advert) -> None:
-        """The advert is dropped if there is no stream."""
+        """Send our status message to the peer `to`, or drop it if that peer is not connected."""
         peer_stream = self._links[to].peer_stream
         if peer_stream is not None:
             peer_stream.put(advert)
@@ -428,35 +492,39 @@ class Peers:
         return self._links[name].peer_stream is not None
 
     def trouble(self, name: Name) -> str:
-        """Why there is no stream; "": there is one."""
+        """Return why this peer is not connected, or "" if it is connected."""
         return "" if self.connected(name) else self._links[name].trouble
 
     def advert(self, name: Name) -> Advert | None:
-        """The peer's last advert, even if its stream has ended."""
+        """Return the peer's last status message, even if the peer has disconnected since."""
         return self._links[name].advert
 
     def life(self, name: Name) -> bytes:
-        """The random id of the peer's process; empty without a stream."""
+        """Return the random id of the peer's process, or no bytes if the peer is not connected."""
         return self._links[name].life if self.connected(name) else b""
 
     async def channel(self, name: Name) -> grpc.aio.Channel:
-        """A connection to where that peer was found last. Raises Unresolvable."""
+        """Return a new gRPC channel to the address at which this peer was found last.
+
+        Raises Unresolvable if no address is known and the peer's host name cannot be resolved.
+        """
         endpoint = self._book.endpoint(name)
         if endpoint is None:
             endpoint = await self._book.refresh(name, self._local.connection_timeout)
         return transport.dial(endpoint, self._book.host(name), options(), self._local.tls)
 
     def unanswered(self, name: Name) -> None:
-        """The peer did not answer: try another of its addresses next."""
+        """Record that the peer did not answer, so that another of its addresses is tried next."""
         self._book.unanswered(name)
 
     def follow(self, members: tuple[Name, ...]) -> None:
-        """Dial new members and disconnect removed ones."""
+        """Use a new list of members: dial the added members, and disconnect the removed ones."""
         self._local.members = members
         for name in self._local.peers:
             if name not in self._links:
                 self._links[name] = self._new_link(name)
-        for link in self._links.values():  # Those of removed members stay: transfers ask for them.
+        # The links of removed members stay, because transfers may still ask for them.
+        for link in self._links.values():
             if link.peer_stream is not None and link.name not in members:
                 link.peer_stream.end("it is no member of the pool any more")
         self._dial()
@@ -470,11 +538,11 @@ class Peers:
     # --- Dialling ---
 
     async def run(self) -> None:
-        """Keep a stream to every peer of higher priority, for ever."""
+        """Dial each peer that comes before this member in the list, and redial it for ever."""
         async with self._tasks:
             self._runs = True
             self._dial()
-            await asyncio.Event().wait()  # Members may be added.
+            await asyncio.Event().wait()  # Wait for ever, because members may be added.
 
     def _dial(self) -> None:
         for name in self._seniors() if self._runs else ():
@@ -489,7 +557,7 @@ class Peers:
         return members[: members.index(self._local.me)]
 
     async def _keep_connected(self, link: Link) -> None:
-        """Redial the peer for as long as it has a higher priority."""
+        """Redial the peer for as long as it comes before this member in the list of members."""
 
         def pause(state: RetryCallState) -> float:
             refused = isinstance(failure_of(state), HandshakeRefused)
@@ -501,7 +569,10 @@ class Peers:
         self._dialling.discard(link.name)
 
     async def _connect(self, link: Link) -> None:
-        """One connection. Raises Unresolvable, Unreachable, HandshakeRefused."""
+        """Connect to the peer once, and run the stream until it closes.
+
+        Raises Unresolvable, Unreachable or HandshakeRefused if the attempt fails.
+        """
         if link.name not in self._seniors():
             return
         try:
@@ -546,7 +617,10 @@ class Peers:
     # --- Accepting ---
 
     async def accept(self, _requests: Any, context: Any) -> None:
-        """The Watch call; its messages are bytes."""
+        """Handle a peer's gRPC call Watch: check its greeting, and run the stream until it closes.
+
+        The messages of the call are raw bytes.
+        """
         address = transport.caller(context)
         if not address or self._closing:
             await context.abort(grpc.StatusCode.UNAVAILABLE, "not accepting peers")
@@ -573,7 +647,10 @@ class Peers:
         await self._run_stream(self._links[opened.sender], context, greeting, stream)
 
     async def _exchange_greetings(self, context: Any) -> tuple[bytes, Envelope]:
-        """Read the caller's greeting and send ours. Raises StreamEnded, ProtocolError."""
+        """Read the caller's greeting and send ours. Return ours, and the caller's in its envelope.
+
+        Raises StreamEnded and ProtocolError.
+        """
         mine = self._greeting()
         opened = await read_word(context)
         if opened.protocol == PROTOCOL:
@@ -584,7 +661,10 @@ class Peers:
     async def _check_proof(
         self, context: Any, sender: Name, greeting: Greeting, stream: bytes
     ) -> None:
-        """Check that the caller has the key and is no replay. Raises StreamEnded, ProtocolError."""
+        """Read the caller's second message, which proves that it has the key and is no replay.
+
+        Raises ProtocolError if the proof is wrong, and StreamEnded.
+        """
         proof = await read_word(context)
         if proof.sender != sender or not self._sealer.sealed(proof, stream, 0):
             raise ProtocolError(
@@ -604,7 +684,10 @@ class Peers:
         return wire.put_greeting(greeting)
 
     def _verify_greeting(self, opened: Envelope, where: str) -> Greeting:
-        """Raises HandshakeRefused, ProtocolError."""
+        """Check the protocol, the settings and the seal of a peer's greeting, and return it.
+
+        Raises HandshakeRefused and ProtocolError.
+        """
         check_protocol(opened, where)
         greeting = wire.take_greeting(opened.payload)
         check_greeting(self._local, opened, greeting, where)
@@ -616,7 +699,7 @@ class Peers:
         return greeting
 
     async def _run_stream(self, link: Link, call: Any, greeting: Greeting, stream: bytes) -> float:
-        """Run the stream to its end and return its duration in seconds."""
+        """Run the stream to a greeted peer until it closes, and return its duration in seconds."""
         peer_stream = PeerStream(call, self._sealer, link.name, stream, self._setup)
         try:
             await peer_stream.compare_files(greeting)
@@ -624,7 +707,8 @@ class Peers:
             if link.peer_stream is None:
                 self._report_down(link, str(error))
             return 0.0
-        if self._closing or link.name not in self._local.members:  # That happened meanwhile.
+        # The daemon may have begun to close, or the peer may have been removed, during the test.
+        if self._closing or link.name not in self._local.members:
             return 0.0
         if link.peer_stream is not None:
             link.peer_stream.end("a newer stream of the same daemon")
@@ -647,14 +731,18 @@ class Peers:
         self._listener.heard(link.name, advert)
 
     def _report_down(self, link: Link, because: str) -> None:
-        """Report a reason only when it changes, not at every attempt."""
+        """Log and report that the peer is not connected, but only if the reason has changed."""
         if because != link.trouble and not self._closing:
             link.trouble = because
             link.log(f"the replication daemon of {link.name} is not connected: {because}")
             self._listener.peer_down(link.name, because)
 
     def _refuse(self, error: HandshakeRefused, link: Link | None) -> None:
-        """`link`: of the member that the peer claims to be. Its open stream is left alone."""
+        """Log and count a refused connection.
+
+        `link` belongs to the member that the peer claims to be. If that member has an open stream,
+        the stream stays open.
+        """
         self._listener.refused("unwelcome")
         if link is not None and link.peer_stream is None:
             link.trouble = str(error)

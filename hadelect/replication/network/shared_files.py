@@ -1,8 +1,9 @@
-"""Finds out whether another member's STATE_FILE is ours too, and remembers it.
+"""This file finds out whether another member shares our STATE_FILE, and remembers the answer.
 
 Paths, devices and inodes prove nothing between two machines. So whenever two daemons connect, each
-puts an empty marker file beside its roots, looks for the other's, and removes its own again. The
-names are new for each connection: a cloned disk or a restored backup cannot have them.
+daemon puts an empty marker file beside each of its roots, which are the paths in STATE_FILE. It
+then looks for the other daemon's markers, and removes its own. The names are new for each
+connection, so a cloned disk or a restored backup cannot have them.
 """
 
 import asyncio
@@ -23,7 +24,7 @@ from hadelect.replication.store.json_files import FORMAT, JsonFile
 
 # --- Marker files: .hadelect-MEMBER-CONNECTION-ROOT, each part a short digest ---
 
-MAX_SEARCHED = 2000  # Entries below a root, the nearest first.
+MAX_SEARCHED = 2000  # So many entries below a root are searched for a marker, the nearest first.
 
 
 def _short(data: bytes) -> str:
@@ -31,18 +32,28 @@ def _short(data: bytes) -> str:
 
 
 def _prefix(member: Name, connection: bytes | None = None) -> str:
-    """Of the member's markers for this connection; without one, of all its markers."""
+    """Return how the names of the member's marker files for this connection begin.
+
+    Without a connection, return how the names of all its marker files begin.
+    """
     prefix = f".hadelect-{_short(member.encode())}-"
     return prefix if connection is None else f"{prefix}{_short(connection)}-"
 
 
 def _marker(root: Path, prefix: str) -> Path:
-    """It names the root: two roots side by side in one shared directory do no harm."""
+    """Return the path of the marker file for `root`, which lies in the same directory.
+
+    The name includes a digest of the root's name. So two members may use different roots side by
+    side in one shared directory.
+    """
     return root.parent / f"{prefix}{_short(os.fsencode(root.name))}"
 
 
 def place_markers(roots: Sequence[Path], prefix: str) -> bool:
-    """Whether all could be made. A disk may be full or read-only."""
+    """Create an empty marker file beside each root, and return whether all were created.
+
+    Creating a file fails if the disk is full or read-only, for example.
+    """
     placed = 0
     for root in roots:
         with contextlib.suppress(OSError):
@@ -58,7 +69,7 @@ def remove_markers(roots: Sequence[Path], prefix: str) -> None:
 
 
 def remove_old_markers(roots: Sequence[Path], member: Name) -> None:
-    """Those that a crash has left behind."""
+    """Remove all marker files of this member that a crash has left beside the roots."""
     for directory in {root.parent for root in roots}:
         for marker in directory.glob(f"{_prefix(member)}*"):
             with contextlib.suppress(OSError):
@@ -66,7 +77,10 @@ def remove_old_markers(roots: Sequence[Path], member: Name) -> None:
 
 
 def finds_marker(root: Path, prefix: str) -> bool:
-    """Whether a root of the peer is this root, contains it, or lies within it."""
+    """Return whether a peer's marker file shows that the peer uses the same files as `root`.
+
+    The peer's path in STATE_FILE may be this root, may contain it, or may lie within it.
+    """
     real = Path(os.path.realpath(root))
     if any(os.path.lexists(_marker(path, prefix)) for path in (real, *real.parents)):
         return True
@@ -89,15 +103,18 @@ def _names_below(root: Path) -> Iterator[str]:
 class Sharing(Enum):
     SHARED = auto()
     APART = auto()
-    UNKNOWN = auto()  # One side could not make its markers, or is an earlier release.
+    UNKNOWN = auto()  # One daemon could not make its markers, or is of an earlier release.
 
 
-# Sends our answer for one step to the peer, and returns the peer's.
+# An Exchange sends our answer for one step to the peer, and returns the peer's answer.
 Exchange = Callable[[bool], Awaitable[bool]]
 
 
 class FileComparison:
-    """The disk is used in a thread of its own, in the order of the calls."""
+    """A FileComparison tests with marker files whether a peer's STATE_FILE is on a shared disk.
+
+    It accesses the disk in a thread of its own, in the order of the calls.
+    """
 
     def __init__(self, me: Name, roots: Sequence[Path]) -> None:
         self._me, self._roots = me, roots
@@ -105,7 +122,10 @@ class FileComparison:
         self._thread.submit(remove_old_markers, roots, me)
 
     async def compare(self, peer: Name, connection: bytes, exchange: Exchange) -> Sharing:
-        """Both sides call this, with the same `connection`, and get the same result."""
+        """Return whether this member and `peer` see the same files through their STATE_FILE.
+
+        Both daemons call this method with the same `connection`, and both get the same result.
+        """
         roots, ours, theirs = self._roots, _prefix(self._me, connection), _prefix(peer, connection)
         try:
             placed = await self._do(lambda: place_markers(roots, ours))
@@ -115,37 +135,42 @@ class FileComparison:
                 return Sharing.SHARED
             return Sharing.APART if both_placed else Sharing.UNKNOWN
         finally:
-            with contextlib.suppress(RuntimeError):  # Closed: the next start removes them.
+            # If the thread is shut down already, the next start removes the markers.
+            with contextlib.suppress(RuntimeError):
                 self._thread.submit(remove_markers, roots, ours)
 
     async def _do(self, work: Callable[[], bool]) -> bool:
         return await asyncio.wrap_future(self._thread.submit(work))
 
     def close(self) -> None:
-        """Does not wait, because the disk may hang."""
+        """Shut the thread down without waiting for it, because the disk may hang."""
         self._thread.shutdown(wait=False)
 
 
-# --- replication.shared: the members that share our files, since they may be down at our start ---
+# --- replication.shared: the members that share our files ---
+#
+# They are stored because they may be down when this daemon starts.
 
 SHARED_FILE = "replication.shared"
 
 
 class SharingMembers:
+    """SharingMembers remembers on disk which members share their STATE_FILE with this member."""
+
     def __init__(self, directory: Path, warn: Callable[[str], None]) -> None:
-        """`directory`: HAD_STATE_DIR."""
+        """Use the file replication.shared in `directory`, which is HAD_STATE_DIR."""
         self._file = JsonFile(directory / SHARED_FILE, warn)
         self._names: frozenset[Name] = frozenset()
 
     def read(self) -> None:
-        """Raises NewerError."""
+        """Load the members' names from the file. Raises NewerError if a newer release wrote it."""
         self._names = self._file.read(_take_names) or frozenset()
 
     def among(self, peers: Iterable[Name]) -> tuple[Name, ...]:
         return tuple(name for name in peers if name in self._names)
 
     def learn(self, peer: Name, sharing: Sharing) -> None:
-        """Only a proof changes what is known."""
+        """Record whether `peer` shares our STATE_FILE. The result UNKNOWN changes nothing."""
         if sharing is not Sharing.UNKNOWN and (sharing is Sharing.SHARED) != (peer in self._names):
             self._names ^= {peer}
             self._file.write({"format": FORMAT, "members": sorted(self._names)})

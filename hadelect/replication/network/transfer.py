@@ -1,4 +1,4 @@
-"""Transfers of versions between replication daemons: the rate limit, the sender, the receiver."""
+"""This file sends and receives versions between replication daemons, within the rate limit."""
 
 import asyncio
 import contextlib
@@ -30,26 +30,30 @@ from hadelect.runtime.net.wire import ProtocolError, put_version, take_version
 
 # --- REPLICATION_RATE_LIMIT: bytes per second, each way ---
 #
-# 1. A piece waits for its share before it is sent. A new limit applies within a second.
-# 2. A small piece is sent at once and delays later ones instead. So a change of a few bytes
-#    does not wait for the gigabyte that another member gets.
+# 1. A piece waits until the limit allows it. A new limit applies within a second.
+# 2. A small piece is sent at once, and delays later pieces instead. So a change of a few bytes does
+#    not wait for the gigabyte that another member gets.
 
-BURST_SECONDS = 0.1  # The allowance that a pause can save up.
+BURST_SECONDS = 0.1  # A pause saves up the allowance of at most so many seconds.
 STEP_SECONDS = 1.0
-SMALL = 64 << 10  # Bytes.
-MAX_BACKLOG = 4 << 20  # Bytes. With a larger backlog, small pieces wait too.
+SMALL = 64 << 10  # A piece of up to so many bytes is small.
+MAX_BACKLOG = 4 << 20  # If more bytes than this are waiting, small pieces wait too.
 
 
 class RateLimit:
+    """A RateLimit delays the messages of one direction, to stay within REPLICATION_RATE_LIMIT."""
+
     def __init__(self, limit: Callable[[], int]) -> None:
-        """`limit`: bytes per second now; 0 is none."""
+        """Use `limit`, which returns the current limit in bytes per second, or 0 for no limit."""
         self._limit = limit
-        self._asked = self._paid = 0.0  # Bytes, since the start.
-        self._at = 0.0  # Up to when the time is counted in `paid`.
+        # `_asked` counts the bytes that were requested, and `_paid` the bytes that the limit has
+        # allowed.
+        self._asked = self._paid = 0.0
+        self._at = 0.0  # `_paid` includes the allowance up to this time.
 
     async def take(self, size: int) -> None:
-        """Wait until `size` bytes may go."""
-        self._paid_by_now()  # First, so that a pause counts for at most one burst.
+        """Wait until the rate limit allows `size` more bytes to be transferred."""
+        self._paid_by_now()  # This comes first, so that a pause saves up at most one burst.
         self._asked += size
         mine = self._asked
         allowed = MAX_BACKLOG if size <= SMALL else 0
@@ -76,50 +80,57 @@ class RateLimit:
 
 # --- The sender: entries and blocks of a version, for other daemons ---
 #
-# 1. Only peers are answered (peers.py), each with at most UPLOADS at a time.
-# 2. A version is pinned while it is served; how long that may take is bounded.
-# 3. Memory is bounded by a few messages, whatever the size of the state.
+# 1. Only peers are answered (peers.py), and each peer gets at most UPLOADS transfers at a time.
+# 2. A version is pinned while it is served, so that it is not deleted. MAX_TRANSFER_LIFETIME limits
+#    how long that may take.
+# 3. Only a few messages are in memory, whatever the size of the state.
 
-UPLOADS = 2  # At a time, to one peer.
+UPLOADS = 2  # At most so many transfers to one peer run at a time.
 BATCH_SECONDS = 1.0  # On a slow disk, send a partial batch after this time.
 KEEPALIVE_SECONDS = 3.0  # While a part waits for the rate limit, send an empty one so often.
-LIST_BYTES = 64 << 10  # Of entries in one message: they are stored while the next ones are read.
-OPEN_COST = 16 << 10  # Bytes added per piece: opening a file takes as long as reading so many.
-MAX_WANTED = 256  # Pieces in one request: 256 MiB at most.
+# One message has about so many bytes of entries. The receiver stores them while the sender reads
+# the next entries.
+LIST_BYTES = 64 << 10
+# Each piece is counted with so many more bytes, because opening a file takes as long as reading so
+# many bytes.
+OPEN_COST = 16 << 10
+MAX_WANTED = 256  # One request names at most so many pieces, which is at most 256 MiB.
 
 Item = TypeVar("Item")
 
 
 class Busy(Exception):
-    """The peer has too many transfers running."""
+    """This error says that too many transfers to the requesting peer are running already."""
 
 
 @frozen_struct
 class TransferDeps:
-    """The dependencies of Uploads and Downloads."""
+    """TransferDeps bundles the store, threads, limits and metrics that transfers need."""
 
     store: Store
-    worker: Worker  # The store's.
-    upload_worker: Worker  # For the read-only view, so that no peer waits for a snapshot.
+    worker: Worker  # `worker` is the store's thread.
+    # `upload_worker` is the thread of the read-only store, so that no peer waits for a snapshot.
+    upload_worker: Worker
     rate: RateLimit
     rate_in: RateLimit
     metrics: Metrics
-    packed: Callable[[], bool]  # REPLICATION_COMPRESSION.
-    lifetime: Callable[[], float]  # MAX_TRANSFER_LIFETIME.
+    packed: Callable[[], bool]  # `packed` returns REPLICATION_COMPRESSION.
+    lifetime: Callable[[], float]  # `lifetime` returns MAX_TRANSFER_LIFETIME.
 
 
 class Uploads:
-    """The Changes and Blocks calls of the Replication service."""
+    """Uploads answers the peers' gRPC calls for the entries and the blocks of a version."""
 
     def __init__(self, ours: LocalMember, deps: TransferDeps, host: Callable[[Name], str]) -> None:
         self._local = ours
         self._deps = deps
         self._host = host
         self._running: Counter[Name] = Counter()
-        self._held: dict[Name, int | None] = {}  # The last version listed to each peer; pinned.
+        # `_held` has the last version whose entries each peer has requested. It stays pinned.
+        self._held: dict[Name, int | None] = {}
 
     async def changes(self, request: pb.ChangesRequest, context: Any) -> AsyncIterator[bytes]:
-        """Yields serialized messages."""
+        """Answer a peer's call Changes: yield serialized messages with the entries of a version."""
         async with self._admitted(
             request.asker, request.version, context, keep_pin=True
         ) as version:
@@ -129,7 +140,11 @@ class Uploads:
                     yield part
 
     def _entries(self, version: Version, asked: Version | None) -> Iterator[bytes]:
-        """Raises GoneError."""
+        """Yield serialized messages with the entries of `version` that differ from version `asked`.
+
+        If `asked` is None or is not stored here, send all entries. Raises GoneError if `version` is
+        not stored here.
+        """
         read_only = self._deps.store.read_only
         lineage = read_only.knows(version)
         if lineage is None:
@@ -161,7 +176,10 @@ class Uploads:
     def _pieces(
         self, version: Version, refs: Sequence[BlockRef], *, packed: bool
     ) -> Iterator[bytes]:
-        """Raises GoneError, StoreError."""
+        """Yield serialized messages with the content of the requested blocks of `version`.
+
+        `packed` allows compression. Raises GoneError and StoreError.
+        """
         source = self._deps.store.read_only.read(version, refs)
         while found := next_batch(source, wire.PART_BYTES, lambda piece: len(piece) + OPEN_COST):
             yield wire.put_pieces(found, packed=packed)
@@ -170,9 +188,11 @@ class Uploads:
     async def _admitted(
         self, asker: pb.Asker, asked: pb.Version, context: Any, *, keep_pin: bool = False
     ) -> AsyncIterator[Version]:
-        """Admit a request, pin its version, and turn errors into the call's status.
+        """Check a peer's request, and protect the requested version from deletion in the block.
 
-        `hold`: keep the pin until this peer asks for another version, as the base of its changes.
+        Errors in the `with` block become the status of the gRPC call. If `keep_pin` is true, the
+        version stays protected until this peer asks for the entries of another version, because it
+        will be the base of those changes.
         """
         code, why = grpc.StatusCode.OK, ""
         try:
@@ -211,7 +231,7 @@ class Uploads:
     @contextlib.asynccontextmanager
     async def _pinned(self, version: Version, holder: Name | None) -> AsyncIterator[None]:
         read_only, upload_worker = self._deps.store.read_only, self._deps.upload_worker
-        pins: list[int] = []  # Filled in the thread, so that a cancellation loses no pin.
+        pins: list[int] = []  # The thread fills `pins`, so that a cancellation loses no pin.
         try:
             await upload_worker.do(lambda: pins.append(read_only.pin(version)))
             yield
@@ -224,7 +244,7 @@ class Uploads:
 
 
 class PartsAhead:
-    """Makes the next part while the last one is on its way."""
+    """PartsAhead prepares the next message of an upload while the last one is being sent."""
 
     def __init__(self, deps: TransferDeps, source: Iterator[bytes]) -> None:
         self._deps = deps
@@ -246,7 +266,7 @@ class PartsAhead:
         return self._next
 
     async def _make_part(self) -> bytes | None:
-        """Make the next part and wait for the rate limit."""
+        """Return the next message once the rate limit allows it, or None if there are no more."""
         part = await self._deps.upload_worker.do(lambda: next(self._source, None))
         self._throttled = True
         if part is not None:
@@ -255,7 +275,10 @@ class PartsAhead:
         return part
 
     async def _parts(self) -> AsyncIterator[bytes]:
-        """Yields empty keepalive parts while the rate limit delays, but not if the disk hangs."""
+        """Yield the messages of the upload, and empty keepalives while the rate limit delays one.
+
+        No keepalives are sent while the disk hangs, so the receiver then times out.
+        """
         assert self._next is not None
         while True:
             done, _ = await asyncio.wait((self._next,), timeout=KEEPALIVE_SECONDS)
@@ -271,7 +294,10 @@ class PartsAhead:
 
 
 def next_batch(source: Iterator[Item], size: int, weigh: Callable[[Item], int]) -> list[Item]:
-    """The next items, up to about `size` bytes or one second of work. Empty at the end."""
+    """Return the next items of `source`, up to about `size` bytes or one second of work.
+
+    The list is empty if `source` is exhausted.
+    """
     batch: list[Item] = []
     total, until = 0, time.monotonic() + BATCH_SECONDS
     for item in source:
@@ -284,32 +310,34 @@ def next_batch(source: Iterator[Item], size: int, weigh: Callable[[Item], int]) 
 
 # --- The receiver: the entries of a version, then the missing blocks ---
 #
-# 1. Everything is checked: the version by its seal, the entries by the version's digest, each
-#    block by its own (the store checks those two). Any error ends the transfer.
+# 1. Everything is checked. The version must have the right seal (peers.py). The store checks the
+#    entries by the version's digest, and each block by its own digest. Any error stops the
+#    transfer.
 # 2. An interrupted transfer resumes where it stopped.
-# 3. A transfer ends after IDLE_SECONDS of silence, or after MAX_TRANSFER_LIFETIME.
-# 4. Memory is bounded by a few messages, whatever the size of the state.
-# 5. A running catch-up finishes first; otherwise its files would have to be read again.
+# 3. A transfer stops after IDLE_SECONDS of silence, or after MAX_TRANSFER_LIFETIME.
+# 4. Only a few messages are in memory, whatever the size of the state.
+# 5. A running update of the shadow copy (Store.catch_up) is finished first. Otherwise its files
+#    would have to be read again.
 
 CHANGES = "/hadelect.v1.Replication/Changes"
 BLOCKS = "/hadelect.v1.Replication/Blocks"
 IDLE_SECONDS = 15.0  # A rate-limited sender sends something every KEEPALIVE_SECONDS.
-REQUEST_BYTES = 32 * 1024  # Of the paths in one request for blocks.
+REQUEST_BYTES = 32 * 1024  # The paths in one request for blocks have about so many bytes at most.
 
 Blocks = list[tuple[BlockRef, bytes | memoryview]]
 
 
 class PeerError(Exception):
-    """The peer does not answer, or sent invalid data."""
+    """This error says that a peer does not answer, or has sent invalid data."""
 
 
 @dataclasses.dataclass(slots=True)
 class Progress:
     source: Name
     version: Version
-    began: float  # Of the loop's clock.
-    got: int = 0  # Bytes of content.
-    of: int = 0  # 0: not known yet.
+    began: float  # `began` is a time on the event loop's clock.
+    got: int = 0  # `got` counts the bytes of content that were received.
+    of: int = 0  # `of` counts the bytes to receive in all. It is 0 until that is known.
 
     @property
     def percent(self) -> int:
@@ -317,7 +345,7 @@ class Progress:
 
 
 class Downloads:
-    """One at a time, as the policy asks for them."""
+    """Downloads fetches versions from peers into the store, one version at a time."""
 
     def __init__(self, ours: LocalMember, peers: Peers, deps: TransferDeps) -> None:
         self._local = ours
@@ -327,7 +355,10 @@ class Downloads:
         self.changed: Callable[[], None] = lambda: None
 
     async def fetch(self, source: Name, lineage: Lineage) -> None:
-        """Fetch, verify and sync a version. Raises PeerError, GoneError, StoreError."""
+        """Fetch a version from the peer `source`, verify it, and sync it to disk.
+
+        The version is not installed. Raises PeerError, GoneError and StoreError.
+        """
         began = asyncio.get_running_loop().time()
         self.progress = Progress(source, lineage.version, began)
         result = "failed"
@@ -372,7 +403,7 @@ class Downloads:
         if not life:
             raise PeerError(f"{source} is not connected: {self._peers.trouble(source)}")
         asker = self._local.asker(life)
-        with contextlib.suppress(StoreError):  # CatchUpTask reports it.
+        with contextlib.suppress(StoreError):  # CatchUpTask reports such an error.
             while await worker.do(self._deps.store.catch_up):
                 pass
         async with await self._peers.channel(source) as channel:
@@ -454,7 +485,11 @@ class Downloads:
     async def _blocks(
         self, channel: grpc.aio.Channel, request: pb.BlocksRequest, wanted: "BlockRequests"
     ) -> AsyncGenerator[Blocks, None]:
-        """A request is listed early: later, the store's thread is busy with the part before it."""
+        """Request all missing blocks from the peer, and yield the blocks of each received message.
+
+        The next request is prepared as soon as the first answer to this one arrives. Later, the
+        store's thread is busy writing the received blocks.
+        """
         following = await self._deps.worker.do(wanted.next)
         while refs := following:
             following, is_listed = [], False
@@ -481,7 +516,10 @@ class Downloads:
     async def _answers(
         self, channel: grpc.aio.Channel, method: str, request: Any
     ) -> AsyncGenerator[bytes, None]:
-        """The messages of the answer. Raises PeerError, and what gRPC raises."""
+        """Make a streaming gRPC call, and yield the peer's messages without the keepalives.
+
+        Raises PeerError if the peer is silent for too long, and the errors of gRPC.
+        """
         ask: Any = channel.unary_stream(method)
         call = ask(request.SerializeToString())
         try:
@@ -495,7 +533,10 @@ class Downloads:
 
 
 async def read_ahead(source: AsyncGenerator[Item, None]) -> AsyncGenerator[Item, None]:
-    """Fetches the next item while the caller stores this one, so both daemons work at once."""
+    """Yield the items of `source`, and fetch each next item while the caller handles this one.
+
+    So the sending and the receiving daemon work at the same time.
+    """
     reading = asyncio.ensure_future(anext(source, None))
     try:
         while (item := await reading) is not None:
@@ -508,7 +549,10 @@ async def read_ahead(source: AsyncGenerator[Item, None]) -> AsyncGenerator[Item,
 
 
 async def _next_of(call: Any) -> Any:
-    """Raises PeerError, and what gRPC raises."""
+    """Return the next message of a streaming gRPC call, or gRPC's marker for the end.
+
+    Raises PeerError if nothing arrives for IDLE_SECONDS, and the errors of gRPC.
+    """
     try:
         async with asyncio.timeout(IDLE_SECONDS):
             return await call.read()
@@ -517,10 +561,16 @@ async def _next_of(call: Any) -> Any:
 
 
 class BlockRequests:
-    """Splits the missing blocks into requests. Used only in the store's thread."""
+    """BlockRequests splits the missing blocks of a version into requests of limited size.
+
+    Use it only in the store's thread.
+    """
 
     def __init__(self, incoming: IncomingVersion) -> None:
-        """Copies the local blocks first, which may take long. Raises Refused, StoreError."""
+        """Find out which blocks of the incoming version are missing. Raises Refused and StoreError.
+
+        This may take long, because the blocks that this disk has are copied first.
+        """
         self._refs: Iterator[BlockRef] = incoming.missing()
         self._first = list(itertools.islice(self._refs, 1))
 

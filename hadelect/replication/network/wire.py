@@ -1,7 +1,10 @@
-"""Encodes, decodes and checks the messages between replication daemons, and those from HAD.
+"""This file encodes, decodes and checks the messages between replication daemons, and from HAD.
+
+A function `put_x` encodes a value, and `take_x` decodes and checks it. A Word is the protobuf
+envelope of each message on a stream between daemons. Its seal is a keyed hash (peers.py).
 
 1. A malformed message raises ProtocolError with the reason, and never crashes the daemon.
-2. Unknown fields are ignored, so that a later release can add some.
+2. Unknown fields are ignored, so that a later release can add fields.
 """
 
 import itertools
@@ -38,38 +41,44 @@ from hadelect.runtime.net.wire import (
     text,
 )
 
-# The protocol between daemons, and with the local HAD. It stays 1 as long as members of 438c4c2 are
-# to be upgraded one by one: that release refuses any other. It treats a later release as follows
+# PROTOCOL is the version of the protocol between daemons, and with the local HAD. It stays 1 as
+# long as members that run commit 438c4c2 must be upgraded one by one, because that release refuses
+# any other number. That release treats a later release as follows
 # (tests/formats/test_stream_samples.py runs its code):
-# - It ignores unknown fields, answers an unknown method with UNIMPLEMENTED, and does not read
-#   `said` of the message that proves the key. HAD and its daemon also ignore unknown messages (the
-#   `oneof` of FromHad and ToHad).
-# - It ends the stream at another kind of Spoken, at messages in another order or with another seal,
-#   at more than MAX_BYTES, and at numbers, names and texts beyond their limits. It refuses an
-#   unknown Kind of entry, and blocks that unpack to more than MAX_UNPACKED.
-# - So change the order, the seals or the meaning of a field only with a peer that announces support
-#   in a new field of its Greeting.
+# - It ignores unknown fields, and answers an unknown method with UNIMPLEMENTED. It does not read
+#   the field `said` of the message that proves the key. HAD and its daemon also ignore unknown
+#   messages (the `oneof` of FromHad and ToHad).
+# - It closes the stream if it gets an unknown kind of Spoken, messages in another order, or a
+#   message with another seal. It also closes the stream at a message of more than MAX_BYTES, and at
+#   numbers, names and texts beyond their limits.
+# - It refuses an unknown Kind of entry, and blocks that unpack to more than MAX_UNPACKED.
+#
+# So change the order, the seals or the meaning of a field only towards a peer that announces
+# support in a new field of its Greeting.
 PROTOCOL = 1
-MAX_BYTES = 64 * 1024  # Of one Word or one FromHad.
-NONCE = 16  # Bytes of a nonce, and of `life`, the random id of a process.
-MAX_ACCOUNTS = 32  # More are not compared.
+MAX_BYTES = 64 * 1024  # One Word or one FromHad has at most so many bytes.
+NONCE = 16  # A nonce has so many bytes, and so has `life`, the random id of a process.
+MAX_ACCOUNTS = 32  # At most so many accounts are compared.
 
 
 @frozen_struct
 class Greeting:
-    """The first message of a stream, with the settings that both sides must share."""
+    """A Greeting is the first message of a stream, with the settings that must match."""
 
-    version: str  # Of the software.
+    version: str  # `version` is the release of hadelect.
     members: tuple[str, ...]
+    # `roots` is the number of paths in the sender's STATE_FILE.
     roots: int
+    # `life` is the random id of the sender's process.
     life: bytes
     nonce: bytes = b""
-    compares_files: bool = False  # 0.2.0 and earlier do not.
+    # `compares_files` means that the sender tests for a shared disk. 0.2.0 and earlier do not.
+    compares_files: bool = False
 
 
 @frozen_struct
 class Account:
-    """A user or a group of one machine."""
+    """An Account is a user or a group of one machine, with its uid or gid."""
 
     name: str
     number: int
@@ -78,7 +87,10 @@ class Account:
 
 @frozen_struct
 class Envelope:
-    """A parsed pb.Word. Its seal is not checked yet, since that depends on the stream."""
+    """An Envelope is one received message from another daemon, with its sender and its seal.
+
+    The seal, a keyed hash, is not checked yet, because the check depends on the stream.
+    """
 
     pool: str
     sender: Name
@@ -91,7 +103,10 @@ Parsed = TypeVar("Parsed", bound=Message)
 
 
 def parsed(kind: type[Parsed], data: bytes, limit: int = MAX_BYTES) -> Parsed:
-    """Raises ProtocolError."""
+    """Parse `data` as a protobuf message of this kind.
+
+    Raises ProtocolError if `data` is malformed or is longer than `limit`.
+    """
     if len(data) > limit:
         raise ProtocolError(f"{len(data)} bytes, at most {limit} are allowed")
     try:
@@ -100,7 +115,7 @@ def parsed(kind: type[Parsed], data: bytes, limit: int = MAX_BYTES) -> Parsed:
         raise ProtocolError(f"not a {kind.__name__} of hadelect") from None
 
 
-# --- Lines ---
+# --- Lineages ---
 
 
 def put_lineage(lineage: Lineage | None) -> pb.Line | None:
@@ -158,14 +173,15 @@ def take_break(message: pb.Break) -> Break:
 
 @frozen_struct
 class Members:
-    """The members of the pool, and where their replication daemons listen."""
+    """Members lists the members of the pool, and where their replication daemons listen."""
 
-    daemons: tuple[Address, ...]  # Each under the name of its member, in the members' order.
+    # `daemons` has each address under the name of its member, in the order of the members.
+    daemons: tuple[Address, ...]
     term_offsets: tuple[int, ...]
 
 
 def take_daemons(message: pb.Daemons) -> Members:
-    """Raises ProtocolError."""
+    """Decode HAD's list of the replication daemons. Raises ProtocolError if it is invalid."""
     term_offsets = tuple([bounded(one.seat, "seat", TERM_STRIDE - 1) for one in message.daemons])
     daemons = tuple([take_daemon(one) for one in message.daemons])
     if len(set(term_offsets)) < len(term_offsets) or len({one.name for one in daemons}) < len(
@@ -187,7 +203,10 @@ def take_daemon(message: pb.Daemon) -> Address:
 
 
 def open_word(data: object) -> Envelope:
-    """Raises ProtocolError."""
+    """Decode the envelope of a message from another daemon, without checking its seal.
+
+    Raises ProtocolError if the envelope is malformed.
+    """
     assert isinstance(data, bytes)
     word = parsed(pb.Word, data)
     sender = Name(text(word.sender, "sender"))
@@ -207,7 +226,7 @@ def put_greeting(greeting: Greeting) -> bytes:
 
 
 def take_greeting(message: bytes) -> Greeting:
-    """Raises ProtocolError."""
+    """Decode the first message of a stream. Raises ProtocolError unless it is a valid greeting."""
     spoken = parsed(pb.Spoken, message)
     if spoken.WhichOneof("words") != "greeting":
         raise ProtocolError("the first message is not a greeting")
@@ -225,7 +244,10 @@ def put_markers(*, answer: bool) -> bytes:
 
 
 def take_markers(message: bytes) -> bool:
-    """Raises ProtocolError."""
+    """Decode the peer's yes or no in the test for a shared disk, which uses marker files.
+
+    Raises ProtocolError if the message is of another kind.
+    """
     spoken = parsed(pb.Spoken, message)
     if spoken.WhichOneof("words") != "markers":
         raise ProtocolError("no answer about the marker files")
@@ -233,7 +255,10 @@ def take_markers(message: bytes) -> bool:
 
 
 def put_accounts(accounts: Sequence[Account]) -> bytes:
-    """To be appended to an advert: protobuf reads both as one message."""
+    """Encode a list of users and groups, to be appended to an encoded status message (advert).
+
+    Protobuf reads the two concatenated parts as one message.
+    """
     message = [
         pb.Account(name=one.name, number=one.number, is_group=one.is_group)
         for one in accounts[:MAX_ACCOUNTS]
@@ -243,7 +268,10 @@ def put_accounts(accounts: Sequence[Account]) -> bytes:
 
 
 def take_accounts(message: bytes) -> tuple[Account, ...] | None:
-    """Those beside an advert; None = there are none. Raises ProtocolError."""
+    """Return the users and groups that a peer has appended to its status message (advert).
+
+    Return None if the message has no such list. Raises ProtocolError if it is malformed.
+    """
     spoken = parsed(pb.Spoken, message)
     if not spoken.HasField("accounts"):
         return None
@@ -278,7 +306,7 @@ def sent_at(advert: pb.Advert) -> Millis | None:
 
 
 def take_advert(message: bytes) -> Advert:
-    """Raises ProtocolError."""
+    """Decode a peer's status message. Raises ProtocolError unless it is a valid advert."""
     spoken = parsed(pb.Spoken, message)
     if spoken.WhichOneof("words") != "advert":
         raise ProtocolError("neither a greeting nor an advert")
@@ -303,16 +331,16 @@ def take_advert(message: bytes) -> Advert:
 
 # --- Entries and blocks of a version ---
 #
-# Those from a peer are checked here or in the store.
+# Entries and blocks from a peer are checked here or in the store.
 #
 # 1. Unpacked data is never larger than requested, whatever the packed form claims.
-# 2. Blocks are copied as rarely as possible; protobuf would copy three times on either side.
+# 2. Blocks are copied as rarely as possible. Protobuf would copy them three times in each daemon.
 
-PART_BYTES = 2 << 20  # About what one message carries.
-PIECES = b"\x0a"  # The protobuf tag of BlocksPart's `pieces`.
-MAX_UNPACKED = PART_BYTES + RUN * BLOCK  # A message ends with the piece that fills it.
-TOO_LONG = 1 << 60  # More than a message can have.
-LEVEL = 1  # Of zstd: faster than most disks and networks.
+PART_BYTES = 2 << 20  # One message carries about so many bytes.
+PIECES = b"\x0a"  # This is the protobuf tag of the field `pieces` of a BlocksPart.
+MAX_UNPACKED = PART_BYTES + RUN * BLOCK  # A message can exceed PART_BYTES by its last piece.
+TOO_LONG = 1 << 60  # No message can have so many bytes.
+LEVEL = 1  # At this level, zstd is faster than most disks and networks.
 
 
 def put_entry(change: EntryChange) -> pb.EntryChange:
@@ -333,7 +361,10 @@ def put_entry(change: EntryChange) -> pb.EntryChange:
 
 
 def take_entry(message: pb.EntryChange) -> EntryChange:
-    """Checks only the form; the store checks the values. Raises Refused."""
+    """Decode an entry of a version. Raises Refused if its kind is unknown.
+
+    The other values are checked later, by the store.
+    """
     try:
         kind = Kind(message.kind)
     except ValueError:
@@ -359,19 +390,22 @@ def put_ref(ref: BlockRef) -> pb.BlockRef:
 
 
 def take_ref(message: pb.BlockRef) -> BlockRef:
-    """Raises Refused."""
+    """Decode a request for a range of blocks. Raises Refused unless it names 1 to 16 blocks."""
     if not 1 <= message.count <= RUN:
         raise Refused(f"{message.count} blocks at once; 1 to {RUN} are allowed")
     return BlockRef(message.root, message.path, message.index, message.count)
 
 
 def weight(change: EntryChange) -> int:
-    """About how many bytes it takes in a message."""
+    """Return about how many bytes this entry takes in a message."""
     return 64 + len(change.path) + len(change.blocks) + len(change.target)
 
 
 def put_pieces(pieces: Sequence[bytes], *, packed: bool) -> bytes:
-    """A BlocksPart, packed only if that makes it smaller."""
+    """Encode pieces of file content as one BlocksPart message.
+
+    If `packed` is true, compress them with zstd, provided that this makes them smaller.
+    """
     if packed:
         whole = b"".join(pieces)
         small = zstandard.ZstdCompressor(level=LEVEL).compress(whole)
@@ -390,7 +424,11 @@ def _varint(number: int) -> bytes:
 
 
 def take_pieces(data: bytes, asked: Sequence[BlockRef]) -> Sequence[bytes | memoryview]:
-    """The pieces of a BlocksPart, which answer the first refs of `asked`. Raises Refused."""
+    """Decode a BlocksPart message, and return the pieces of file content in it.
+
+    The pieces answer the first requests in `asked`, in order. Raises Refused if the message is
+    malformed, is empty, or has more than was requested.
+    """
     pieces = _plain(data)
     if pieces is None:
         part = _parsed(data)
@@ -406,7 +444,10 @@ def take_pieces(data: bytes, asked: Sequence[BlockRef]) -> Sequence[bytes | memo
 
 
 def _plain(data: bytes) -> list[bytes | memoryview] | None:
-    """The pieces, without a copy; None if the message contains anything else."""
+    """Return the pieces of an uncompressed BlocksPart message, without copying their bytes.
+
+    Return None if the message contains anything else.
+    """
     view, at = memoryview(data), 0
     found: list[bytes | memoryview] = []
     while data[at : at + 1] == PIECES:
@@ -417,7 +458,10 @@ def _plain(data: bytes) -> list[bytes | memoryview] | None:
 
 
 def _length(varint: bytes) -> tuple[int, int]:
-    """The number that these bytes begin with, and how many of them it takes."""
+    """Decode the protobuf varint at the start of these bytes. Return its value and its length.
+
+    If the varint does not end within these bytes, return TOO_LONG and 0.
+    """
     number = 0
     for used, byte in enumerate(varint):
         number |= (byte & 0x7F) << 7 * used
