@@ -1,1 +1,1 @@
-"""Notices the writes to the live files, including those that inotify does not report."""
+"""This package notices writes to the scheduler's files, including those that inotify misses."""

@@ -1,12 +1,12 @@
-"""Finds detached files: the scheduler takes them for its state, but STATE_FILE has other files.
+"""This file finds detached files, which the scheduler still uses although they were replaced.
 
 Example: the scheduler has `state/journal` open, and somebody runs `sed -i` on that file. The
 scheduler goes on writing to the old file, which has no name any more.
 
 A file or a directory is detached if all of this is true:
 
-1. The scheduler can write to it through a handle (handles.py).
-2. It was at a path of STATE_FILE, or it lies in the second copy.
+1. The scheduler can write to it through a handle, such as an open descriptor (handles.py).
+2. It was at a path of STATE_FILE, or it lies in the hidden second copy of the state.
 3. Another file is at that path now. So a deleted temporary file is not detached, and neither is a
    log that was renamed within STATE_FILE.
 4. The scheduler has not opened that other file for writing, as it does after its own rotation.
@@ -31,22 +31,33 @@ from hadelect.supervisor.linux import boot_id
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """The place in STATE_FILE where a file belongs."""
+    """An Origin says where in STATE_FILE a file belongs, and when it was last seen there."""
 
+    # `root` is the index of an entry of STATE_FILE.
     root: int
-    path: str  # The path below that entry of STATE_FILE; it is empty for the entry itself.
+    path: str  # `path` is relative to that entry. It is empty for the entry itself.
     seen_at: float  # Every write before this time.time() has reached STATE_FILE.
 
 
 class Detached:
-    """Keeps a detached file readable, also after the scheduler's end, until it is dropped."""
+    """A Detached is a file that the scheduler still uses, although another file has its path.
 
-    is_second_copy = False  # It is, or lies in, the second copy of STATE_FILE.
+    The object has the file open. So the file stays readable, even after the scheduler has exited,
+    until the object is garbage-collected.
+    """
+
+    # `is_second_copy` means that the file is, or lies in, the hidden second copy of STATE_FILE.
+    is_second_copy = False
 
     def __init__(self, handle: Handle, inode: Inode, origin: Origin, path: str) -> None:
-        """Raises OSError. O_PATH causes no inotify event and touches no lock of the scheduler."""
+        """Open the file that the scheduler reaches through `handle`. Raises OSError.
+
+        The file is opened with O_PATH, which causes no inotify event and does not affect the
+        scheduler's locks.
+        """
         self.way, self.inode, self.origin, self.path = handle.way, inode, origin, path
-        # A path of ours is preferred: a descriptor would keep the scheduler's mount busy.
+        # A path in our own namespace is preferred, because a descriptor that was opened through the
+        # scheduler's mount would keep that mount busy.
         ours = (name for name in handle.paths if (at := _lstat(name)) and _inode(at) == inode)
         self.fd = os.open(next(ours, handle.link), os.O_PATH | os.O_CLOEXEC)
         weakref.finalize(self, os.close, self.fd)
@@ -66,18 +77,24 @@ def _lstat(path: str) -> os.stat_result | None:
 
 # --- Where the scheduler's files were ---
 #
-# After `mv state state.old`, nothing in /proc says that an open file was once part of the state.
-# So that is noted, in a file: the replication daemon may be restarted under the scheduler.
+# After `mv state state.old`, nothing in /proc says that an open file was once part of the state. So
+# this is recorded. The record is a file, because the replication daemon may be restarted while the
+# scheduler runs.
 
-FILE = "replication.open"  # In HAD_STATE_DIR. It counts for one run of the scheduler.
+# The file is in HAD_STATE_DIR, and is valid for one run of the scheduler.
+FILE = "replication.open"
 FORMAT = 1
 ROOT = "root"  # This label stands for a directory that was an entry of STATE_FILE itself.
 
-Origins = dict[tuple[str, Inode], Origin]  # The key has the label of a handle.
+Origins = dict[tuple[str, Inode], Origin]  # The key is the label of a handle, and the file's inode.
 
 
 class OriginsFile:
-    """An error is no fault: without the file, fewer detached files are found after a restart."""
+    """An OriginsFile stores where in STATE_FILE the scheduler's open files were last seen.
+
+    Errors are ignored. Without the file, the daemon merely finds fewer detached files after a
+    restart.
+    """
 
     def __init__(self, state_dir: Path, run: Run, roots: Sequence[Path]) -> None:
         self._path = state_dir / FILE
@@ -96,7 +113,10 @@ class OriginsFile:
         return {}
 
     def keep(self, origins: Origins) -> None:
-        """Write the file unless only times have changed. An older time errs on the safe side."""
+        """Write `origins` to the file, unless only their times have changed since the last write.
+
+        An outdated time is safe, because it only makes more writes look detached.
+        """
         places = {(*key, origin.path) for key, origin in origins.items()}
         if places == self._written:
             return
@@ -115,7 +135,10 @@ class OriginsFile:
 
 
 class DetachedFiles:
-    """Serves one run of the scheduler, in one thread at a time."""
+    """DetachedFiles finds the files that the scheduler still uses although they were replaced.
+
+    One object serves one run of the scheduler. Use it in one thread at a time.
+    """
 
     def __init__(self, state_dir: Path, run: Run, roots: Sequence[Path]) -> None:
         self.run = run
@@ -126,7 +149,10 @@ class DetachedFiles:
         self._origins = self._file.read()
 
     def find(self, pids: Sequence[int]) -> list[Detached]:
-        """Return what is detached at this instant, which may be the middle of a rotation."""
+        """Return the replaced files of the state to which these processes can still write.
+
+        A result may be harmless, because the scheduler may be in the middle of rotating a file.
+        """
         now = time.time()
         origins, former = self._note_roots(now)
         labels = {label for label, _ in self._origins}
@@ -157,7 +183,11 @@ class DetachedFiles:
         return [file for file in held if file is not None]
 
     def _note_roots(self, now: float) -> tuple[Origins, dict[Inode, Origin]]:
-        """Return all directories that were an entry in this run, and those that no longer are."""
+        """Return the directories that STATE_FILE has named during this run of the scheduler.
+
+        The first result has all of them. The second result has those that are no longer at their
+        paths.
+        """
         origins = {key: origin for key, origin in self._origins.items() if key[0] == ROOT}
         for index, found in enumerate(map(_lstat, self._roots)):
             if found is not None and stat.S_ISDIR(found.st_mode):
@@ -171,7 +201,11 @@ class DetachedFiles:
         place: tuple[int, str] | None,
         former: dict[Inode, Origin],
     ) -> Origin | None:
-        """Return where a file belongs that is not in STATE_FILE. `place` comes from its name."""
+        """Return where in STATE_FILE a file belongs that is no longer there, or None if unknown.
+
+        `place` is the location that the file's name suggests, if any. `former` has the directories
+        that STATE_FILE named earlier in this run.
+        """
         known = self._origins.get((handle.label, inode))
         if place is not None:
             return Origin(*place, known.seen_at if known else self.run.began_at)
@@ -193,7 +227,10 @@ class DetachedFiles:
 
 
 def _place_among(tops: Sequence[str], handle: Handle) -> tuple[int, str] | None:
-    """Return which of these trees has the handle's file by its name, and the path within."""
+    """Return which path in `tops` contains the handle's file, and the file's path below it.
+
+    Only the names are compared. Return None if the file is below none of `tops`.
+    """
     for path in handle.paths:
         for index, top in enumerate(tops):
             if f"{path}/".startswith(f"{top}/"):
@@ -202,7 +239,10 @@ def _place_among(tops: Sequence[str], handle: Handle) -> tuple[int, str] | None:
 
 
 def _below(former: dict[Inode, Origin], handle: Handle) -> Iterator[Origin]:
-    """Yield an origin if the file lies in a directory that was an entry of STATE_FILE."""
+    """Yield the place in STATE_FILE of the handle's file, if it lies in one of `former`.
+
+    `former` has the directories that STATE_FILE named before they were moved away.
+    """
     for path in map(Path, handle.paths if former else ()):
         for above in (path, *path.parents):
             found = _lstat(str(above)) if above.is_absolute() else None
@@ -211,7 +251,10 @@ def _below(former: dict[Inode, Origin], handle: Handle) -> Iterator[Origin]:
 
 
 def _is_unused(handle: Handle) -> bool:
-    """A sandbox may hide the state from a helper of the scheduler behind an empty directory."""
+    """Return whether the process sees only an empty directory at the path of STATE_FILE.
+
+    A sandbox may hide the state from a helper of the scheduler in this way.
+    """
     with contextlib.suppress(OSError):
         return handle.way is Way.PATH and not any(Path(handle.link).iterdir())
     return False

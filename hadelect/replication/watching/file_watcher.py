@@ -1,4 +1,8 @@
-"""Notices writes to the live files, and says when a snapshot is due."""
+"""This file notices writes to the live files, and tells the policy when a snapshot is due.
+
+The live files are the files that the scheduler uses. A journal is a file to which the scheduler
+only appends (journals.py).
+"""
 
 import asyncio
 import contextlib
@@ -20,40 +24,52 @@ from hadelect.runtime.clock import boottime_ms
 
 # --- When a snapshot is due ---
 #
-# A snapshot is due after REPLICATION_SETTLE without a write, or a while after the first write,
-# but not during the pause after the last snapshot (PAUSE_FACTOR). The first write after a look or a
-# snapshot began is reported at once: from then on a crash loses something. Our own switch of the
-# files does not count as a write.
+# A snapshot is due after REPLICATION_SETTLE without a write, or a while after the first write. It
+# is never due during the pause after the last snapshot (PAUSE_FACTOR).
 #
-# A line in a journal (journals.py) does not wait for REPLICATION_SETTLE, and its pause is shorter:
-# the scheduler has told a user that this line is safe.
+# The first write after a comparison or a snapshot began is reported at once, because from then on a
+# crash loses something. The store's own installation of a version is not reported as a write.
+#
+# A line in a journal does not wait for REPLICATION_SETTLE, and its pause is shorter, because the
+# scheduler has told a user that this line is safe.
 #
 # The silence of inotify proves nothing by itself. While a scheduler may run, LiveWatch.check()
-# looks for all other writes, and only then the policy hears Checked.
+# looks for all other writes. Only after that does the policy get the event Checked.
 
 GROUP_SECONDS = 0.02  # Writes within this time are reported as one.
-MAX_SETTLES = 5  # Under steady writes a snapshot waits for so many times REPLICATION_SETTLE, …
-MAX_DELAY = 1.0  # … and so many seconds at most.
-PAUSE_FACTOR = 4  # The pause after a snapshot, as a multiple of its duration.
-MAX_PAUSE = 5.0  # Seconds. Limited, because small snapshots usually follow a large one.
-JOURNAL_PAUSE = (
-    0.05  # Seconds. A journal's line waits so long, or as long as the last snapshot took.
-)
-CHECK_SECONDS = 0.5  # Between two checks while a scheduler may run.
+# Under steady writes, a snapshot waits at most MAX_SETTLES times REPLICATION_SETTLE, and at most
+# MAX_DELAY seconds.
+MAX_SETTLES = 5
+MAX_DELAY = 1.0
+PAUSE_FACTOR = 4  # The pause after a snapshot is so many times as long as the snapshot took.
+# The pause is limited to so many seconds, because small snapshots usually follow a large one.
+MAX_PAUSE = 5.0
+# After a snapshot, a journal's line waits at most so many seconds. If the snapshot took longer, the
+# line waits as long as the snapshot took.
+JOURNAL_PAUSE = 0.05
+CHECK_SECONDS = 0.5  # This is the time between two checks while a scheduler may run.
 STANDBY_CHECK_SECONDS = 1.0
-CHECK_SHARE = 0.05  # Of one processor. Costly checks come more rarely, and the lag shows it.
-TICK_MS = 10  # The CPU time of a running process may be so old (open_files.py).
+# Checks take at most this share of one processor. Costly checks are made more rarely, and the lag
+# shows that.
+CHECK_SHARE = 0.05
+# The CPU time that the kernel reports for a running process may be so old (open_files.py).
+TICK_MS = 10
 
 
 @frozen_struct
 class Watched:
     roots: Sequence[Path]
-    watches: Watches  # The store's: its next snapshot reads what they and a check have found.
-    may_run: Callable[[], bool]  # Whether a scheduler may run on the roots.
+    # `watches` are the store's own, so its next snapshot reads what they and a check have found.
+    watches: Watches
+    # `may_run` returns whether a scheduler may be running on the roots.
+    may_run: Callable[[], bool]
 
 
 class SnapshotTrigger:
-    """Create it inside a running event loop."""
+    """A SnapshotTrigger reports writes to the state, and says when the next snapshot is due.
+
+    Create it inside a running event loop.
+    """
 
     def __init__(
         self,
@@ -70,11 +86,14 @@ class SnapshotTrigger:
         self._watch = LiveWatch(watched.roots, watched.watches, self._seen)
         self._watch.appended = self._appended
         self._closed = False
-        self._reported = False  # A write was reported since the last look or snapshot began.
-        self._first_at: float | None = None  # The first write that no snapshot was asked for.
+        # `_reported` means that a write was reported since the last comparison or snapshot began.
+        self._reported = False
+        # `_first_at` is the time of the first write for which no snapshot was requested yet.
+        self._first_at: float | None = None
         self._last_at = 0.0
         self._not_before = 0.0
-        self._has_line = False  # A journal was written, and no snapshot was asked for since.
+        # `_has_line` means that a journal was written, and no snapshot was requested since.
+        self._has_line = False
         self._line_not_before = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self._problem = ""
@@ -82,11 +101,14 @@ class SnapshotTrigger:
     # --- Writes ---
 
     def begin(self) -> None:
-        """Work on the live files begins: what is written from here on may not be in it."""
+        """Note that work on the live files begins, so that the next write is reported at once.
+
+        The result of that work may lack what is written from now on.
+        """
         self._reported = False
 
     def cost(self, seconds: float) -> None:
-        """Delay the next snapshot according to the duration of the one that just ended."""
+        """Set the pause before the next snapshot, given that the last snapshot took `seconds`."""
         now, pause = self._loop.time(), min(PAUSE_FACTOR * seconds, MAX_PAUSE)
         self._not_before = now + pause
         self._line_not_before = now + min(pause, max(seconds, JOURNAL_PAUSE))
@@ -94,7 +116,7 @@ class SnapshotTrigger:
             self._arm()
 
     def touch(self) -> None:
-        """Record a write, or a possible one."""
+        """Record that the live files were or may have been written, and schedule a snapshot."""
         if self._closed:
             return
         self._last_at = self._loop.time()
@@ -136,19 +158,25 @@ class SnapshotTrigger:
     # --- Watching ---
 
     async def start(self) -> None:
-        """Watch the live files. Call it before the first look at them."""
+        """Begin to watch the live files. Call this before the first comparison of these files."""
         await asyncio.to_thread(self._watch.start)
         self._show(self._watch.problem)
 
     async def run(self) -> None:
-        """Check the files again and again, after start(). Never returns."""
+        """Check at intervals for writes that inotify has not reported.
+
+        Call start() first. This method never returns.
+        """
         while True:
             cpu_seconds = await self.check()
             pause = CHECK_SECONDS if self._may_run() else STANDBY_CHECK_SECONDS
             await asyncio.sleep(max(pause, cpu_seconds / CHECK_SHARE - cpu_seconds))
 
     async def check(self) -> float:
-        """Report all writes up to now, then Checked. Returns what the next check may cost."""
+        """Look for unreported writes, and tell the policy up to when all writes are reported.
+
+        Return the CPU seconds that the next check is expected to take.
+        """
         at = Millis(boottime_ms() - TICK_MS)
         result = await asyncio.to_thread(self._watch.check, may_run=self._may_run())
         if self._closed:
@@ -171,12 +199,12 @@ class SnapshotTrigger:
             self._submit(Warned("watches", (problem,) if problem else ()))
 
     def _seen(self) -> None:
-        """Called in a watcher's thread."""
+        """Tell the event loop that a file was written. A watcher's thread calls this."""
         with contextlib.suppress(RuntimeError):  # The loop is closed.
             self._loop.call_soon_threadsafe(self.touch)
 
     def _appended(self) -> None:
-        """Called in a watcher's thread."""
+        """Tell the event loop, from a watcher's thread, that an append-only file was written."""
         with contextlib.suppress(RuntimeError):
             self._loop.call_soon_threadsafe(self._touch_journal)
 
@@ -187,19 +215,22 @@ class SnapshotTrigger:
 @frozen_struct
 class CheckResult:
     is_written: bool
-    is_complete: bool  # No write before the check is left unreported.
+    is_complete: bool  # `is_complete` means that all writes before the check are reported.
     cpu_seconds: float
 
 
 class LiveWatch:
-    """Listens to the watches, or scans without them. Only close() does not block on the disk."""
+    """A LiveWatch detects all writes to the live files, by inotify or otherwise by scans.
+
+    All methods except close() may block on the disk.
+    """
 
     def __init__(self, roots: Sequence[Path], watches: Watches, seen: Callable[[], None]) -> None:
-        """`seen` is called in another thread, after each write that inotify reports."""
+        """Prepare to watch `roots`. Another thread calls `seen` after each reported write."""
         self._roots = roots
         self._watches = watches
         self._seen = seen
-        self.appended = seen  # It is called in the place of `seen` if a journal was written.
+        self.appended = seen  # `appended` is called instead of `seen` if a journal was written.
         self._paths = LivePaths(roots)
         self._silent = SilentFiles(self._paths, watches.unseen)
         self._switches = watches.switches
@@ -207,18 +238,23 @@ class LiveWatch:
         self._identities = list(map(_identity_of_parent, roots))
         self._check_error = ""
         self._was_complete = False
-        self._closing: list[int] = []  # Whoever pops this end of a pipe closes it.
+        # `_closing` has the end of a pipe whose closing stops the thread. Whoever pops it closes
+        # it.
+        self._closing: list[int] = []
 
     @property
     def problem(self) -> str:
-        """A warning with its remedy, or ""."""
+        """Return a warning with its remedy if the files cannot be watched or checked.
+
+        Return an empty string if there is no problem.
+        """
         error = self._watches.error
         return self._check_error or (_no_watches_warning(error) if error else "")
 
     def start(self) -> None:
         self._watches.read()
         self._watches.listener = self._on_events
-        with contextlib.suppress(OSError):  # The next check reports it.
+        with contextlib.suppress(OSError):  # The next check reports the error.
             self._poll = Poll(self._paths) if self._watches.error else None
         stop, closing = os.pipe()
         self._closing.append(closing)
@@ -249,7 +285,7 @@ class LiveWatch:
             closed = map(absolute, events.closed - events.written)
             written.update(filter(silent.was_written_while_open, closed))
             silent.were_reported(written, map(absolute, events.directories & events.written))
-        except OSError:  # The next check reports it.
+        except OSError:  # The next check reports the error.
             events.lost = True
         if events.lost:
             silent.search_again()
@@ -259,9 +295,13 @@ class LiveWatch:
             self._seen()
 
     def check(self, *, may_run: bool) -> CheckResult:
-        """`may_run`: also look for the writes that cause no event."""
+        """Check whether the live files were written without a report from inotify.
+
+        `may_run` means that a scheduler may be running. Only then does the check look for writes
+        through mapped memory and hard links.
+        """
         began = time.thread_time()
-        if self._switches != self._watches.switches:  # These are other files.
+        if self._switches != self._watches.switches:  # The store has replaced the live files.
             self._switches, self._was_complete = self._watches.switches, False
             self._silent = SilentFiles(self._paths, self._watches.unseen)
         try:
@@ -283,7 +323,11 @@ class LiveWatch:
         return CheckResult(is_written, may_run, time.thread_time() - began)
 
     def _check_watches(self) -> bool:
-        """Whether there may be writes for which `seen` was not called."""
+        """Return whether the inotify watches may have missed a write since the last check.
+
+        That is the case if a disk was mounted over the state's directory, or if there are no
+        watches and a scan finds a change.
+        """
         self._watches.read()
         before, self._identities = self._identities, list(map(_identity_of_parent, self._roots))
         if self._watches.error is None:
@@ -311,7 +355,10 @@ def _no_watches_warning(error: OSError) -> str:
 
 
 def _identity_of_parent(root: Path) -> object:
-    """It changes when something is mounted there, which causes no event."""
+    """Return the device and inode of the parent directory of `root`, or None if stat() fails.
+
+    They change when something is mounted there, which causes no inotify event.
+    """
     try:
         found = root.parent.stat()
     except OSError:

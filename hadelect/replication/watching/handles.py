@@ -1,7 +1,8 @@
-"""Lists the handles of processes: all ways in which they reach files without a path of ours.
+"""This file lists the handles of processes: the ways in which they can reach a file.
 
 A handle is an open descriptor, the working directory, a bind mount, or the path of STATE_FILE in
-the process's own mount namespace or chroot. A process that we may not inspect has no handles.
+the process's own mount namespace or chroot. A handle may lead to another file than the same path
+does for this daemon. No handles are listed for a process that we may not inspect.
 """
 
 import contextlib
@@ -27,13 +28,18 @@ class Way(enum.Enum):
 
 @frozen_struct
 class Handle:
+    """A Handle is one way in which a process reaches a file, such as a descriptor or a mount."""
+
     way: Way
-    label: str  # It stays the same while the process keeps the handle, such as "fd/7".
+    label: str  # `label`, such as "fd/7", stays the same as long as the process has the handle.
     link: str  # This path below /proc leads to the file, even if the file has no name.
     paths: tuple[str, ...]  # The file has one of these paths in our namespace, or had it last.
 
     def stat(self) -> os.stat_result | None:
-        """Return None unless the process can change a file or a directory through this handle."""
+        """Return the metadata of the file or directory that this handle leads to.
+
+        Return None if the process cannot change a file or a directory through this handle.
+        """
         with contextlib.suppress(OSError):
             found = os.stat(self.link)  # noqa: PTH116 - Path costs much more
             if stat.S_ISDIR(found.st_mode):
@@ -44,7 +50,11 @@ class Handle:
 
 
 def handles_of(pids: Sequence[int], state: StatePaths) -> Iterator[Handle]:
-    """This does not touch the files themselves: a log may lie on a file server that hangs."""
+    """Yield the descriptors, working directories and views of the state that these processes have.
+
+    Only /proc is read. The files themselves are not touched, because a log may lie on a file server
+    that hangs.
+    """
     views: dict[tuple[str, str], list[tuple[str, str]]] = {}
     for pid in pids:
         with contextlib.suppress(OSError):
@@ -61,7 +71,11 @@ def _target(link: str) -> str:
 
 
 def _prefixes(top: str, alias: Alias) -> tuple[str, str]:
-    """A table of mounts has paths below the process's root `top`; its links have whole paths."""
+    """Return the two path prefixes under which a process and this daemon see the same directory.
+
+    `top` is the process's root directory. It is put in front of the process's prefix, because the
+    mount table in /proc has paths relative to that root, while the links in /proc have whole paths.
+    """
     return f"{top.rstrip('/')}{alias.theirs}".rstrip("/") + "/", f"{alias.ours}".rstrip("/") + "/"
 
 
@@ -85,7 +99,7 @@ def _of_process(pid: int, prefixes: list[tuple[str, str]]) -> Iterator[Handle]:
         link = f"/proc/{pid}/{label}"
         try:
             path = _target(link)
-        except OSError:  # It was closed meanwhile.
+        except OSError:  # The descriptor was closed meanwhile.
             continue
         if path.startswith("/"):
             translated = [

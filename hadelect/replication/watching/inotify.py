@@ -1,4 +1,8 @@
-"""Linux's inotify. All functions raise OSError, also if no watch is left."""
+"""This file wraps the inotify system calls of Linux.
+
+A failure raises OSError, for example if the limit of watches is reached. Only unwatch() ignores
+failures.
+"""
 
 import ctypes
 import os
@@ -6,14 +10,16 @@ import struct
 from collections.abc import Iterator
 
 MODIFY, ATTRIB, MOVED_FROM, MOVED_TO, CREATE, DELETE = 0x2, 0x4, 0x40, 0x80, 0x100, 0x200
-CLOSE_WRITE = 0x8  # Also the end of the last mapping of a file that is closed.
+# CLOSE_WRITE is also sent when the last mapping of an already closed file is removed.
+CLOSE_WRITE = 0x8
 OVERFLOW, IGNORED, IS_DIRECTORY = 0x4000, 0x8000, 0x4000_0000
 MOVED = MOVED_FROM | MOVED_TO
 
 _ONLY_DIRECTORIES = 0x0100_0000
 _MASK = MODIFY | ATTRIB | CLOSE_WRITE | MOVED | CREATE | DELETE | _ONLY_DIRECTORIES
-_HEAD = struct.Struct("iIII")  # Watch, what happened, cookie, length of the name.
-_AT_ONCE = 1 << 16  # Bytes.
+# An event begins with the watch, the mask, the cookie and the length of the name.
+_HEAD = struct.Struct("iIII")
+_AT_ONCE = 1 << 16  # One read takes at most so many bytes.
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -23,14 +29,18 @@ def create() -> int:
 
 
 def watch(instance: int, directory: int) -> int:
-    """Watch an open directory. The watch stays with it when it is renamed."""
+    """Watch an open directory for changes of its entries, and return the number of the watch.
+
+    The watch stays with the directory when that is renamed.
+    """
     return _checked(_libc.inotify_add_watch(instance, b"/proc/self/fd/%d" % directory, _MASK))
 
 
 def watch_writers(instance: int, file: int) -> int:
-    """Report each writer that closes this open file, under whichever name it has opened it.
+    """Watch an open file for writers that close it, and return the number of the watch.
 
-    The same file always gets the same number, and another file gets another number.
+    A writer is reported whichever name it has used to open the file. The same file always gets the
+    same number, and another file gets another number.
     """
     return _checked(_libc.inotify_add_watch(instance, b"/proc/self/fd/%d" % file, CLOSE_WRITE))
 
@@ -40,7 +50,7 @@ def unwatch(instance: int, number: int) -> None:
 
 
 def events(instance: int) -> Iterator[tuple[int, int, bytes]]:
-    """All queued events: the watch, the mask, and the name in the watched directory."""
+    """Yield all queued events, each as the watch's number, the mask and the entry's name."""
     while True:
         try:
             data = os.read(instance, _AT_ONCE)

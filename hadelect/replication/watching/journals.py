@@ -1,17 +1,18 @@
 """Journals are files to which the scheduler only appends. A snapshot reads only their end.
 
-The scheduler's module declares them by name. A declaration is no proof, so the middle of a journal
-is skipped only while all of this holds:
+The scheduler's module declares the journals by name. A declaration is no proof, so the middle of a
+journal is skipped only while all of this is true:
 
-1. This process has read the whole file before, and the catalog has what was read last. Nothing is
-   stored on disk, so after a restart or a power cut the whole file is read.
-2. It is still the same file. An inotify watch tells, because inode numbers are used again.
+1. This process has read the whole file before, and the catalog has what was read last. Nothing
+   about journals is stored on disk, so after a restart or a power cut the whole file is read.
+2. It is still the same file. An inotify watch shows that, because inode numbers are used again.
 3. No process has closed the file after opening it for writing, as `cp`, `dd` and editors do.
 4. The file has grown, or it has not changed at all.
-5. Its first block and its last two blocks are what they were. snapshot.py checks this.
+5. Its first block and its last two blocks are unchanged. store/snapshot.py checks this.
 
-That leaves one case: a process overwrites the middle, appends, and keeps the file open. The next
-reading of the whole file finds that. The file is then named in a warning, and is always read whole.
+One change remains unseen at first: a process overwrites the middle, appends, and leaves the file
+open. The next reading of the whole file finds that change. The file is then named in a warning, and
+is read whole until it is replaced.
 """
 
 import contextlib
@@ -26,29 +27,38 @@ from hadelect.replication.watching import inotify
 
 @dataclass(slots=True)
 class Journal:
-    """What this process knows about one file."""
+    """A Journal is what this process knows about one append-only file from its last reading."""
 
     watch: int
     digest: bytes = b""  # `digest` is that of the entry that was made when the file was read last.
     ctime_ns: int = 0  # `ctime_ns` is the file's change time at that reading.
     is_held: bool = False  # `is_held` means that the held version's entry was read from this file.
-    is_suspect: bool = False  # `is_suspect` means that the next reading must be a whole one.
+    is_suspect: bool = False  # `is_suspect` means that the whole file must be read next time.
     is_rewritten: bool = False  # `is_rewritten` means that somebody has changed it in place.
 
     def has_only_grown(self, row: Row, now: os.stat_result) -> bool:
-        """Return whether nothing says that the file has changed within the length of `row`."""
+        """Return whether the file seems to have only been appended to since `row` was recorded.
+
+        A file that has not changed at all also gives True.
+        """
         if self.is_suspect or self.is_rewritten or row.digest != self.digest:
             return False
         is_untouched = now.st_size == row.size and now.st_ctime_ns == self.ctime_ns
         return is_untouched or now.st_size > row.size
 
     def begin_whole_reading(self) -> None:
-        """If the reading fails, the next one is a whole one, too."""
+        """Forget the last reading of this file, because the whole file is about to be read again.
+
+        If that reading fails, the next snapshot therefore reads the whole file too.
+        """
         self.digest, self.is_suspect = b"", False
 
 
 class Journals:
-    """Any thread may call is_declared(). The other methods are for the store's thread."""
+    """Journals tracks the append-only files, to decide when it is enough to read only their end.
+
+    Any thread may call is_declared(). Only the store's thread may call the other methods.
+    """
 
     def __init__(self, roots: Sequence[Root], names: Collection[str]) -> None:
         self.names = frozenset(map(os.fsencode, names))
@@ -61,15 +71,15 @@ class Journals:
         return (path.rpartition(b"/")[2] or self._root_names[root]) in self.names
 
     def forget(self) -> None:
-        """Forget all files, and release their watches."""
+        """Forget what is known about all append-only files, and remove their inotify watches."""
         if self._inotify >= 0:
             os.close(self._inotify)
         self._known, self._inotify = {}, -1
 
     def find(self, entry: EntryPath, fd: int) -> Journal | None:
-        """Return what is known about this open file, and watch it from now on.
+        """Return what is known about this open, append-only file, and watch it from now on.
 
-        Return None if the file is no journal, or if it cannot be watched.
+        Return None if the file is not declared as append-only, or if it cannot be watched.
         """
         if not self.is_declared(entry):
             return None
@@ -97,12 +107,12 @@ class Journals:
                     del self._known[entry]
 
     def suspect(self, entry: EntryPath) -> None:
-        """The next reading of this file is a whole one."""
+        """Make the next snapshot of this append-only file read all of it, and not only its end."""
         with contextlib.suppress(KeyError):
             self._known[entry].is_suspect = True
 
     def suspect_all(self) -> list[EntryPath]:
-        """The next reading of each journal is a whole one. Return their paths."""
+        """Make the next snapshot read each append-only file whole, and return their paths."""
         for journal in self._known.values():
             journal.is_suspect = True
         return list(self._known)

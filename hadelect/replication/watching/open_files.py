@@ -1,7 +1,7 @@
-"""Which files other processes can write to right now, according to /proc.
+"""This file finds the files that other processes can write to right now, according to /proc.
 
-It only reads /proc and takes no lock or lease on a file. A process that we may not inspect (one of
-another user, if we are not root) shows no files.
+It only reads /proc, and takes no lock or lease on a file. A process that we may not inspect shows
+no files. If we are not root, that applies to the processes of other users.
 """
 
 import contextlib
@@ -12,27 +12,34 @@ import time
 
 from hadelect.core.frozen import frozen_struct
 
-# A line of /proc/PID/maps for a shared, writable mapping: device, inode and path.
+# This matches the device, inode and path of a shared, writable mapping in /proc/PID/maps.
 _SHARED = re.compile(rb" .w.s \w+ (\w+):(\w+) (\d+) +(/.*)")
 
-Inode = tuple[int, int]  # Device and inode number.
+Inode = tuple[int, int]  # An Inode is a device number and an inode number.
 
 
 @frozen_struct
 class OpenFiles:
-    """Absolute paths, as the kernel has them."""
+    """OpenFiles has the absolute paths of the files that processes have mapped or open to write."""
 
-    mapped: frozenset[tuple[bytes, Inode]] = frozenset()  # Shared and writable.
-    opened: frozenset[bytes] = frozenset()  # For writing; only those with a wanted prefix.
+    # `mapped` has the files with a shared, writable mapping.
+    mapped: frozenset[tuple[bytes, Inode]] = frozenset()
+    # `opened` has the files that are open for writing, but only those with a wanted prefix.
+    opened: frozenset[bytes] = frozenset()
 
 
 class Processes:
-    """Inspects a process again only if it has run since: otherwise it has written nothing."""
+    """Processes finds the files that other processes have mapped or open for writing.
+
+    It inspects a process again only if the process has used CPU time since. Otherwise the process
+    has written nothing.
+    """
 
     def __init__(self, prefixes: tuple[bytes, ...]) -> None:
         self._prefixes = prefixes
         self._cpu_ns: dict[int, int] = {}
-        self._files: dict[int, OpenFiles] = {}  # Only of the processes that have some.
+        # `_files` has only the processes that have such files.
+        self._files: dict[int, OpenFiles] = {}
 
     def open_files(self) -> OpenFiles:
         before, self._cpu_ns = self._cpu_ns, _cpu_times()
@@ -46,7 +53,11 @@ class Processes:
         )
 
     def _inspect(self, pid: int) -> None:
-        """Descriptors first: a file that is mapped and closed meanwhile is in one of the lists."""
+        """Record which files this process has open for writing or has mapped for writing.
+
+        The descriptors are read before the mappings. So a file that is mapped and then closed
+        meanwhile appears in at least one of the two lists.
+        """
         self._files.pop(pid, None)
         with contextlib.suppress(FileNotFoundError, ProcessLookupError, PermissionError):
             opened = _opened(pid, self._prefixes)
@@ -56,13 +67,14 @@ class Processes:
 
 
 def _cpu_times() -> dict[int, int]:
-    """By pid, of all processes but ours."""
+    """Return the CPU time in nanoseconds of each process except ours, by pid."""
     times = {}
     for name in filter(str.isdigit, os.listdir("/proc")):  # noqa: PTH208 - Path costs much more
         pid = int(name)
         try:
-            times[pid] = time.clock_gettime_ns(~pid << 3 | 2)  # As clock_getcpuclockid() makes it.
-        except OSError:  # It has ended, or /proc is that of another namespace.
+            # This is the id of the process's CPU clock, as clock_getcpuclockid() makes it.
+            times[pid] = time.clock_gettime_ns(~pid << 3 | 2)
+        except OSError:  # The process has exited, or /proc is that of another namespace.
             times[pid] = time.monotonic_ns()
     times.pop(os.getpid(), None)
     return times
@@ -76,7 +88,7 @@ def _opened(pid: int, prefixes: tuple[bytes, ...]) -> frozenset[bytes]:
             path = os.readlink(directory + name)  # noqa: PTH115 - of bytes
             if path.startswith(prefixes) and os.lstat(directory + name).st_mode & stat.S_IWUSR:
                 found.add(path)
-        except OSError:  # It was closed meanwhile, or its path is too long.
+        except OSError:  # The descriptor was closed meanwhile, or its path is too long.
             continue
     return frozenset(found)
 

@@ -1,6 +1,7 @@
-"""Finds the processes of the scheduler that runs on this member, from the supervisor's record.
+"""This file finds the processes of this member's scheduler, from the supervisor's record.
 
-A scheduler that another manager runs is found only if <X>_UNIT names its cgroup.
+The init is the process of hadelect below which the scheduler runs. A scheduler that another service
+manager runs is found only if <X>_UNIT names its cgroup.
 """
 
 import contextlib
@@ -17,7 +18,10 @@ from hadelect.supervisor.packets import number
 
 @frozen_struct
 class Run:
-    """One run of the scheduler. It is known by its init, which ends when the scheduler does."""
+    """A Run identifies one run of the scheduler, by the init process below which it runs.
+
+    That process exits when the scheduler does.
+    """
 
     pid: int
     start_ticks: int
@@ -28,13 +32,19 @@ class Run:
 
     @property
     def began_at(self) -> float:
-        """The scheduler did not start before this time, which is on the clock of time.time()."""
+        """Return when the scheduler's init process started, on the clock of time.time().
+
+        The scheduler itself did not start before this time.
+        """
         booted_at = time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)
         return booted_at + self.start_ticks / os.sysconf("SC_CLK_TCK")
 
 
 def current_run(state_dir: Path) -> Run | None:
-    """Return None if no init lives, or if we cannot see it."""
+    """Return the scheduler's current run, as the supervisor has recorded it in `state_dir`.
+
+    Return None if the recorded init process no longer exists, or if the record cannot be read.
+    """
     try:
         record = previous_run.read(str(state_dir / previous_run.FILE))
         run = Run(number(record, "pid"), number(record, "start_time"))
@@ -44,7 +54,10 @@ def current_run(state_dir: Path) -> Run | None:
 
 
 def processes_of(run: Run, cgroup: str) -> list[int]:
-    """Return the processes below the init, or those of `cgroup` if it is not empty."""
+    """Return the pids of the scheduler's processes, which are those below the run's init.
+
+    If `cgroup` is not empty, return the pids in that cgroup and below it instead.
+    """
     if cgroup:
         lists = (Path(directory, "cgroup.procs") for directory, _, _ in os.walk(cgroup))
         return [pid for path in lists for pid in _pids_in(str(path))]
@@ -55,7 +68,10 @@ def processes_of(run: Run, cgroup: str) -> list[int]:
 
 
 def _waits_for_its_start(pid: int) -> bool:
-    """The init forks the scheduler's process ahead of need, also on a standby."""
+    """Return whether this process was forked in advance, and waits to become the scheduler.
+
+    Such a process exists even on a standby.
+    """
     with contextlib.suppress(OSError):
         return Path(f"/proc/{pid}/comm").read_bytes() == b"hadelect-warm\n"
     return False

@@ -1,11 +1,13 @@
-"""Finds the writes to the live files that inotify does not report.
+"""This file finds the writes to the live files that inotify does not report.
 
-    a shared mapping        no event, and no new time after the first write to a page: read the file
-    a file open for writing it may be mapped between two checks: stat()
-    a hard link elsewhere   the event goes to the other directory: stat()
-    no watches left         stat() of all entries
+- A write through a shared mapping causes no event. After the first write to a page, it does not
+  even change the file's times. So a mapped file is read.
+- A file that is open for writing may be mapped between two checks. So it is compared by stat().
+- A write through a hard link causes an event only in the directory of that link. So a file with
+  several links is compared by stat().
+- If no inotify watches are left, all entries are compared by stat().
 
-Paths are absolute here. Nothing is written, locked or kept open.
+Paths are absolute here. Nothing is written, locked or left open.
 """
 
 import contextlib
@@ -39,10 +41,14 @@ from hadelect.replication.watching.open_files import Inode, Processes
 
 
 class UnseenPaths:
-    """One thread adds paths, and the store's thread takes them."""
+    """UnseenPaths collects the paths that the next snapshot must read, even if they look unchanged.
+
+    One thread adds paths, and the store's thread takes them.
+    """
 
     def __init__(self) -> None:
-        self.mapped: frozenset[EntryPath] = frozenset()  # They may change at any time.
+        # `mapped` has the memory-mapped files, which may change at any time.
+        self.mapped: frozenset[EntryPath] = frozenset()
         self._added: set[EntryPath] = set()
         self._taken: set[EntryPath] = set()
         self._lock = threading.Lock()
@@ -52,24 +58,26 @@ class UnseenPaths:
             self._added.update(entries)
 
     def take(self) -> frozenset[EntryPath]:
-        """The paths to read. Each call returns them again, until done()."""
+        """Return the paths that a snapshot must read. They are returned again until done()."""
         with self._lock:
             self._taken |= self._added
             self._added = set()
         return self.mapped | self._taken
 
     def done(self) -> None:
-        """A snapshot has read all that take() has returned."""
+        """Forget the paths that take() has returned, because a snapshot has read them."""
         self._taken = set()
 
 
 # --- The live files by their absolute paths ---
 
-# A snapshot names the entries that we may not read.
+# Entries that we may not read are skipped here, because a snapshot warns of them.
 NOT_THERE = FileNotFoundError, NotADirectoryError, PermissionError
 
 
 class LivePaths:
+    """LivePaths converts between absolute paths and paths relative to an entry of STATE_FILE."""
+
     def __init__(self, roots: Sequence[Path]) -> None:
         self.roots = tuple(os.fsencode(root.parent.resolve() / root.name) for root in roots)
         self._prefixes = tuple(root + b"/" for root in self.roots)
@@ -82,7 +90,10 @@ class LivePaths:
         return path.startswith(self._prefixes) or path in self.roots
 
     def entry(self, path: bytes) -> EntryPath | None:
-        """None: it is in no root, or no version can hold it."""
+        """Return which entry of STATE_FILE contains this absolute path, and the path below it.
+
+        Return None if the path is outside the state, or is too long for a version.
+        """
         for index, prefix in enumerate(self._prefixes):
             if (path + b"/").startswith(prefix):
                 below = path[len(prefix) :]
@@ -94,7 +105,7 @@ class LivePaths:
 
 
 def _walk(tops: Iterable[bytes]) -> Iterator[tuple[bytes, os.stat_result]]:
-    """These entries and all below them, as far as we may look. Raises OSError."""
+    """Yield path and lstat() of `tops` and of all that we may see below them. Raises OSError."""
     waiting = list(tops)
     while waiting:
         path = waiting.pop()
@@ -108,7 +119,10 @@ def _walk(tops: Iterable[bytes]) -> Iterator[tuple[bytes, os.stat_result]]:
 
 
 def _lstat(path: bytes) -> os.stat_result | None:
-    """Raises OSError: the disk fails."""
+    """Return the lstat() of `path`, or None if the path does not exist or cannot be reached.
+
+    Raises OSError for other errors, such as a failing disk.
+    """
     try:
         return os.lstat(path)
     except OSError as error:
@@ -118,7 +132,11 @@ def _lstat(path: bytes) -> os.stat_result | None:
 
 
 def _fingerprint(found: os.stat_result | None) -> bytes:
-    """That of a file that has just changed never comes again: its time proves nothing yet."""
+    """Return bytes that stay the same as long as stat() proves that the file has not changed.
+
+    A file that has just changed gets a value that never comes again, because another write might
+    not change its times.
+    """
     if found is None:
         return b""
     return signature(found) + (b"%d" % time.monotonic_ns() if recent(found) else b"")
@@ -134,14 +152,20 @@ def _changed_since(found: os.stat_result | None, since_ns: int) -> bool:
 
 
 class Poll:
-    """Keeps one number for each directory. Raises OSError."""
+    """A Poll finds changes without inotify, by comparing the stat() of all entries in two scans.
+
+    It stores only one hash for each directory. Its methods raise OSError.
+    """
 
     def __init__(self, paths: LivePaths) -> None:
         self._paths = paths
         self._sums = self._scan()
 
     def changed(self) -> set[bytes]:
-        """The directories (or roots) whose entries have changed since the last call."""
+        """Scan again, and return the directories whose entries have changed since the last scan.
+
+        A changed path that STATE_FILE names itself is returned too.
+        """
         before, self._sums = self._sums, self._scan()
         return {path for path, _ in before.items() ^ self._sums.items()}
 
@@ -155,31 +179,41 @@ class Poll:
 
 # --- The files that can change without an event ---
 
-# A new hard link elsewhere causes no event either. Each check looks for one at so many entries.
+# A new hard link from outside the state causes no event either. So each check looks at the next
+# SWEEP entries for one.
 SWEEP = 64
 READ_BYTES = 1 << 18
 
 
 class SilentFiles:
-    """Call changed() in one thread at a time; the watcher's thread calls the other methods."""
+    """SilentFiles checks the mapped, open and hard-linked files, which can change without an event.
+
+    Call changed() in one thread at a time. The watcher's thread calls the other methods.
+    """
 
     def __init__(self, paths: LivePaths, unseen: UnseenPaths) -> None:
         self._paths = paths
         self._unseen = unseen
         self._processes = Processes(paths.roots)
         self._made_ns = time.time_ns()
-        self._checks_ns = deque([self._made_ns], maxlen=3)  # When the last checks began.
+        # `_checks_ns` has the times at which the last three checks began.
+        self._checks_ns = deque([self._made_ns], maxlen=3)
         self._sweep: Iterator[tuple[bytes, os.stat_result]] | None = None
         self._linked: dict[bytes, Inode] = {}
-        self._fingerprints: dict[bytes, bytes] = {}  # Of the linked and the open files.
-        self._contents: dict[bytes, bytes] = {}  # Checksums of the mapped files.
+        # `_fingerprints` has the last fingerprint of each hard-linked or open file.
+        self._fingerprints: dict[bytes, bytes] = {}
+        # `_contents` has the checksums of the mapped files.
+        self._contents: dict[bytes, bytes] = {}
 
     def search_again(self) -> None:
-        """Events were lost: the next check looks for hard links everywhere."""
+        """Make the next check search all files for hard links, because inotify events were lost."""
         self._sweep = None
 
     def were_reported(self, paths: set[bytes], new_directories: Iterable[bytes]) -> None:
-        """A snapshot will follow for these paths, so changed() need not repeat them."""
+        """Note that inotify has reported these paths, so that changed() does not report them again.
+
+        The paths and the new directories are also searched for hard links.
+        """
         if self._sweep is None:
             return
         stats = ((path, found) for path in paths if (found := _lstat(path)) is not None)
@@ -189,11 +223,17 @@ class SilentFiles:
                 self._fingerprints[path] = _fingerprint(found)
 
     def was_written_while_open(self, path: bytes) -> bool:
-        """For a file that was just closed. If it was open for longer, changed() has seen it."""
+        """Return whether a file that was just closed has changed during the last few checks.
+
+        If the file was open for longer, changed() has already seen its earlier writes.
+        """
         return _changed_since(_lstat(path), self._checks_ns[0])
 
     def changed(self) -> set[bytes]:
-        """The files that have changed since the last call. Raises OSError."""
+        """Return the mapped, open or hard-linked files that have changed since the last call.
+
+        Raises OSError.
+        """
         self._checks_ns.append(time.time_ns())
         self._search_links()
         files = self._processes.open_files()
@@ -225,7 +265,10 @@ class SilentFiles:
         return True
 
     def _with_new_times(self, opened: set[bytes]) -> set[bytes]:
-        """A file that is not open or linked any more is compared one last time."""
+        """Return the open or hard-linked files whose stat() has changed since the last check.
+
+        A file that is no longer open or linked is compared one last time.
+        """
         changed = set()
         for path in opened.union(self._linked.copy(), self._fingerprints.copy()):
             before, found = self._fingerprints.pop(path, None), _lstat(path)
@@ -238,7 +281,10 @@ class SilentFiles:
         return changed
 
     def _with_new_content(self, mapped: set[bytes]) -> set[bytes]:
-        """A new mapping counts as a change: nothing tells whether it was written to."""
+        """Return the memory-mapped files whose content has changed since the last check.
+
+        A newly mapped file is always returned, because nothing shows whether it was written to.
+        """
         before = self._contents
         now = {path: _checksum(path) for path in mapped.union(before)}
         self._contents = {path: now[path] for path in mapped if now[path]}
@@ -246,7 +292,10 @@ class SilentFiles:
 
 
 def _checksum(path: bytes) -> bytes:
-    """Of the content of a file; b"" if it is none, or we may not read it. Raises OSError."""
+    """Return a checksum of the file's content. Raises OSError.
+
+    Return no bytes if the path is not a regular file, or if we may not read it.
+    """
     found = _lstat(path)
     if found is None or not stat.S_ISREG(found.st_mode):
         return b""

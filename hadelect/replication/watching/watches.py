@@ -1,13 +1,18 @@
-"""Which paths were written, in the live files and in the shadow. The only reader of inotify.
+"""This file uses inotify to find the paths that were written, in both copies of the state.
 
-A watch belongs to a directory, not to its name. So the watches of both sides stay when a switch
-swaps them, and a new version costs what it changes, however many directories there are.
+The two copies are called sides. One side is the live files, which the scheduler uses. The other is
+the shadow copy, in which the next version is built. In a switch, the two sides exchange their
+names. A root is one of the paths in STATE_FILE.
+
+A watch belongs to a directory, not to its name. So the watches of both sides stay valid after a
+switch, and the cost of a new version depends only on what it changes, not on the number of
+directories.
 
 1. The kernel queues an event before the writer's system call returns. So an empty result proves
    that nothing was written between two polls. The exceptions are mapped memory and hard links
    (unseen_writes.py), and writes of another NFS client, which only a full comparison finds.
 2. A directory is watched before it is listed.
-3. If the paths are not known, the result is EVERYWHERE.
+3. If the written paths are not known, the result is EVERYWHERE.
 """
 
 import contextlib
@@ -27,24 +32,35 @@ from hadelect.replication.watching.journals import Journals
 from hadelect.replication.watching.open_files import Inode
 from hadelect.replication.watching.unseen_writes import UnseenPaths
 
+# Paths is a set of entries, or EVERYWHERE if any entry may be meant.
 Paths = set[EntryPath] | None
 EVERYWHERE: None = None
-RETRY_SECONDS = 60.0  # After the watches ran out. An attempt takes all that others have left.
-FEW = 1000  # Up to so many entries are always scanned, which covers mmap and hard links.
-MANY_PATHS = 200  # To scan so many takes some 10 ms.
+# After the watches have run out, the next attempt waits so long. An attempt takes all watches that
+# other programs have left.
+RETRY_SECONDS = 60.0
+# A state of up to so many entries is always scanned whole, which covers mmap and hard links.
+FEW = 1000
+MANY_PATHS = 200  # To scan so many paths takes about 10 ms.
 
 
 def is_small(entries: int) -> bool:
-    """Whether so many entries are all scanned for every version, whatever inotify reports."""
+    """Return whether a state with so many entries is small enough to be scanned for each version.
+
+    Such a state is scanned whole, whatever inotify reports.
+    """
     return entries <= FEW
 
 
 def is_slow_to_scan(paths: Paths) -> bool:
+    """Return whether `paths` stands for all paths, or has so many that a scan takes long."""
     return paths is EVERYWHERE or len(paths) > MANY_PATHS
 
 
 def union(one: Paths, other: Paths) -> Paths:
-    """May change `one`."""
+    """Return the union of two sets of paths, where EVERYWHERE stands for all paths.
+
+    The set `one` may be changed in place.
+    """
     if one is EVERYWHERE or other is EVERYWHERE:
         return EVERYWHERE
     one |= other
@@ -53,12 +69,14 @@ def union(one: Paths, other: Paths) -> Paths:
 
 @dataclass(slots=True)
 class Events:
-    """What one reading has found."""
+    """Events has the paths that one reading of the inotify queue has reported."""
 
     written: set[EntryPath] = field(default_factory=set)
-    closed: set[EntryPath] = field(default_factory=set)  # They were open for writing.
-    directories: set[EntryPath] = field(default_factory=set)  # Newly watched: all in them is new.
-    lost: bool = False  # Anything may have been written.
+    # `closed` has the files that were closed after they had been open for writing.
+    closed: set[EntryPath] = field(default_factory=set)
+    # `directories` has the newly watched directories. All that is in them is new.
+    directories: set[EntryPath] = field(default_factory=set)
+    lost: bool = False  # `lost` means that any path may have been written.
 
     def __bool__(self) -> bool:
         return bool(self.lost or self.written or self.closed or self.directories)
@@ -68,7 +86,11 @@ class Events:
 
 
 class Places:
-    """The directory of each watch. With one for each job, a dict would take too much memory."""
+    """Places maps the number of each inotify watch to the path of its directory.
+
+    It uses an SQLite table in memory. With one directory for each job, a dict would take too much
+    memory.
+    """
 
     def __init__(self) -> None:
         self._db = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
@@ -87,8 +109,9 @@ class Places:
         self._db.execute("DELETE FROM places WHERE watch = ?", (watch,))
 
     def watches_within(self, top: EntryPath) -> list[int]:
-        """Of that directory and all below it. In ASCII, "0" follows "/"."""
+        """Return the numbers of the watches on the directory `top` and on those below it."""
         root, path = top
+        # The range covers all paths below `top`, because "0" follows "/" in ASCII.
         query = "SELECT watch, path FROM places WHERE root = ? AND path >= ? AND path < ?"
         found = self._db.execute(query, (root, path, path + b"0"))
         return [watch for watch, other in found if (other + b"/").startswith(path + b"/")]
@@ -98,16 +121,23 @@ class Places:
 
 
 class Side:
-    """The watches on the directories of one side. Its methods raise OSError."""
+    """A Side has the inotify watches on all directories of one copy of the state.
+
+    Its methods raise OSError.
+    """
 
     def __init__(self) -> None:
         self.fd = -1
         self.retry_at = 0.0
-        self.tops: list[Inode | None] = []  # Its roots, as _directories_of() has them.
-        self.fresh: Paths = EVERYWHERE  # Written since the store asked last.
-        self.taken: Paths = EVERYWHERE  # The store knows them, and has not dealt with them yet.
+        # `tops` identifies the watched roots, as _directories_of() returns them.
+        self.tops: list[Inode | None] = []
+        # `fresh` has the paths that were written since the store asked last.
+        self.fresh: Paths = EVERYWHERE
+        # `taken` has the paths that the store was told of, but has not dealt with yet.
+        self.taken: Paths = EVERYWHERE
         self._places = Places()
-        self._locked: set[EntryPath] = set()  # Directories that we may not read, so far.
+        # `_locked` has the directories that we may not read. Each reading tries them again.
+        self._locked: set[EntryPath] = set()
 
     def close(self) -> None:
         if self.fd >= 0:
@@ -116,6 +146,7 @@ class Side:
         self._places.clear()
 
     def give_up(self) -> None:
+        """Remove all watches, and do not set new ones for RETRY_SECONDS."""
         self.close()
         self.retry_at = time.monotonic() + RETRY_SECONDS
 
@@ -125,7 +156,11 @@ class Side:
         return found
 
     def read(self, trees: Sequence[Tree]) -> Events:
-        """Starts to watch if it does not, or if a root is another directory now."""
+        """Return the inotify events that were queued for these file trees since the last call.
+
+        If there are no watches yet, or events were lost, or the top of a file tree is another
+        directory now, set new watches and mark the result as lost.
+        """
         events = Events(lost=self.fd < 0 or self.tops != _directories_of(trees))
         try:
             if not events.lost:
@@ -153,7 +188,8 @@ class Side:
             if mask & inotify.OVERFLOW or root_is_gone:  # A new root may have the same inode.
                 events.lost = True
                 return
-            if directory is None or not name:  # Of a directory itself: its parent reports that too.
+            # An event without a name is about a directory itself. Its parent reports that too.
+            if directory is None or not name:
                 continue
             entry = directory[0], joined(directory[1], name)
             (events.closed if mask & inotify.CLOSE_WRITE else events.written).add(entry)
@@ -167,7 +203,7 @@ class Side:
             events.directories |= self._watch_all(trees, entry)
 
     def _watch_all(self, trees: Sequence[Tree], top: EntryPath) -> set[EntryPath]:
-        """Watch a directory and all below it, and return them."""
+        """Watch the directory `top` and all directories below it, and return their paths."""
         root, tree = top[0], trees[top[0]]
         tree.forget()
         waiting, found = [] if too_long(top[1]) else [top[1]], set()
@@ -177,7 +213,8 @@ class Side:
                 directory = tree.directory(path)
                 self._places.put(inotify.watch(self.fd, directory), (root, path))
                 waiting += _subdirectories(directory, path)
-            except (FileNotFoundError, NotADirectoryError):  # An event reports that.
+            # An event reports that the directory is gone.
+            except (FileNotFoundError, NotADirectoryError):
                 continue
             except PermissionError:
                 self._locked.add((root, path))
@@ -186,7 +223,11 @@ class Side:
         return found
 
     def _unwatch_all(self, top: EntryPath) -> None:
-        """A directory that was moved out of the state may still be written to."""
+        """Remove the watches on the directory `top` and on all directories below it.
+
+        A directory that was moved out of the state may still be written to, and must cause no
+        events.
+        """
         for watch in self._places.watches_within(top):
             self._places.remove(watch)
             inotify.unwatch(self.fd, watch)
@@ -199,7 +240,7 @@ def _subdirectories(directory: int, path: bytes) -> list[bytes]:
 
 
 def _directories_of(trees: Sequence[Tree]) -> list[Inode | None]:
-    """Device and inode of each root that is a directory, else None."""
+    """Return the device and inode of the top of each file tree, or None if it is no directory."""
     tops = (tree.stat(b"") for tree in trees)
     return [(it.st_dev, it.st_ino) if it and stat.S_ISDIR(it.st_mode) else None for it in tops]
 
@@ -209,26 +250,30 @@ def _inodes_of(trees: Sequence[Tree]) -> tuple[int, ...]:
 
 
 class Watches:
-    """Thread-safe. Watching starts with the first question.
+    """Watches tracks which paths were written in the live files and in the shadow copy.
 
-    The listener hears of all events of the live files, in the thread that happens to read them.
+    Any thread may use it. The inotify watches are set when the first result is requested.
+    `listener` is called with all events of the live files, in the thread that happens to read them.
     """
 
     def __init__(self, roots: Sequence[Root], append_only: Collection[str] = ()) -> None:
         self.journals = Journals(roots, append_only)
-        self.unseen = UnseenPaths()  # Written too, but without an event.
+        self.unseen = UnseenPaths()  # `unseen` has the paths that were written without an event.
         self.listener: Callable[[Events], None] = lambda _: None
-        self.error: OSError | None = None  # Why the live files are not watched.
+        self.error: OSError | None = None  # `error` says why the live files are not watched.
+        # `switches` counts how often the live files and the shadow copy were exchanged.
         self.switches = 0
-        self.gaps = 0  # How often events of the live files were lost.
-        self.ready = select.epoll()  # Is readable while read() has something to report.
+        self.gaps = 0  # `gaps` counts how often events of the live files were lost.
+        self.ready = select.epoll()  # `ready` is readable while read() has something to report.
         self._lock = threading.RLock()
-        # Not those of the roots: they cache descriptors for the store's thread.
+        # The roots' own Tree objects cannot be used here, because they cache descriptors for the
+        # store's thread.
         self._live_trees = [Tree(root.parent, root.path) for root in roots]
         self._shadow_trees = [Tree(root.parent, root.shadow_path) for root in roots]
         self._live, self._shadow = Side(), Side()
-        self._parents_fd = -1  # Reports the roots themselves, by their names.
-        self._names: dict[tuple[int, bytes], int] = {}  # The roots, by watch and name.
+        self._parents_fd = -1  # This inotify instance reports the roots themselves, by their names.
+        # `_names` has the index of each root, by the watch on its parent and its name.
+        self._names: dict[tuple[int, bytes], int] = {}
 
     def close(self) -> None:
         with self._lock:
@@ -238,7 +283,7 @@ class Watches:
             self.ready.close()
 
     def restart(self) -> None:
-        """Drop the watches of the live files. The next reading makes new ones."""
+        """Remove the inotify watches of the live files. The next read() sets new ones."""
         with self._lock:
             self._live.close()
             if self._parents_fd >= 0:
@@ -248,37 +293,49 @@ class Watches:
     # --- The live files ---
 
     def read(self) -> None:
-        """Give all queued events to the listener."""
+        """Read all queued inotify events of the live files, and pass them to the listener."""
         with self._lock:
             if not self.ready.closed:
                 self._report(self._read_live())
 
     def poll(self) -> Paths:
-        """The paths written since the last call of this method or of since_version()."""
+        """Return the live paths written since the last call of this method or of since_version().
+
+        Return EVERYWHERE if the paths are not known.
+        """
         with self._lock:
             self.read()
             return self._live.take()
 
     def since_version(self) -> Paths:
-        """The paths written since the last reset(). The next poll() does not repeat them."""
+        """Return the live paths written since the last version was taken, which reset() marks.
+
+        Return EVERYWHERE if the paths are not known. The next poll() does not repeat these paths.
+        """
         self.poll()
         return self._live.taken
 
     def reset(self, still: Iterable[EntryPath]) -> None:
-        """A version contains all writes that were polled, except those to the paths in `still`."""
+        """Forget the writes that were reported so far, because a new version contains them.
+
+        The paths in `still` stay marked as written, because the version lacks their last writes.
+        """
         self.narrow(set(still))
         self.unseen.done()
 
     def narrow(self, paths: Paths) -> None:
-        """Only at these paths may the live files have differed from the held version at the last
-        poll.
+        """Replace the set of live paths that are marked as written since the last version.
+
+        The caller must know that all other paths matched that version at the time of the last
+        poll().
         """
         self._live.taken = paths
 
     def _report(self, events: Events) -> None:
         self._live.fresh = union(self._live.fresh, events.paths())
         self.gaps += events.lost
-        self.unseen.add(events.closed)  # They may have been mapped: EVERYWHERE would not read them.
+        # A closed file may have been mapped. A scan by stat(), even EVERYWHERE, would not read it.
+        self.unseen.add(events.closed)
         if events and self.error is None:  # Without watches the listener scans.
             self.listener(events)
 
@@ -290,9 +347,9 @@ class Watches:
             events = self._live.read(self._live_trees)
             with contextlib.suppress(FileExistsError):
                 self.ready.register(self._live.fd, select.EPOLLIN)
-        except OSError as error:  # Too many watches or instances.
+        except OSError as error:  # There are too many watches or inotify instances.
             self.restart()
-            if self._shadow.fd >= 0:  # Those go first: they only save time.
+            if self._shadow.fd >= 0:  # The shadow copy's watches go first, as they only save time.
                 self._shadow.give_up()
                 return self._read_live()
             self.error = error
@@ -322,7 +379,10 @@ class Watches:
     # --- The shadow ---
 
     def since_survey(self) -> Paths:
-        """The paths written there since the last surveyed(), and the roots that are files."""
+        """Return the paths that were written in the shadow copy since the last call of surveyed().
+
+        A single file in STATE_FILE is always included, because only directories are watched there.
+        """
         with self._lock:
             self._read_shadow()
             self._shadow.take()
@@ -330,16 +390,20 @@ class Watches:
             return union(files, self._shadow.taken)
 
     def suspect_in_shadow(self, entry: EntryPath) -> None:
-        """The next survey compares this entry, although no event has named it."""
+        """Mark this entry of the shadow copy as written, although no inotify event has named it."""
         with self._lock:
             self._shadow.fresh = union(self._shadow.fresh, {entry})
 
     def surveyed(self) -> None:
-        """The catalog knows of all paths that since_survey() has returned."""
+        """Forget the paths that since_survey() has returned, because the store has checked them."""
         self._shadow.taken = set()
 
     def needs_long_survey(self) -> bool:
-        """Whether the next survey must scan much, and the one after it need not."""
+        """Return whether the next check of the shadow copy must scan many paths.
+
+        Return False if the shadow copy is not watched, because then every check is long, and an
+        early check gains nothing.
+        """
         return is_slow_to_scan(self.since_survey()) and self._shadow.fd >= 0
 
     def _read_shadow(self) -> None:
@@ -355,7 +419,10 @@ class Watches:
 
     @contextlib.contextmanager
     def switching(self) -> Iterator[None]:
-        """For our own exchange of the roots, which is no write. Raises OSError."""
+        """Wrap the store's exchange of the live files and the shadow copy in a `with` block.
+
+        The watches follow the exchange, and its renames are not reported as writes. Raises OSError.
+        """
         with self._lock:
             self.read()
             self._read_shadow()
@@ -363,14 +430,15 @@ class Watches:
             try:
                 yield
             finally:
-                if _inodes_of(self._live_trees) == wanted:  # Otherwise the roots' events tell.
+                # If the exchange did not happen, the events of the roots report what did.
+                if _inodes_of(self._live_trees) == wanted:
                     self._swap_sides()
                     events = self._read_live(own_moves=True)
                     events.lost |= _inodes_of(self._live_trees) != wanted
                     self._report(events)
 
     def _swap_sides(self) -> None:
-        with contextlib.suppress(FileNotFoundError, ValueError):  # It is not watched.
+        with contextlib.suppress(FileNotFoundError, ValueError):  # The side may have no watches.
             self.ready.unregister(self._live.fd)
         self._live, self._shadow = self._shadow, self._live
         self._live.retry_at, self._shadow.retry_at = self._shadow.retry_at, self._live.retry_at
