@@ -27,7 +27,7 @@ LONGEST_FILE = 16 * MB  # Of a job's script or environment.
 
 
 @dataclass(frozen=True, slots=True)
-class Ran:
+class ToolResult:
     code: int | None  # None means that it did not end in time.
     output: str = ""
     complaint: str = ""  # This is its last line on stderr, or why it could not be run.
@@ -47,12 +47,12 @@ def run_tool(
     environ: Mapping[str, str] | None = None,
     given: str = "",
     user: str = "",
-) -> Ran:
+) -> ToolResult:
     """Root runs the tool as `user`, if that is given."""
     rights: dict[str, Any] = {}
     if user and os.geteuid() == 0:
         if (account := account_of(user)) is None:
-            return Ran(127, complaint=f"there is no user {user}")
+            return ToolResult(127, complaint=f"there is no user {user}")
         rights, environ = _rights_of(account), {**(environ or os.environ), "HOME": account.pw_dir}
     try:
         done = subprocess.run(
@@ -67,11 +67,13 @@ def run_tool(
             **rights,
         )
     except subprocess.TimeoutExpired:
-        return Ran(None, complaint=f"{Path(argv[0]).name} did not end within {seconds:g} s")
+        return ToolResult(None, complaint=f"{Path(argv[0]).name} did not end within {seconds:g} s")
     except OSError as error:
-        return Ran(127, complaint=f"{argv[0]}: {error.strerror}")
+        return ToolResult(127, complaint=f"{argv[0]}: {error.strerror}")
     last = done.stderr.strip().rpartition("\n")[2]
-    return Ran(done.returncode, done.stdout, printable(last)[:LONGEST_COMPLAINT], done.stderr)
+    return ToolResult(
+        done.returncode, done.stdout, printable(last)[:LONGEST_COMPLAINT], done.stderr
+    )
 
 
 def read_below(top: Path, path: Path) -> bytes:
@@ -91,7 +93,7 @@ def read_below(top: Path, path: Path) -> bytes:
         return os.read(fd, found.st_size)
 
 
-def room_for(state: Path, bytes_to_save: int) -> Iterator[Obstacle]:
+def disk_obstacles(state: Path, bytes_to_save: int) -> Iterator[Obstacle]:
     """A planned move needs room for the scheduler's last save, and for our copy of that save.
 
     The blocks that are reserved for root do not count, because a scheduler has a user of its own.
@@ -118,7 +120,7 @@ def room_for(state: Path, bytes_to_save: int) -> Iterator[Obstacle]:
             return
 
 
-def own_unit(name: str) -> Iterator[Obstacle]:
+def enabled_unit_obstacles(name: str) -> Iterator[Obstacle]:
     """Find a unit of the scheduler that systemd would start at the next boot."""
     unit = f"{name}.service"
     is_masked = os.path.realpath(UNITS / unit) == os.devnull

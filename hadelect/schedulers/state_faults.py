@@ -34,10 +34,10 @@ def scheduler_faults(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterat
             f"{scheduler.name}_ARGS has {option}, so {scheduler.name} discards its state at every"
             f" start; take that option out, and run `{HADELECT} reload`"
         )
-    yield from other_place(scheduler, roots)
+    yield from state_outside_roots(scheduler, roots)
 
 
-def other_place(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterator[str]:
+def state_outside_roots(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterator[str]:
     """The scheduler keeps its state outside STATE_FILE."""
     place = program_of(scheduler).state_place()
     if place is None:

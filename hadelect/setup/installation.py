@@ -30,7 +30,7 @@ from hadelect.setup.files import SECRET, Change, File, content_of
 from hadelect.setup.layout import Layout, drop_ins, identity_files, unit_files, unit_warnings
 from hadelect.setup.other_pools import require_apart
 from hadelect.setup.pool import settings_in, settings_with_config_d
-from hadelect.setup.running import Running, look_around
+from hadelect.setup.running import Running, find_running_daemons
 from hadelect.supervisor import netlink
 
 
@@ -64,7 +64,7 @@ def first_machine(conf: str, layout: Layout, units: Path) -> Installation:
     settings = settings_in(conf, layout.conf)
     pool, issuer = Pool.of(settings), Issuer(layout, settings.text("HAD_POOL"))
     me = own_entry_among(pool.members)
-    identity = _kept_identity(layout, me.host) or issuer.issue(me.host)
+    identity = _existing_identity(layout, me.host) or issuer.issue(me.host)
     own = other_machine(CarriedFile(me.host, Purpose.FOUNDER, conf, identity), layout, units)
     if issuer.is_new or not own.running.has_run_here:
         _require_no_other_pool(own.running)
@@ -144,7 +144,7 @@ class Issuer:
         return self._authority.issue([host])
 
 
-def _kept_identity(layout: Layout, host: str) -> Identity | None:
+def _existing_identity(layout: Layout, host: str) -> Identity | None:
     """Return the certificate that an earlier `init` wrote, if it still fits this host."""
     paths = (layout.tls.cert, layout.tls.key, layout.tls.ca)
     identity = Identity(*(content_of(path) or b"" for path in paths))
@@ -172,7 +172,7 @@ def other_machine(carried: CarriedFile, layout: Layout, units: Path) -> Installa
     files, in_force = [conf, *identity], settings_with_config_d(carried.conf, layout.conf)
     require_apart(in_force, layout.root)
     if carried.purpose is Purpose.CLIENT:
-        carried.identity.require_usable(_member_here(tls, settings, layout))
+        carried.identity.require_usable(_hosts_of_own_certificate(tls, settings, layout))
         return Installation(files, [steps.ask()])
     pool = Pool.of(settings)
     named = tuple(entry for entry in pool.voters if entry.host.lower() == carried.host.lower())
@@ -189,7 +189,7 @@ def other_machine(carried: CarriedFile, layout: Layout, units: Path) -> Installa
         _require_own_directory(pool, scheduler)
         files += drop_ins(units, scheduler.example, replicates=pool.replicates)
         next_steps = steps.of_member(me, carried.purpose, pool, scheduler)
-    running = look_around(carried.conf, layout.conf, me, carried.identity)
+    running = find_running_daemons(carried.conf, layout.conf, me, carried.identity)
     if running.here is not None:
         is_changed = any(file.change is not Change.UNCHANGED for file in files)
         next_steps = steps.of_running(me, pool, running, is_changed=is_changed)
@@ -200,7 +200,7 @@ def _voters(settings: Settings) -> tuple[Address, ...]:
     return settings.members("HAD_LIST") + settings.members("HAD_WITNESS_LIST")
 
 
-def _member_here(tls: TlsSpec, new: Settings, layout: Layout) -> list[str]:
+def _hosts_of_own_certificate(tls: TlsSpec, new: Settings, layout: Layout) -> list[str]:
     """Return the hosts of the members whose certificate is in this machine's files now.
 
     A machine that has left the pool may become its client.
@@ -222,7 +222,7 @@ def _require_free_address(settings: Settings, me: Address) -> None:
     owner = owned_by(pool.address, machines)
     # Debian resolves a machine's own name to 127.0.1.1, so its addresses must be looked at.
     if not owner and all(ip.is_loopback for ip in machines.get(me.host, ())):
-        owner = me.host if _fixed_beside(pool.address) == [pool.address.packed] else ""
+        owner = me.host if _fixed_addresses_in_subnet(pool.address) == [pool.address.packed] else ""
     if owner:
         raise SetupError(
             f"the service address {pool.address.interface.ip} is the address of {owner}. It moves"
@@ -230,7 +230,7 @@ def _require_free_address(settings: Settings, me: Address) -> None:
         )
 
 
-def _fixed_beside(address: ServiceAddress) -> Sequence[bytes]:
+def _fixed_addresses_in_subnet(address: ServiceAddress) -> Sequence[bytes]:
     """Return this machine's fixed addresses in that subnet.
 
     If there are several, the service address among them may be one that a script moves today.

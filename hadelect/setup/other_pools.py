@@ -49,7 +49,7 @@ class UsedResource:
     def __str__(self) -> str:
         return f"port {self.what}" if isinstance(self.what, int) else str(self.what)
 
-    def meets(self, other: "UsedResource") -> bool:
+    def overlaps(self, other: "UsedResource") -> bool:
         ours, theirs = self.what, other.what
         if isinstance(ours, Path) and isinstance(theirs, Path):
             return ours.is_relative_to(theirs) or theirs.is_relative_to(ours)
@@ -58,11 +58,11 @@ class UsedResource:
 
 def require_apart(settings: Settings, root: Path) -> None:
     """Refuse a configuration that uses what another pool has. Raises SetupError."""
-    others = _claims_of_others(root)
-    claims = list(_claims_in(pool_name.chosen(), settings)) if others else []
+    others = _resources_of_others(root)
+    resources = list(_resources_in(pool_name.chosen(), settings)) if others else []
     met: dict[str, str] = {}
-    for ours, theirs in itertools.product(claims, others):
-        if ours.meets(theirs):
+    for ours, theirs in itertools.product(resources, others):
+        if ours.overlaps(theirs):
             option = OPTIONS.get(ours.variable, f"--set {ours.variable}=…")
             met.setdefault(
                 ours.variable,
@@ -75,13 +75,13 @@ def require_apart(settings: Settings, root: Path) -> None:
         raise SetupError("\n".join([*met.values(), again]))
 
 
-def _claims_of_others(root: Path) -> list[UsedResource]:
+def _resources_of_others(root: Path) -> list[UsedResource]:
     """Raises SetupError."""
     names = [name for name in ("", *places.pool_names(root)) if name != pool_name.chosen()]
-    return [claim for name in names for claim in _claims_of(name, root)]
+    return [resource for name in names for resource in _resources_of(name, root)]
 
 
-def _claims_of(name: str, root: Path) -> list[UsedResource]:
+def _resources_of(name: str, root: Path) -> list[UsedResource]:
     """A faulty value counts as its default. Raises SetupError if a file cannot be read."""
     host, conf = own_entry.this_host(), places.conf_of(name, root)
     known = builtins(host.name, host.addresses, name)
@@ -91,13 +91,13 @@ def _claims_of(name: str, root: Path) -> list[UsedResource]:
         raise SetupError(
             f"it is not known what {pool_name.in_words(name)} uses: {error.lines[0]}"
         ) from error
-    return list(_claims_in(name, settings)) if settings.is_set("HAD_LIST") else []
+    return list(_resources_in(name, settings)) if settings.is_set("HAD_LIST") else []
 
 
-def _claims_in(name: str, settings: Settings) -> Iterator[UsedResource]:
+def _resources_in(name: str, settings: Settings) -> Iterator[UsedResource]:
     """A witness has none of the scheduler's files, and a client has no ports."""
-    members = _local(settings, settings.members("HAD_LIST"))
-    witnesses = _local(settings, settings.members("HAD_WITNESS_LIST"))
+    members = _local_entries(settings, settings.members("HAD_LIST"))
+    witnesses = _local_entries(settings, settings.members("HAD_WITNESS_LIST"))
     daemons = replication.daemons_of(settings)
     pairs = zip(settings.members("HAD_LIST"), daemons, strict=False)
     ports = [("HAD_LIST", entry.port) for entry in members]
@@ -119,7 +119,7 @@ def _claims_in(name: str, settings: Settings) -> Iterator[UsedResource]:
         yield UsedResource(name, "HAD_SERVICE_ADDRESS", service.interface.ip)
 
 
-def _local(settings: Settings, entries: Sequence[Address]) -> list[Address]:
+def _local_entries(settings: Settings, entries: Sequence[Address]) -> list[Address]:
     """Return the entries that are this machine's, or that may be as long as a name is unknown."""
     if named := settings.text("HAD_MEMBER").strip("<>").lower():
         return [entry for entry in entries if entry.name.lower() == named]
@@ -151,8 +151,10 @@ def ports_for(root: Path, asked: int | None) -> Ports:
     Raises SetupError.
     """
     name = pool_name.chosen()
-    taken = {claim.what for claim in _claims_of_others(root)}
-    kept = {one.variable: one.what for one in _claims_of(name, root) if isinstance(one.what, int)}
+    taken = {resource.what for resource in _resources_of_others(root)}
+    kept = {
+        one.variable: one.what for one in _resources_of(name, root) if isinstance(one.what, int)
+    }
 
     def is_free(port: int) -> bool:
         return port not in taken and (port in kept.values() or _is_unused(port))

@@ -53,7 +53,7 @@ class Running:
         return [daemon for daemon in self.daemons if daemon.conflict]
 
 
-def look_around(conf: str, path: Path, me: Address, identity: Identity) -> Running:
+def find_running_daemons(conf: str, path: Path, me: Address, identity: Identity) -> Running:
     """Ask all members at once. `conf` is the text that goes to `path`. Raises SetupError."""
     new = settings_with_config_d(conf, path)
     old = settings_with_config_d((content_of(path) or b"").decode(errors="replace"), path)
@@ -61,14 +61,14 @@ def look_around(conf: str, path: Path, me: Address, identity: Identity) -> Runni
     control = next(filter(_listens, sockets), "")
     pool = Pool.of(new)
     lock = _new_lock(old, new) if control and me in pool.members else None
-    voters, visitor = pool.voters, Visitor(new, identity, lock)
+    voters, finder = pool.voters, DaemonFinder(new, identity, lock)
     addresses = own_entry.resolve_within_limit({entry.host for entry in voters})
     places = [(entry, sorted(addresses.get(entry.host, ()))) for entry in voters]
     with ThreadPoolExecutor(len(places)) as threads:
-        visited = threads.map(lambda place: visitor.at_port(*place), places)
+        visited = threads.map(lambda place: finder.at_port(*place), places)
         daemons = {daemon.name: daemon for daemon in visited if daemon}
     if control and me.name not in daemons:
-        daemons[me.name] = visitor.at_socket(me, control)
+        daemons[me.name] = finder.at_socket(me, control)
     return Running(tuple(daemons.values()), daemons.get(me.name), old.has_run() or new.has_run())
 
 
@@ -90,11 +90,11 @@ def _listens(path: str) -> bool:
         return link.connect_ex(path[:LONGEST_SOCKET_PATH]) == 0
 
 
-class Visitor:
+class DaemonFinder:
     """Calls on a member as one with the new files would."""
 
     def __init__(self, settings: Settings, identity: Identity, new_lock: Path | None) -> None:
-        """This reads all that it needs of `settings`, because threads will share the visitor."""
+        """This reads all that it needs of `settings`, because threads will share the finder."""
         has_tls = bool(settings.text("HAD_TLS_CA"))
         self._pair = KeyPair(identity.cert, identity.key, identity.ca) if has_tls else None
         self._witnesses = settings.members("HAD_WITNESS_LIST")
@@ -107,10 +107,12 @@ class Visitor:
         for endpoint in (Endpoint(ip, entry.port) for ip in addresses):
             found = knock(endpoint, self._pair.ca if self._pair else None, KNOCK_SECONDS)
             if found is Found.WITHOUT_TLS and not self._pair:
-                return self._judged(entry, found, ask_at(endpoint.target, ANSWER_SECONDS))
+                return self._daemon_from_answer(
+                    entry, found, ask_at(endpoint.target, ANSWER_SECONDS)
+                )
             if found is Found.OUR_AUTHORITY and self._pair:
                 says = ask_with_tls(endpoint, entry.host, self._pair, ANSWER_SECONDS)
-                return self._judged(entry, found, says)
+                return self._daemon_from_answer(entry, found, says)
             if found is not Found.NOBODY:
                 return Daemon(entry.name, found, self._other_tls(found))
         return None
@@ -130,7 +132,7 @@ class Visitor:
             return "runs without TLS"
         return "runs with a certificate of another authority" if self._pair else "runs with TLS"
 
-    def _judged(self, entry: Address, found: Found, says: InForce | None) -> Daemon:
+    def _daemon_from_answer(self, entry: Address, found: Found, says: InForce | None) -> Daemon:
         if says is None:
             return Daemon(entry.name, found, "does not answer a member that has the new files")
         is_witness = entry in self._witnesses

@@ -11,7 +11,7 @@ from hadelect.cli.check import check
 from hadelect.config.load import load_replication
 from hadelect.config.model import ControlleeSpec
 from hadelect.config.state_faults import path_faults
-from hadelect.schedulers.state_faults import other_place, scheduler_faults
+from hadelect.schedulers.state_faults import scheduler_faults, state_outside_roots
 from hadelect.schedulers.table import program_of
 from tests.mounting import bound
 
@@ -126,7 +126,7 @@ def test_state_file_must_contain_it(tmp_path: Path, place: str, root: str, fault
     (tmp_path / "link").symlink_to("real")
     (tmp_path / "real/state/out").symlink_to(tmp_path / "elsewhere")
     scheduler = slurmctld(tmp_path, f"StateSaveLocation={tmp_path / place}")
-    assert len(list(other_place(scheduler, [tmp_path / root]))) == faults
+    assert len(list(state_outside_roots(scheduler, [tmp_path / root]))) == faults
 
 
 def negotiator(home: Path, tool: str, *arguments: str) -> ControlleeSpec:

@@ -96,7 +96,9 @@ def test_a_text_is_found_across_chunks(tmp_path_factory, content, bounds):
     path.write_text(content)
     with pytest.MonkeyPatch.context() as patch, path.open("rb") as file:
         patch.setattr(job_log, "CHUNK", 5)
-        assert job_log.last(file.fileno(), b"\nab", end, start) == content.rfind("\nab", start, end)
+        assert job_log.rfind(file.fileno(), b"\nab", end, start) == content.rfind(
+            "\nab", start, end
+        )
 
 
 def test_a_saved_copy_names_the_void_clusters_once(head):

@@ -185,7 +185,7 @@ def test_munge_is_tried_only_in_doubt(head):
 def test_the_warning_about_room_comes_long_before_the_disk_is_full(tmp_path):
     free = machine.shutil.disk_usage(tmp_path).free
     found = [
-        [one.severity for one in machine.room_for(tmp_path, free // part)]
+        [one.severity for one in machine.disk_obstacles(tmp_path, free // part)]
         for part in (10_000, 12, 2)
     ]
     assert found == [[], [Severity.WARNING], [Severity.CANNOT_SAVE]]
@@ -193,12 +193,12 @@ def test_the_warning_about_room_comes_long_before_the_disk_is_full(tmp_path):
 
 def test_an_enabled_unit_is_found_unless_it_is_masked(tmp_path, monkeypatch):
     monkeypatch.setattr(machine, "UNITS", tmp_path)
-    assert not list(machine.own_unit("slurmctld"))
+    assert not list(machine.enabled_unit_obstacles("slurmctld"))
     (tmp_path / "multi-user.target.wants").mkdir()
     (tmp_path / "multi-user.target.wants/slurmctld.service").touch()
-    assert "systemctl mask slurmctld" in next(machine.own_unit("slurmctld")).text
+    assert "systemctl mask slurmctld" in next(machine.enabled_unit_obstacles("slurmctld")).text
     (tmp_path / "slurmctld.service").symlink_to("/dev/null")
-    assert not list(machine.own_unit("slurmctld"))
+    assert not list(machine.enabled_unit_obstacles("slurmctld"))
 
 
 def test_which_nodes_are_touched_after_a_repair(head):
@@ -242,7 +242,7 @@ def test_what_a_file_system_says_about_itself(monkeypatch, files, free_files, fl
     blocks = (4096, 4096, 10**7, 10**7, 10**7)
     disk = os.statvfs_result((*blocks, files, free_files, free_files, flags, 255))
     monkeypatch.setattr(os, "statvfs", lambda _: disk)
-    texts = [one.text for one in machine.room_for(Path("/state"), 0)]
+    texts = [one.text for one in machine.disk_obstacles(Path("/state"), 0)]
     assert [found in text for text in texts] == [True] * bool(found)
 
 

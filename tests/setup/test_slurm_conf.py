@@ -335,7 +335,7 @@ def test_a_new_head_node_lacks_something(slurm: Slurm, line: str, words: str):
 
 def test_an_ipv6_address_must_be_enabled(slurm: Slurm):
     slurm.write("CommunicationParameters=block_null_hash")
-    steps = list(conflicts.lines_in_the_way(SlurmConf(slurm.conf), ip_address("fd00::100")))
+    steps = list(conflicts.required_edits(SlurmConf(slurm.conf), ip_address("fd00::100")))
     assert pasted(steps) == ["CommunicationParameters=block_null_hash,EnableIPv6"]
 
 

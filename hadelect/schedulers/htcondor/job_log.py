@@ -17,7 +17,7 @@ CHUNK = 2**20
 LONGEST_NUMBER = 12
 
 
-def last(fd: int, text: bytes, end: int, start: int = 0) -> int:
+def rfind(fd: int, text: bytes, end: int, start: int = 0) -> int:
     """Return the offset of the last such text between `start` and `end`, or -1."""
     while end - start >= len(text):
         begin = max(start, end - CHUNK)
@@ -29,15 +29,15 @@ def last(fd: int, text: bytes, end: int, start: int = 0) -> int:
 
 def committed_end(fd: int, start: int = 0) -> int:
     """Return where the records end that the schedd would use. No BEGIN is open at `start`."""
-    end = last(fd, b"\n", os.fstat(fd).st_size) + 1
-    commit = last(fd, COMMIT, end, start)
-    begin = last(fd, BEGIN, end, max(start, commit))
+    end = rfind(fd, b"\n", os.fstat(fd).st_size) + 1
+    commit = rfind(fd, COMMIT, end, start)
+    begin = rfind(fd, BEGIN, end, max(start, commit))
     return end if begin < 0 else begin + 1
 
 
 def next_cluster(fd: int, end: int, start: int = 0) -> int | None:
     """Return None if the format is unknown, or if no record between the two offsets says it."""
-    found = last(fd, NEXT_CLUSTER, end, start) if HEADER.match(os.pread(fd, 80, 0)) else -1
+    found = rfind(fd, NEXT_CLUSTER, end, start) if HEADER.match(os.pread(fd, 80, 0)) else -1
     if found < 0:
         return None
     digits = os.pread(fd, LONGEST_NUMBER, found + len(NEXT_CLUSTER)).partition(b"\n")[0]

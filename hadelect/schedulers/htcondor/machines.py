@@ -24,7 +24,9 @@ AT_ONCE = 8  # Processes.
 SHOWN = 3  # Machines named in one finding.
 ALLOW = ("ALLOW_NEGOTIATOR", "HOSTALLOW_NEGOTIATOR")
 NAMES = ("DAEMON_LIST", "COLLECTOR_HOST", *ALLOW)
-OURS = {  # Daemons that hadelect replaces or runs itself, and what condor_master's do beside them.
+# hadelect replaces these daemons, or runs them itself. Each value says what harm the daemon does if
+# condor_master starts it, too.
+REPLACED_DAEMONS = {
     "HAD": "it may start a second negotiator",
     "NEGOTIATOR": "it runs a second negotiator",
     "REPLICATION": "it overwrites the state that hadelect replicates",
@@ -141,11 +143,13 @@ def judge_machines(hosts: list[str], machines: Iterable[Machine], known: Address
     machines = sorted(machines, key=lambda machine: machine.name)
     answered = [machine for machine in machines if machine.values is not None]
     managers = {
-        host: next((one for one in machines if is_same(host, one.name, one.ip, known)), None)
+        host: next(
+            (one for one in machines if is_same_machine(host, one.name, one.ip, known)), None
+        )
         for host in hosts
     }
     critical, warnings = [], []
-    for daemon, harm in OURS.items():
+    for daemon, harm in REPLACED_DAEMONS.items():
         ran = [one for one in answered if daemon in map(str.upper, one.words("DAEMON_LIST"))]
         if ran:
             critical.append(
@@ -180,7 +184,7 @@ def judge_machines(hosts: list[str], machines: Iterable[Machine], known: Address
     return Findings(tuple(critical), tuple(warnings), (asked,))
 
 
-def is_same(host: str, name: str, ip: str, known: Addresses) -> bool:
+def is_same_machine(host: str, name: str, ip: str, known: Addresses) -> bool:
     return host.lower() == name.lower() or ip in known.get(host, {host})
 
 

@@ -15,7 +15,7 @@ from hadelect.schedulers.htcondor.refusals import Refusals
 from hadelect.schedulers.htcondor.service import CondorService
 from hadelect.schedulers.htcondor.startds import Startds
 from hadelect.schedulers.htcondor.tools import Tools, collector_entry
-from hadelect.schedulers.machine import Ran, room_for
+from hadelect.schedulers.machine import ToolResult, disk_obstacles
 from hadelect.schedulers.service import Answer, Obstacle, Severity
 
 NOT_FOR_THE_MASTER = ("NEGOTIATOR", "HAD", "REPLICATION")
@@ -62,7 +62,7 @@ class NegotiatorService(CondorService):
         config = self._config()
         if not leads:
             return self._ask_collectors([member.host for member in config.members])
-        if not self._runs(config.check.timeout):
+        if not self._wait_for_activity(config.check.timeout):
             return Answer(Outcome.FAILED, f"it has not run for {config.check.timeout:g} s")
         # The first probe comes before its first report, and the next probe only after 40 s.
         pid, deadline = self.pid, time.monotonic() + REPORT_SECONDS
@@ -87,7 +87,7 @@ class NegotiatorService(CondorService):
             because = because or (unknown if ran.code == 0 else _silent(host, ran))
         return Answer(Outcome.UNKNOWN, because)
 
-    def _runs(self, seconds: float) -> bool:
+    def _wait_for_activity(self, seconds: float) -> bool:
         """Wait until it has run since the last question. An idle one wakes up every 5 s."""
         deadline = time.monotonic() + seconds
         while (usage := _usage_of(self.pid)) in {"", self._usage}:
@@ -119,7 +119,7 @@ class NegotiatorService(CondorService):
         own = collector_entry(host, list(values.entries(settings["COLLECTOR_HOST"])))
         found = list(_daemons_of_the_master(settings["DAEMON_LIST"]))
         if (log := Path(settings["ACCOUNTANT_DATABASE_FILE"])).is_absolute():
-            found += room_for(log.parent, log.stat().st_size if log.exists() else 0)
+            found += disk_obstacles(log.parent, log.stat().st_size if log.exists() else 0)
         if (in_doubt or not leads) and (ran := _negotiators(tools, own)).code != 0:
             return [*found, Obstacle(Severity.UNABLE, _silent(host, ran))]
         found += self._refusals.obstacles(tools, own, Path(settings["COLLECTOR_LOG"]))
@@ -128,11 +128,11 @@ class NegotiatorService(CondorService):
         return found
 
 
-def _negotiators(tools: Tools, collector: str) -> Ran:
+def _negotiators(tools: Tools, collector: str) -> ToolResult:
     return tools.run("condor_status", "-pool", collector, "-negotiator", "-af", "Name")
 
 
-def _silent(host: str, ran: Ran) -> str:
+def _silent(host: str, ran: ToolResult) -> str:
     """The tool's own words are general advice, so they are left out if it has run at all."""
     because = f" ({ran.complaint})" if ran.code == 127 else ""
     return f"the collector on {host} does not answer{because}; see `systemctl status condor` there"

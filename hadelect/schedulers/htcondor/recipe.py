@@ -81,7 +81,7 @@ class CondorRecipe(Recipe):
         """Return where HTCondor reads this file of ours last."""
         return Path(*self._list("LOCAL_CONFIG_DIR")[-1:], name)
 
-    def _installation(self, name: str, *more: str) -> str:
+    def _install_command(self, name: str, *more: str) -> str:
         """Return the command that installs this file of ours, with these lines added."""
         ours, place = (
             shlex.quote(str(one)) for one in (deploy() / "htcondor" / name, self._place_of(name))
@@ -152,7 +152,7 @@ NEGOTIATOR_ARGS = -f
             " token: copy /etc/condor from the present central manager. Then start it without a"
             " negotiator:"
         )
-        start = (self._installation(FOR_THE_MASTER), "systemctl enable --now condor")
+        start = (self._install_command(FOR_THE_MASTER), "systemctl enable --now condor")
         return [*super().hindrances(pool), Step(text, start)]
 
     def clients(self, pool: Pool) -> list[Step]:
@@ -195,7 +195,7 @@ NEGOTIATOR_ARGS = -f
         if stay == list(named) and self._place_of(FOR_THE_MASTER).exists():
             return []
         more = [f"DAEMON_LIST = {', '.join(stay)}"] if len(stay) > 2 else []
-        return [self._installation(FOR_THE_MASTER, *more), REQUIRE_NO_NEGOTIATOR]
+        return [self._install_command(FOR_THE_MASTER, *more), REQUIRE_NO_NEGOTIATOR]
 
 
 class ScheddRecipe(CondorRecipe):
@@ -238,7 +238,7 @@ SCHEDD_STOP_TIMEOUT = 120
     def takeover(self, pool: Pool) -> list[str]:
         spool = f"install -d -o condor -g condor {shlex.quote(str(pool.state[0]))}"
         is_there = self._place_of(self.FOR_USERS).exists()
-        return [spool, *([] if is_there else [self._installation(self.FOR_USERS)])]
+        return [spool, *([] if is_there else [self._install_command(self.FOR_USERS)])]
 
     def clients(self, pool: Pool) -> list[Step]:
         steps = []

@@ -46,7 +46,7 @@ class Refusals:
         }
         if not any(len(times) > 1 for times in self._times.values()):
             return
-        heard = {kind: _heard(tools, collector, *kind) for kind in (MASTERS, SLOTS)}
+        heard = {kind: _last_heard_from(tools, collector, *kind) for kind in (MASTERS, SLOTS)}
         for (address, kind), times in list(self._times.items()):
             if max(heard[one].get(address, 0) for one in (kind, SLOTS)) > times[-1]:
                 del self._times[address, kind]
@@ -84,7 +84,7 @@ def _time_of(stamp: str) -> float:
         return 0
 
 
-def _heard(tools: Tools, collector: str, *selection: str) -> dict[str, int]:
+def _last_heard_from(tools: Tools, collector: str, *selection: str) -> dict[str, int]:
     """Return when the collector last had such an ad from each address."""
     words = ("-pool", collector, *selection, "-af", "MyAddress", "LastHeardFrom")
     found = ADDRESS.findall(tools.run("condor_status", *words).output)

@@ -23,7 +23,7 @@ from hadelect.schedulers.htcondor.machines import host_of
 from hadelect.schedulers.htcondor.program import JOB_LOG, SCHEDD, port_in
 from hadelect.schedulers.htcondor.service import CondorService
 from hadelect.schedulers.id_range import IdRange
-from hadelect.schedulers.machine import closed_directory, listening_ports, room_for
+from hadelect.schedulers.machine import closed_directory, disk_obstacles, listening_ports
 from hadelect.schedulers.recipe import short_name
 from hadelect.schedulers.service import Answer, Counter, LostJob, Obstacle, Severity, StartPlan
 
@@ -144,7 +144,7 @@ class ScheddService(CondorService):
         if not log.parent.is_dir():
             remedy = f"run `install -d -o condor -g condor {log.parent}`, or mount it"
             return [Obstacle(grave, f"the spool {log.parent} is missing; {remedy}")]
-        found = list(room_for(log.parent, log.stat().st_size if log.exists() else 0))
+        found = list(disk_obstacles(log.parent, log.stat().st_size if log.exists() else 0))
         if leads and self._times_unknown >= UNKNOWN_TIMES:
             found.append(Obstacle(Severity.NOT_READY, NOT_ADVERTISED))
         may_be_ours = leads or self.pid or not self.is_in_daemon

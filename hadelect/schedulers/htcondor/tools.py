@@ -8,7 +8,7 @@ from pathlib import Path
 
 from hadelect.config import values
 from hadelect.schedulers.htcondor.machines import host_of
-from hadelect.schedulers.machine import Ran, find_tool, run_tool
+from hadelect.schedulers.machine import ToolResult, find_tool, run_tool
 from hadelect.schedulers.recipe import short_name
 from hadelect.supervisor.spec import NOT_FOR_CONTROLLEES
 
@@ -32,7 +32,7 @@ class Tools:
 
     def run(
         self, *words: str, seconds: float = TOOL_SECONDS, given: str = "", **settings: str
-    ) -> Ran:
+    ) -> ToolResult:
         """The `settings` win over HTCondor's configuration."""
         beside = self._program if os.sep in self._program else ""
         argv = (find_tool(words[0], beside) or words[0], *words[1:])

@@ -22,7 +22,7 @@ MAX_MEGABYTES = 32  # For all files together. 200,000 lines with one node each n
 MAX_PATH = 4096
 MOST_FILES = 10  # Further included files get one digest together.
 # These settings name the machine itself, so they may differ between head nodes.
-OF_THE_HOST = ("slurmctldhost", "controlmachine", "controladdr", "backupcontroller", "backupaddr")
+HOST_SETTINGS = ("slurmctldhost", "controlmachine", "controladdr", "backupcontroller", "backupaddr")
 
 
 class ConfError(ValueError):
@@ -187,13 +187,13 @@ class SlurmConf:
         return any(_stamp(path) != stamp for path, stamp in self._stamps.items())
 
     def address_lines(self) -> list[tuple[str, str]]:
-        return [one for one in self.settings if one[0] in (*OF_THE_HOST, "slurmctldport")]
+        return [one for one in self.settings if one[0] in (*HOST_SETTINGS, "slurmctldport")]
 
     @cached_property
     def digests(self) -> tuple[tuple[str, str], ...]:
         """Return a digest for each file, without comments and without the lines that name hosts."""
         kept = {
-            name: [one for one in settings if one[0] not in OF_THE_HOST]
+            name: [one for one in settings if one[0] not in HOST_SETTINGS]
             for name, settings in self._by_file.items()
         }
         files = [(name, settings) for name, settings in kept.items() if settings]

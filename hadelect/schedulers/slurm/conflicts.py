@@ -25,17 +25,17 @@ SACKD_SOCKET = "/run/slurm/sack.socket"
 CLEANED = ("/tmp", "/var/tmp", "/run", "/var/run", "/dev/shm")  # noqa: S108 - No file is made.
 
 
-def lines_in_the_way(conf: SlurmConf, ip: Ip) -> Iterator[Step]:
+def required_edits(conf: SlurmConf, ip: Ip) -> Iterator[Step]:
     """Yield the edits without which users are not served at the service address."""
     if (named := conf.values.get("slurmctldaddr")) and ip not in ips_of(named):
-        yield removal(conf.lines("slurmctldaddr"), f"commands go there, and not to {ip}")
+        yield removal_step(conf.lines("slurmctldaddr"), f"commands go there, and not to {ip}")
     yield from _communication(conf, ip)
     programs = conf.lines(*PRIMARY_PROGRAMS)
     if any(_mentions(conf.path.parent / line.value, ip) for line in programs):
-        yield removal(programs, f"only hadelect may add and remove {ip}")
+        yield removal_step(programs, f"only hadelect may add and remove {ip}")
 
 
-def removal(lines: list[Line], because: str) -> Step:
+def removal_step(lines: list[Line], because: str) -> Step:
     return Step(f"On every machine, remove {' and '.join(map(str, lines))}: {because}.")
 
 
@@ -53,7 +53,7 @@ def _communication(conf: SlurmConf, ip: Ip) -> Iterator[Step]:
         text = f"On every machine, write this line{in_place_of(conf, name)}; {because}:"
         yield Step(text, (f"CommunicationParameters={','.join(kept)}",))
     elif causes:
-        yield removal(conf.lines(name), because)
+        yield removal_step(conf.lines(name), because)
 
 
 def _mentions(script: Path, ip: Ip) -> bool:
@@ -66,7 +66,7 @@ def _mentions(script: Path, ip: Ip) -> bool:
     return False
 
 
-def lacking_here(conf: SlurmConf, environ: Mapping[str, str]) -> Iterator[Step]:
+def missing_prerequisites(conf: SlurmConf, environ: Mapping[str, str]) -> Iterator[Step]:
     """Yield what slurm.conf needs of a new head node. slurmctld does not start without it."""
     for line in conf.lines("slurmuser")[-1:]:
         if account_of(line.value) is None:
@@ -77,7 +77,7 @@ def lacking_here(conf: SlurmConf, environ: Mapping[str, str]) -> Iterator[Step]:
         yield Step(f"auth/slurm needs {keys[0]}. Copy it here, with its owner and mode.")
 
 
-def unreadable(conf: SlurmConf, program: str, environ: Mapping[str, str]) -> Iterator[Step]:
+def parse_errors(conf: SlurmConf, program: str, environ: Mapping[str, str]) -> Iterator[Step]:
     """Only Slurm knows its keywords. With a wrong one, the old slurmctld could not be put back."""
     tool = find_tool("scontrol", program)
     if tool is None or Path(tool).resolve().parents[1] != Path(program).resolve().parents[1]:
@@ -125,10 +125,10 @@ def advice_on(conf: SlurmConf) -> Iterator[str]:
         )
     if is_configless(conf):
         yield configless_advice(conf, "the address in SlurmctldHost")
-    yield from doubts(conf)
+    yield from doubtful_settings(conf)
 
 
-def doubts(conf: SlurmConf) -> Iterator[str]:
+def doubtful_settings(conf: SlurmConf) -> Iterator[str]:
     """Yield what only the administrator can judge."""
     for line in conf.lines(*PRIMARY_PROGRAMS):
         yield f"{line} runs at every move; remove that line if the program moves an address"

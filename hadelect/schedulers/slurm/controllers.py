@@ -15,7 +15,7 @@ from hadelect.config.errors import Refused
 from hadelect.config.model import Address
 from hadelect.config.values import is_literal
 from hadelect.schedulers.recipe import Step, short_name
-from hadelect.schedulers.slurm.conf import OF_THE_HOST, SlurmConf
+from hadelect.schedulers.slurm.conf import HOST_SETTINGS, SlurmConf
 
 Ip = IPv4Address | IPv6Address
 UNKNOWN_NAME = "HOSTNAME_OF_"  # This stands before a member whose `hostname -s` we cannot know.
@@ -90,7 +90,7 @@ def wrong_address(conf: SlurmConf, members: Sequence[Address], ip: Ip) -> Iterat
     if not has_only_address(conf, ip):
         text = (
             f"slurm.conf must have one controller, at the service address {ip}. On every machine,"
-            f" write this line{in_place_of(conf, *OF_THE_HOST)}:"
+            f" write this line{in_place_of(conf, *HOST_SETTINGS)}:"
         )
         yield Step(text, (str(moving_controller(conf, members, ip)),))
 
@@ -140,7 +140,9 @@ def _is_same_host(one: str, other: str) -> bool:
     return one.lower() == other.lower() or bool(ips_of(one) & ips_of(other))
 
 
-def strangers(conf: SlurmConf, members: Sequence[Address], ip: Ip | None) -> list[Controller]:
+def controllers_outside_pool(
+    conf: SlurmConf, members: Sequence[Address], ip: Ip | None
+) -> list[Controller]:
     """Return the present controllers that are not known as head nodes."""
     return [
         one

@@ -37,7 +37,7 @@ def usable_files(conf: SlurmConf) -> Iterator[tuple[str, Path]]:
         yield from ((name, Path(name)) for name in sorted(found) if os.access(name, right))
 
 
-def wrong_role(conf: SlurmConf) -> Iterator[str]:
+def not_primary_here(conf: SlurmConf) -> Iterator[str]:
     """Slurmctld is the primary controller only on a host that the first such line names."""
     controllers, short = controllers_in(conf), own_name()
     if controllers and not is_primary_here(controllers):

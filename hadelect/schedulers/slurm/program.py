@@ -16,7 +16,7 @@ from hadelect.schedulers.slurm.conf import (
     slurm_settings,
     slurmctld_options,
 )
-from hadelect.schedulers.slurm.conflicts import advice_on, lines_in_the_way
+from hadelect.schedulers.slurm.conflicts import advice_on, required_edits
 from hadelect.schedulers.slurm.controllers import wrong_address
 from hadelect.schedulers.slurm.installation import usual_confs
 
@@ -66,7 +66,7 @@ class Slurmctld(Program):
         if conf.mistake or config.service_address is None:
             return [conf.mistake] if conf.mistake else []
         ip = config.service_address.interface.ip
-        steps = [*wrong_address(conf, config.members, ip), *lines_in_the_way(conf, ip)]
+        steps = [*wrong_address(conf, config.members, ip), *required_edits(conf, ip)]
         return [" ".join((step.text, *step.commands)) for step in steps]
 
     def _certain_conf(self) -> SlurmConf | None:

@@ -18,7 +18,7 @@ from hadelect.schedulers.recipe import (
     installed,
 )
 from hadelect.schedulers.slurm import conflicts, controllers, installation, state_directory
-from hadelect.schedulers.slurm.conf import OF_THE_HOST, ConfError, SlurmConf, slurmctld_options
+from hadelect.schedulers.slurm.conf import HOST_SETTINGS, ConfError, SlurmConf, slurmctld_options
 from hadelect.schedulers.slurm.controllers import Controller, Ip, controllers_in, in_place_of
 
 # -D and -d choose the foreground or the background. The others would discard jobs at each move.
@@ -36,7 +36,9 @@ class SlurmRecipe(Recipe):
         self._default = installation.default_conf(self.program)
         self._unit = installation.unit_settings()
         self._unit_conf = Path("/", self._unit.named_conf or self._default)
-        self._options, self._variables = self._as_configured(spec) if spec else self._as_it_runs()
+        self._options, self._variables = (
+            self._settings_of_spec(spec) if spec else self._settings_of_unit()
+        )
         named = dict(self._options).get("f") or self._variables.get("SLURM_CONF")
         self._conf = conf = _read(Path(named or self._default).absolute())
         present = controllers_in(conf)
@@ -51,11 +53,11 @@ class SlurmRecipe(Recipe):
     # --- How hadelect starts it ---
 
     @staticmethod
-    def _as_configured(spec: ControlleeSpec) -> tuple[list[tuple[str, str]], dict[str, str]]:
+    def _settings_of_spec(spec: ControlleeSpec) -> tuple[list[tuple[str, str]], dict[str, str]]:
         """The daemon does not have the variables of this shell."""
         return list(slurmctld_options(spec.argv)), dict(spec.environment)
 
-    def _as_it_runs(self) -> tuple[list[tuple[str, str]], dict[str, str]]:
+    def _settings_of_unit(self) -> tuple[list[tuple[str, str]], dict[str, str]]:
         """Take over the unit's settings, unless SLURM_CONF names another cluster."""
         asked = os.environ.get("SLURM_CONF")
         if asked and not _is_same(Path(asked), self._unit_conf):
@@ -75,8 +77,8 @@ class SlurmRecipe(Recipe):
     def lines(self, guard: str) -> str:
         words = [word for letter, value in self._options for word in (f"-{letter}", value) if word]
         variables = [f"{name}={value}" for name, value in self._variables.items()]
-        more = f"SLURMCTLD_ARGS = {_listed(words, ' ')}\n" if words else ""
-        more += f"SLURMCTLD_ENVIRONMENT = {_listed(variables, ';')}\n" if variables else ""
+        more = f"SLURMCTLD_ARGS = {_quoted_list(words, ' ')}\n" if words else ""
+        more += f"SLURMCTLD_ENVIRONMENT = {_quoted_list(variables, ';')}\n" if variables else ""
         return f"""\
 # hadelect checks that users are served, and repairs Slurm's state after a crash.
 HAD_SCHEDULER  = slurm
@@ -100,7 +102,7 @@ SLURMCTLD_START_GRACE  = 120
 
     def preparations(self, pool: Pool) -> list[Step]:
         conf, ip = self._conf, _ip_of(pool)
-        advice = [*conflicts.doubts(conf), *self._left_out()]
+        advice = [*conflicts.doubtful_settings(conf), *self._advice_on_unit_settings()]
         steps = [*(Step(f"Advice: {text}.") for text in advice), *self.hindrances(pool)]
         if ip is not None and self._names_the_pool(ip):
             steps += self._edit(self._missing_names(pool, ip))
@@ -109,11 +111,11 @@ SLURMCTLD_START_GRACE  = 120
     def hindrances(self, pool: Pool) -> list[Step]:
         """The timeouts hinder nothing. They come with the controller's line, to save an edit."""
         conf, ip = self._conf, _ip_of(pool)
-        steps = list(conflicts.lacking_here(conf, self.environ))
-        steps += conflicts.unreadable(conf, self.program, self.environ)
+        steps = list(conflicts.missing_prerequisites(conf, self.environ))
+        steps += conflicts.parse_errors(conf, self.program, self.environ)
         if ip is None:
             return [*steps, *self._without_address(pool)]
-        steps += conflicts.lines_in_the_way(conf, ip)
+        steps += conflicts.required_edits(conf, ip)
         if not self._names_the_pool(ip):
             steps += self._old_controllers(pool)
             steps += self._edit(controllers.moving_controller(conf, pool.members, ip))
@@ -151,7 +153,7 @@ SLURMCTLD_START_GRACE  = 120
         conf = self._conf
         lines = [*([str(controller)] if controller else []), *conflicts.timeout_lines(conf)]
         names = [line.partition("=")[0].lower() for line in lines[bool(controller) :]]
-        replaced = in_place_of(conf, *(OF_THE_HOST if controller else ()), *names)
+        replaced = in_place_of(conf, *(HOST_SETTINGS if controller else ()), *names)
         text = f"On every head node, put this into {conf.path}{replaced}."
         if controller:
             is_unknown = controllers.UNKNOWN_NAME in str(controller)
@@ -170,14 +172,14 @@ SLURMCTLD_START_GRACE  = 120
         text = (
             "This pool has no service address, so slurmctld needs a file that names only its own"
             f' machine: see "One address for all head nodes" in docs/admin/slurm.md. That file has'
-            f" this line{in_place_of(self._conf, *OF_THE_HOST)}:"
+            f" this line{in_place_of(self._conf, *HOST_SETTINGS)}:"
         )
         return [Step(text, (str(controllers.own_controller(pool.members)),))]
 
     def _old_controllers(self, pool: Pool) -> Iterator[Step]:
         """`activate` sees only the machines of the pool, and finds no state on a witness."""
         primary = controllers_in(self._conf)[:1]
-        for one in controllers.strangers(self._conf, pool.members, _ip_of(pool)):
+        for one in controllers.controllers_outside_pool(self._conf, pool.members, _ip_of(pool)):
             name = one.names[0]
             host = f"[{one.address}]" if ":" in one.address else one.address
             text = (
@@ -192,7 +194,7 @@ SLURMCTLD_START_GRACE  = 120
                 commands.append(shlex.join(["rsync", "-a", f"{host}:{state}/", f"{state}/"]))
             yield Step(f"{text}:", tuple(commands))
 
-    def _left_out(self) -> Iterator[str]:
+    def _advice_on_unit_settings(self) -> Iterator[str]:
         """A variable may hold a secret, and every user may read hadelect.conf."""
         unit = self._unit
         if not _is_same(self._conf.path, self._unit_conf):
@@ -227,12 +229,12 @@ SLURMCTLD_START_GRACE  = 120
         adds_it = "slurmctldprimaryonprog" in conf.values
         if named and not adds_it and not controllers.is_reached_here(named, pool.members, ip):
             because = "commands go there, and not to this machine"
-            steps.append(conflicts.removal(conf.lines("slurmctldaddr"), because))
+            steps.append(conflicts.removal_step(conf.lines("slurmctldaddr"), because))
         if state_directory.state_of(conf) != self.state[0]:
             text = f"In {conf.path}, write this line{in_place_of(conf, 'statesavelocation')}:"
             steps.append(Step(text, (f"StateSaveLocation={self.state[0]}",)))
         if not self._names_this_machine(conf, pool):
-            text = f"In {conf.path}, write this line{in_place_of(conf, *OF_THE_HOST)}."
+            text = f"In {conf.path}, write this line{in_place_of(conf, *HOST_SETTINGS)}."
             if not pool.replicates:
                 text += " Lines for Slurm's own backup controllers may follow it."
             text += " Machines that share this file follow this head node from then on."
@@ -290,7 +292,7 @@ def _is_same(one: Path, other: Path) -> bool:
     return os.path.realpath(one) == os.path.realpath(other)
 
 
-def _listed(words: Iterable[str], separator: str) -> str:
+def _quoted_list(words: Iterable[str], separator: str) -> str:
     """Return the value for hadelect.conf in which each word keeps its meaning."""
     words = list(words)
     if all(re.fullmatch(r"[\w/.:=+-]+", word) for word in words):

@@ -16,14 +16,20 @@ from hadelect.core.frozen import replace
 from hadelect.core.messages import Facts
 from hadelect.core.texts.pool_name import SUFFIX
 from hadelect.core.vocabulary import Outcome
-from hadelect.schedulers.machine import Ran, find_tool, own_unit, room_for, run_tool
+from hadelect.schedulers.machine import (
+    ToolResult,
+    disk_obstacles,
+    enabled_unit_obstacles,
+    find_tool,
+    run_tool,
+)
 from hadelect.schedulers.service import Answer, Counter, Obstacle, Service, Severity, StartPlan
 from hadelect.schedulers.slurm.conf import DEFAULT_STATE, MOST_FILES, SlurmConf, number_in
 from hadelect.schedulers.slurm.fitness import (
     locked_out_user,
+    not_primary_here,
     unwritable_state,
     usable_files,
-    wrong_role,
 )
 from hadelect.schedulers.slurm.job_ids import Planner, counter_in, id_range_of
 from hadelect.schedulers.slurm.program import Slurmctld
@@ -56,8 +62,8 @@ class SlurmService(Service):
         self._answered_with: SlurmConf | None = None
         self._has_served = False  # The slurmctld that this member started last has answered.
         self._release = ((0, 0), "")  # The program's inode and time, and its release.
-        self._gate = threading.Lock()
-        self._may_refuse = True  # An earlier daemon may have left the rule.
+        self._nft_lock = threading.Lock()
+        self._table_may_exist = True  # An earlier daemon may have left the rule.
 
     # --- slurm.conf and Slurm's tools ---
 
@@ -90,7 +96,7 @@ class SlurmService(Service):
 
     def _run(
         self, tool: str, *words: str, seconds: float = TOOL_SECONDS, leads: bool = True
-    ) -> Ran:
+    ) -> ToolResult:
         """The leader goes by the file of its slurmctld. The others go by that of their users.
 
         The two differ if the head nodes have no common address.
@@ -136,7 +142,7 @@ class SlurmService(Service):
         """A leader that has served is not moved for a line that its slurmctld has not read. Nor is
         it moved for the owner of its state, because the successor would get the same one.
         """
-        found = list(own_unit("slurmctld"))
+        found = list(enabled_unit_obstacles("slurmctld"))
         if self._config().witness:
             return found
         conf = self._last_conf()
@@ -144,9 +150,11 @@ class SlurmService(Service):
             state, grave = self._state(conf), Severity.NOT_READY if leads else Severity.UNABLE
             found += [Obstacle(grave, text) for text in unwritable_state(conf, state)]
             role = Severity.UNABLE if in_doubt and not self._has_served else grave
-            found += [Obstacle(role, text) for text in wrong_role(conf)]
+            found += [Obstacle(role, text) for text in not_primary_here(conf)]
             if state.is_dir():
-                found += room_for(state, sum(one.stat().st_size for one in state.glob("*_state")))
+                found += disk_obstacles(
+                    state, sum(one.stat().st_size for one in state.glob("*_state"))
+                )
         return [*found, *(self._munge(conf) if in_doubt else ())]
 
     def _munge(self, conf: SlurmConf | None) -> Iterator[Obstacle]:
@@ -230,17 +238,21 @@ class SlurmService(Service):
             f"add chain {table} input {{ type filter hook input priority 0; }}",
             f"add rule {table} input {destination} {REFUSE}",
         )
-        with self._gate:
-            self._may_refuse = True
+        with self._nft_lock:
+            self._table_may_exist = True
             run_tool((nft, "-f", "-"), TOOL_SECONDS, given="\n".join(rules) + "\n")
         time.sleep(SETTLE_SECONDS)
 
     def after_stop(self) -> None:
-        with self._gate:
-            nft = find_tool("nft") if self._may_refuse and self._config().service_address else None
+        with self._nft_lock:
+            nft = (
+                find_tool("nft")
+                if self._table_may_exist and self._config().service_address
+                else None
+            )
             if nft is not None:
                 ran = run_tool((nft, f"delete table {self._table()}"), TOOL_SECONDS)
-                self._may_refuse = ran.code is None
+                self._table_may_exist = ran.code is None
 
     def _table(self) -> str:
         """Two pools on one machine have two tables, also if their HAD_POOL is the same."""

@@ -49,33 +49,33 @@ class Daemons:
 
     def __init__(self) -> None:
         self._running: Mapping[str, str] = {}
-        self._seen = ""  # This one has started jobs here since hadelect's start.
+        self._last_starter = ""  # This one has started jobs here since hadelect's start.
 
-    def look(self) -> Mapping[str, str]:
+    def running(self) -> Mapping[str, str]:
         running = running_daemons(self._running.values())
         if AUTHORIZER not in running or len(running) < 2:
             running = running_daemons()
-        self._running, self._seen = running, starter_among(running) or self._seen
+        self._running, self._last_starter = running, starter_among(running) or self._last_starter
         return running
 
     def obstacles(self) -> Iterator[Obstacle]:
         """The daemon that starts jobs may be on another host, so it must have been seen here."""
-        running = self.look()
+        running = self.running()
         enabled = (
             name for name in JOB_STARTERS if any(machine.UNITS.glob(f"*.wants/{name}.service"))
         )
-        expected = "" if starter_among(running) else self._seen or next(enabled, "")
+        expected = "" if starter_among(running) else self._last_starter or next(enabled, "")
         if AUTHORIZER not in running:  # pbs_sched exits without it.
-            yield missing(AUTHORIZER, "no command works and no job starts", expected)
+            yield missing_daemon(AUTHORIZER, "no command works and no job starts", expected)
         elif expected:
-            yield missing(expected, "no job starts")
+            yield missing_daemon(expected, "no job starts")
 
 
 def starter_among(names: Iterable[str]) -> str:
     return next((name for name in names if name in JOB_STARTERS), "")
 
 
-def missing(daemon: str, harm: str, other_daemon: str = "") -> Obstacle:
+def missing_daemon(daemon: str, harm: str, other_daemon: str = "") -> Obstacle:
     units = f"{daemon} {other_daemon}".strip()
     text = f"{daemon} does not run, so {harm} there; run `systemctl restart {units}`"
     return Obstacle(Severity.UNABLE, text)

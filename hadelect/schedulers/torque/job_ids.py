@@ -62,7 +62,7 @@ def counter_in(state: Path) -> Counter | None:
 
 
 @dataclass(slots=True)
-class Traces:
+class JobFiles:
     """What the state has of its jobs, by their ids. The tasks of an array have one id."""
 
     whole: set[int] = field(default_factory=set)
@@ -90,11 +90,13 @@ class Planner:
             used = later(used, plus(number, 1))
         if used == saved and not is_unplanned:
             return StartPlan(saved, finish)
-        new, traces = plus(used, MARGIN), self._traces(numbered, counter, deadline)
-        ended = self._ended(traces.whole, deadline)
-        void = (_first_void(saved, used, traces.whole, ended), plus(new, -1))
-        lost = {*traces.damaged, *traces.scripts.keys() - traces.whole} - (ended or set())
-        return StartPlan(new, self._command(saved, new), void, self._name(lost, traces, deadline))
+        new, by_id = plus(used, MARGIN), self._classify(numbered, counter, deadline)
+        ended = self._ended(by_id.whole, deadline)
+        void = (_first_void(saved, used, by_id.whole, ended), plus(new, -1))
+        lost = {*by_id.damaged, *by_id.scripts.keys() - by_id.whole} - (ended or set())
+        return StartPlan(
+            new, self._command(saved, new), void, self._lost_jobs(lost, by_id, deadline)
+        )
 
     def _warning(self, given: int, is_unplanned: bool) -> str:
         path = self.state / SERVERDB
@@ -108,28 +110,28 @@ class Planner:
         python = (sys.executable, "-I", "-S", repair.__file__)
         return (*python, str(self.state), str(old_id), str(new_id))
 
-    def _traces(
+    def _classify(
         self, files: Iterable[tuple[int, os.DirEntry[str]]], counter: Counter, deadline: float
-    ) -> Traces:
+    ) -> JobFiles:
         """Only recent files are read. A file that there is no time to look at counts as whole."""
-        traces, mended = Traces(), set[Path | None]()
+        by_id, mended = JobFiles(), set[Path | None]()
         for number, entry in sorted(files, key=lambda file: -file[0]):
             path, has_time = Path(entry), time.monotonic() < deadline
             with contextlib.suppress(OSError):
                 is_recent = has_time and entry.stat().st_mtime > counter.saved_at - RECENT_SECONDS
-                if path.suffix == COPY and (place := repair.place_of(path)):
+                if path.suffix == COPY and (place := repair.file_replaced_by(path)):
                     mended.add(place)
-                    traces.whole.add(number)
+                    by_id.whole.add(number)
                 elif path.suffix == SCRIPT and is_recent:
-                    traces.scripts[number] = path
+                    by_id.scripts[number] = path
                 elif path.suffix in (JOB, ARRAY):
                     is_cut = is_recent and not repair.is_whole(read_below(self.state, path))
                     if is_cut or (has_time and entry.stat().st_size == 0):
-                        traces.damaged[number] = path
+                        by_id.damaged[number] = path
                     else:
-                        traces.whole.add(number)
-        traces.damaged = {key: path for key, path in traces.damaged.items() if path not in mended}
-        return traces
+                        by_id.whole.add(number)
+        by_id.damaged = {key: path for key, path in by_id.damaged.items() if path not in mended}
+        return by_id
 
     def _ended(self, whole: set[int], deadline: float) -> set[int] | None:
         """Return the jobs that have ended lately, or None if there is no accounting log.
@@ -150,15 +152,15 @@ class Planner:
 
     def jobs_between(self, first: int, last: int) -> tuple[LostJob, ...]:
         """Return the jobs with these void ids, if `state` is a saved copy that still has them."""
-        traces, deadline = Traces(), time.monotonic() + NAMING_SECONDS
+        by_id, deadline = JobFiles(), time.monotonic() + NAMING_SECONDS
         for entry in repair.job_files(self.state):
             found = NUMBER.match(entry.name)
             is_void = found and (int(found[0]) - first) % IDS <= (last - first) % IDS
             if found and is_void and entry.name.endswith(SCRIPT):
-                traces.scripts[int(found[0])] = Path(entry)
-        return self._name(set(traces.scripts), traces, deadline)
+                by_id.scripts[int(found[0])] = Path(entry)
+        return self._lost_jobs(set(by_id.scripts), by_id, deadline)
 
-    def _name(self, lost: set[int], traces: Traces, deadline: float) -> tuple[LostJob, ...]:
+    def _lost_jobs(self, lost: set[int], by_id: JobFiles, deadline: float) -> tuple[LostJob, ...]:
         """A full disk costs the copies of the scripts, and nothing else."""
         with contextlib.suppress(OSError):
             self.copies.mkdir(mode=0o700, exist_ok=True)
@@ -166,10 +168,10 @@ class Planner:
                 if old.lstat().st_mtime < time.time() - KEPT_SECONDS:
                     old.unlink()
         named = _until(deadline + 1, sorted(lost)[:MOST_NAMED])
-        return tuple([self._lost_job(number, traces) for number in named])
+        return tuple([self._lost_job(number, by_id) for number in named])
 
-    def _lost_job(self, number: int, traces: Traces) -> LostJob:
-        path, text, script = traces.damaged.get(number) or traces.scripts[number], "", ""
+    def _lost_job(self, number: int, by_id: JobFiles) -> LostJob:
+        path, text, script = by_id.damaged.get(number) or by_id.scripts[number], "", ""
         for suffix in (JOB, ARRAY, COPY):
             with contextlib.suppress(OSError):
                 text += read_below(self.state, path.with_suffix(suffix)).decode(errors="replace")

@@ -8,7 +8,7 @@ import re
 import time
 from collections.abc import Callable, Iterator
 
-from hadelect.schedulers.machine import Ran
+from hadelect.schedulers.machine import ToolResult
 from hadelect.schedulers.service import Obstacle, Severity
 
 AGAIN_SECONDS = 30.0  # While all is well, a question is repeated only after this time.
@@ -24,7 +24,7 @@ REMEDY = (
 
 
 class Nodes:
-    def __init__(self, run: Callable[..., Ran]) -> None:
+    def __init__(self, run: Callable[..., ToolResult]) -> None:
         """`run` runs one of TORQUE's commands."""
         self._run = run
         self.count = 0  # So many nodes report.
@@ -32,7 +32,7 @@ class Nodes:
         self._silent_since: float | None = None
         self._listed_at = self._accepted_at = -math.inf
 
-    def list_by(self, *server: str) -> None:
+    def refresh(self, *server: str) -> None:
         """Ask the pbs_server that has just answered. A node that is offline need not report."""
         if self._reporting and time.monotonic() - self._listed_at < AGAIN_SECONDS:
             return
@@ -48,14 +48,14 @@ class Nodes:
         elif self._silent_since is None:
             self._silent_since = self._listed_at
 
-    def silent(self) -> Iterator[Obstacle]:
+    def silence_obstacles(self) -> Iterator[Obstacle]:
         """The leader is not moved for this, because all nodes may be off."""
         since = self._silent_since
         if since is not None and time.monotonic() - since > SILENT_SECONDS:
             text = f"no node reports to pbs_server, so no job starts; if the nodes are on, {REMEDY}"
             yield Obstacle(Severity.NOT_READY, text)
 
-    def refusing(self, *, in_doubt: bool) -> Iterator[Obstacle]:
+    def refusal_obstacles(self, *, in_doubt: bool) -> Iterator[Obstacle]:
         """Ask some nodes that report to the leader whether they accept this standby."""
         nodes = self._reporting
         if not nodes or (not in_doubt and time.monotonic() - self._accepted_at < AGAIN_SECONDS):

@@ -36,7 +36,7 @@ def job_files(state: Path) -> Iterator[os.DirEntry[str]]:
             yield from (entry for entry in entries if entry.is_file(follow_symlinks=False))
 
 
-def place_of(copy: Path) -> Path | None:
+def file_replaced_by(copy: Path) -> Path | None:
     """Return the file that this copy must replace, or None if the copy is of no use.
 
     pbs_server writes N.JC, deletes N.JB, links N.JC to N.JB, and deletes N.JC. It never reads N.JC,
@@ -52,7 +52,7 @@ def place_of(copy: Path) -> Path | None:
 def finish_saves(state: Path) -> None:
     """A copy of no use is deleted, so that it cannot bring its job back at a later start."""
     for copy in [Path(entry) for entry in job_files(state) if entry.name.endswith(COPY)]:
-        if place := place_of(copy):
+        if place := file_replaced_by(copy):
             sys.stdout.write(f"pbs_server was interrupted while it saved {place}: taking {copy}\n")
             copy.rename(place)
         else:

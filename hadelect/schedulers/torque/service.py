@@ -14,10 +14,10 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.machine import (
     LONGEST_COMPLAINT,
-    Ran,
+    ToolResult,
+    disk_obstacles,
+    enabled_unit_obstacles,
     find_tool,
-    own_unit,
-    room_for,
     run_tool,
 )
 from hadelect.schedulers.service import (
@@ -89,14 +89,14 @@ class TorqueService(Service):
         port = re.search(r"(?:^|:)(\d+)$", named)
         return f"localhost:{port[1]}" if port else "localhost"
 
-    def _run(self, tool: str, *words: str, seconds: float = TOOL_SECONDS) -> Ran:
+    def _run(self, tool: str, *words: str, seconds: float = TOOL_SECONDS) -> ToolResult:
         """TORQUE's commands name the cause of a failure before their last line, so we read all."""
         program = self._program
         ran = run_tool((find_tool(tool, program.argv[0]) or tool, *words), seconds, program.environ)
         output = ran.output + ran.errors
         lines = [line for line in output.splitlines() if line and "Unknown error" not in line]
         complaint = printable(lines[-1])[:LONGEST_COMPLAINT] if lines else ran.complaint
-        return Ran(ran.code, output, complaint)
+        return ToolResult(ran.code, output, complaint)
 
     # --- Are users served? ---
 
@@ -114,17 +114,17 @@ class TorqueService(Service):
         if leads:
             self._has_served, self._settings = True, settings
         if not self._config().witness:
-            self._nodes.list_by(*(("-s", self._own_server()) if leads else ()))
+            self._nodes.refresh(*(("-s", self._own_server()) if leads else ()))
         return Answer(Outcome.DONE)
 
-    def _stat(self, *server: str) -> Ran:
+    def _stat(self, *server: str) -> ToolResult:
         return self._run("qstat", "-B", "-f", *server, seconds=self._patience)
 
     def _are_jobs_locked(self, server: str) -> bool:
         """`qstat -B` passes if the list of jobs is locked for ever. "Unknown job" is an answer."""
         return self._run("qstat", f"0{server}", seconds=self._patience).code is None
 
-    def _stat_of_own_server(self) -> Ran:
+    def _stat_of_own_server(self) -> ToolResult:
         """The first probe would always fail, and the next one comes only after 40 s."""
         deadline = time.monotonic() + LISTEN_SECONDS
         while True:
@@ -134,8 +134,8 @@ class TorqueService(Service):
                 return ran
             time.sleep(RETRY_SECONDS)
 
-    def _failure(self, ran: Ran) -> Answer:
-        if AUTHORIZER not in self._daemons.look():
+    def _failure(self, ran: ToolResult) -> Answer:
+        if AUTHORIZER not in self._daemons.running():
             return Answer(Outcome.UNKNOWN, next(self._daemons.obstacles()).text)
         is_silent = ran.code is None or NO_ANSWER.search(ran.complaint)
         because = f"`qstat -B`: {ran.complaint.removeprefix('qstat: ') or f'exit code {ran.code}'}"
@@ -149,7 +149,7 @@ class TorqueService(Service):
         """
         server, reporting = self._own_server(), self._nodes.count
         is_young = time.monotonic() - self._began_at < CYCLE_SECONDS
-        if not is_young or reporting <= self._offered or "pbs_sched" not in self._daemons.look():
+        if not is_young or reporting <= self._offered or "pbs_sched" not in self._daemons.running():
             return
         if dict(SETTING.findall(self._stat(server).output)).get("scheduling") == "True":
             ran = self._run("qmgr", "-c", "set server scheduling = True", server)
@@ -158,16 +158,16 @@ class TorqueService(Service):
     # --- Could this member serve? ---
 
     def obstacles(self, *, leads: bool, in_doubt: bool) -> list[Obstacle]:
-        found, state = list(own_unit("pbs_server")), self._home / STATE
+        found, state = list(enabled_unit_obstacles("pbs_server")), self._home / STATE
         if self._config().witness:
             return found
         found += self._daemons.obstacles()
         found += self._unknown_to_clients(Severity.NOT_READY if leads else Severity.UNABLE)
         with contextlib.suppress(FileNotFoundError):
-            found += room_for(state, (state / SERVERDB).stat().st_size)
+            found += disk_obstacles(state, (state / SERVERDB).stat().st_size)
         if leads:
-            return [*found, *self._nodes.silent(), *self._refused_starter()]
-        return [*found, *self._nodes.refusing(in_doubt=in_doubt)]
+            return [*found, *self._nodes.silence_obstacles(), *self._refused_starter()]
+        return [*found, *self._nodes.refusal_obstacles(in_doubt=in_doubt)]
 
     def _destination(self) -> fitness.Destination:
         address, period = self._config().service_address, int(time.monotonic() / NAMES_SECONDS)
@@ -185,7 +185,7 @@ class TorqueService(Service):
     def _refused_starter(self) -> Iterator[Obstacle]:
         """The leader is not moved for this, because its successor would have the same managers."""
         name = self._destination().address_name if self._settings else ""
-        starter = fitness.starter_among(self._daemons.look())
+        starter = fitness.starter_among(self._daemons.running())
         if name and starter and not fitness.may_start_jobs(name, self._settings):
             yield Obstacle(
                 Severity.NOT_READY,
@@ -199,7 +199,7 @@ class TorqueService(Service):
         found = {
             RELEASE: running or self._installed_release(),
             SERVER_NAME: ",".join(self._servers()),
-            STARTER: fitness.starter_among(self._daemons.look()),
+            STARTER: fitness.starter_among(self._daemons.running()),
         }
         return tuple([(name, value) for name, value in found.items() if value])
 
@@ -230,7 +230,7 @@ class TorqueService(Service):
                 " change the job ids; give all machines the same file, and restart trqauthd"
             )
         if STARTER in theirs and STARTER not in ours:
-            return fitness.missing(theirs[STARTER], "no job starts").text
+            return fitness.missing_daemon(theirs[STARTER], "no job starts").text
         return ""
 
     # --- A stop ---
@@ -241,7 +241,7 @@ class TorqueService(Service):
         trqauthd refuses a client in the PID namespace of pbs_server, so no wrapper can do this.
         """
         ran = self._run("qterm", "-t", "quick", self._own_server())
-        return ran.code == 0 or AUTHORIZER not in self._daemons.look()
+        return ran.code == 0 or AUTHORIZER not in self._daemons.running()
 
     # --- After an unplanned end ---
 
