@@ -1,15 +1,20 @@
-"""What the rest of hadelect asks about a scheduler. Each scheduler answers in a module of its own.
+"""Defines what the rest of hadelect asks about a scheduler.
 
-| question | who answers |
-|---|---|
-| How is it set up? | its `Recipe` (recipe.py) |
-| What does its own configuration say? | its `Program` |
-| Are users served, and could this member serve them? | its `Service` (service.py) |
-| How is it stopped, what must be repaired, and what was lost? | its `Service` |
+Each scheduler answers with a `Module`, which table.py lists. A `Module` names up to four classes:
 
-A `Program` is chosen by the name of the scheduler's program, and only reads. Its methods may read
-files and run tools, so the daemon calls them in a thread. In any doubt the answer is "unknown".
-A `Service` also acts, and is used only if HAD_SCHEDULER names its module.
+- A `Program` (this file) says what the scheduler's own configuration means for the pool. A
+  `Program` only reads. In any doubt, it answers "unknown".
+- A `Recipe` (recipe.py) tells `hadelect init`, `activate` and `deactivate` how to set the scheduler
+  up.
+- A `Service` (service.py) checks that users are served, stops the scheduler, and repairs the state.
+  HAD uses a `Service` only if HAD_SCHEDULER names its module.
+- An `Advertiser` (this file) shows the head nodes in the scheduler's own tools.
+
+HAD sends its heartbeats from one thread, the event loop. A method that runs on the event loop must
+return at once: it must not read a file, resolve a name or start a process. A method that runs in a
+separate thread, or in a command such as `hadelect check config`, may block. hadelect never
+interrupts such a method, so the method must give each tool a time limit, as `run_tool` in
+machine.py does.
 """
 
 import os
@@ -26,170 +31,319 @@ from hadelect.schedulers.service import Service
 
 @dataclass(frozen=True, slots=True)
 class StatePlace:
+    """A StatePlace says where the scheduler's own configuration puts the state."""
+
     path: Path
-    source: str  # This tells people which setting names the path.
-    # These directories belong to one machine, and must not lie in the state. Each has its name.
+    source: str  # `source` tells the administrator which setting names the path.
+    # `neighbours` has the paths that belong to one machine, each with a description for messages.
+    # They must not lie in the state, because replication would replace them.
     neighbours: Mapping[Path, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
 class Findings:
-    """What `hadelect check pool` has found on the other machines of the cluster."""
+    """Findings are the sentences that `hadelect check pool` prints about the cluster's machines."""
 
-    critical: tuple[str, ...] = ()
-    warnings: tuple[str, ...] = ()
-    asked: tuple[str, ...] = ()  # These sentences say what was asked.
+    critical: tuple[str, ...] = ()  # Any sentence in `critical` makes the result CRITICAL.
+    warnings: tuple[str, ...] = ()  # Any sentence in `warnings` makes the result at least WARNING.
+    asked: tuple[str, ...] = ()  # `asked` says what was checked, and does not change the result.
 
 
 class Program:
-    """A program as hadelect.conf starts it. This class answers for programs that we do not know."""
+    """A Program answers questions about the scheduler's program, as hadelect.conf starts it.
 
-    wrapper = ""  # This script of ours runs the program that its arguments name.
-    no_configuration = ""  # In the place of a file's name, this word means that none is read.
+    hadelect chooses the subclass by the file name of the program (`is_called`), also without
+    HAD_SCHEDULER. This base class answers for a program that no module knows, so every method is
+    optional. hadelect makes a new Program for almost every question, so a Program cannot remember
+    anything. A method must not raise an error unless its docstring allows that.
+    """
+
+    # `wrapper` is the name of a script in deploy/ that runs the program which its arguments name.
+    wrapper = ""
+    # If `named_configuration` returns this word, the process reads no configuration file.
+    no_configuration = ""
 
     def __init__(self, spec: ControlleeSpec) -> None:
+        """Remember the scheduler's command. This may run on the event loop, and must not block."""
         self.spec = spec
+        # `started` is the file name of what hadelect starts, which may be the wrapper.
         self.started = Path(spec.argv[0]).name if spec.argv else ""
         is_wrapped = self.started == self.wrapper and len(spec.argv) > 1
+        # `argv` is the scheduler's own command line, without the wrapper.
         self.argv = spec.argv[1:] if is_wrapped else spec.argv
 
     @staticmethod
     def is_called(name: str) -> bool:
-        """Return whether this class knows the program of that name."""
+        """Return whether this class is responsible for a program with this file name.
+
+        Daemons and commands call this on every member, also on the event loop, so it must not
+        block. The first module in table.py that returns True is used.
+        """
         return False
 
     @staticmethod
     def foreground_option(name: str) -> str:
-        """Return the option without which the program of that name goes to the background."""
+        """Return the option that keeps the program with this file name in the foreground, or "".
+
+        `hadelect check config` asks every module, in its main thread, so return "" at once for
+        another module's program. The command warns if <X>_ARGS lacks the option.
+        """
         return ""
 
     @property
     def environ(self) -> dict[str, str]:
+        """Return this process's environment, with the variables of <X>_ENVIRONMENT added."""
         return {**os.environ, **dict(self.spec.environment)}
 
     def advice(self) -> Iterable[str]:
-        """Return what is allowed, but could be better."""
+        """Return sentences about settings that work, but could be better.
+
+        `hadelect check config` calls this in its main thread, and prints each sentence as advice,
+        which does not change its exit code. This method may read files.
+        """
         return ()
 
     def conflicts(self, config: Config) -> Iterable[str]:
-        """Return what in its own configuration breaks this pool. Each text has its remedy."""
+        """Return a sentence for each setting of the scheduler's own that breaks this pool.
+
+        `hadelect check config` calls this in its main thread, on the member that it checks, and
+        prints each sentence as a warning. Each sentence must include the remedy. No daemon calls
+        this method, and it may read files.
+        """
         return ()
 
     @staticmethod
     def advice_on_manager(start: str) -> str:
-        """Return what harm the manager does that this <X>_START tells, or "" if none is known."""
+        """Return the harm that is known to come from this <X>_START command, or "".
+
+        `start` is the command with which another manager, such as systemd, starts the scheduler. If
+        <X>_START is set, `hadelect check config` asks every module in its main thread, and prints
+        the first answer as advice. This method must only look at the text.
+        """
         return ""
 
-    # --- What does it get if the administrator has set nothing else? ---
+    # --- What the scheduler gets if the administrator has set nothing else ---
 
     @staticmethod
     def default_environment(spec: ControlleeSpec) -> dict[str, str]:
-        """Every module is asked, because a script or another manager may start its program."""
+        """Return the variables that the scheduler gets unless the administrator has set them.
+
+        HAD calls this on every member when it starts, and at a reload that changes the scheduler's
+        command. This may run on the event loop, and must not block. Every module is asked, because
+        a script or another manager may start its program. The first answer that is not empty is
+        used, so return {} if `spec` is another module's program.
+        """
         return {}
 
     def built_in_probe(self) -> tuple[ActionSpec, CheckSpec] | None:
+        """Return a probe command and its schedule, or None if the program has no such probe.
+
+        HAD calls this on every member when it starts and at each reload, also on the event loop, so
+        it must not block. The leader runs the command in place of <X>_CHECK, but only if neither
+        <X>_CHECK nor HAD_SCHEDULER is set.
+        """
         return None
 
-    # --- Where is its state? ---
+    # --- Where the scheduler's state is ---
 
     @property
     def asks_a_tool(self) -> bool:
-        """Whether `state_place` starts a process, and so should be called rarely."""
+        """Return whether `state_place` starts a process, and so should be called rarely.
+
+        The replication daemon reads this once, on its event loop, so it must not block. If the
+        answer is True, that daemon calls `state_place` every 60 s instead of every 9 s.
+        """
         return False
 
     def state_place(self) -> StatePlace | None:
-        """Return where its configuration puts the state, or None if that is unknown."""
+        """Return where the scheduler's own configuration puts the state, or None if unknown.
+
+        The replication daemon of each head node calls this in a separate thread, every 9 s or every
+        60 s (see `asks_a_tool`). `hadelect check config` calls it if the pool replicates. The
+        method may block. If STATE_FILE does not contain the path, `check config` reports an error,
+        and this head node takes no part in a planned move.
+        """
         return None
 
     def ports(self) -> list[int]:
-        """Return the ports that its arguments name. No other pool of the machine may have them."""
+        """Return the ports that the scheduler's arguments name.
+
+        `hadelect init` calls this in its main thread, for each pool in which this machine is a head
+        node. It refuses to give two pools the same port. This method should only look at `argv`.
+        """
         return []
 
     def discarding_option(self) -> str:
-        """Return the option that makes it start without its state, or "" if it has none."""
+        """Return the option in `argv` that makes the scheduler discard its state, or "".
+
+        The replication daemon and `hadelect check config` call this together with `state_place`, in
+        the same thread, so it may block. If there is such an option, `check config` reports an
+        error, and this head node takes no part in a planned move.
+        """
         return ""
 
-    # --- Which processes are this pool's scheduler? See instance.py. ---
+    # --- Which processes are this pool's scheduler (see instance.py) ---
+    #
+    # Every 5 s, the HAD of every member searches in a separate thread for a scheduler that hadelect
+    # did not start. HAD reports such a process, and a head node that has one is unfit. `init`,
+    # `activate` and `deactivate` search in their main thread. The search calls the methods from
+    # `own_users` to `states_in` when it finds a process of the scheduler's program. These methods
+    # may read files, but should start no tool.
 
-    is_known_by_state = False  # Several of its kind share a configuration, but never a state.
+    # Set `is_known_by_state` if several such programs may share a configuration, but never a state.
+    # A process is then this pool's scheduler only if it has a file of the state open.
+    is_known_by_state = False
 
     @property
     def remedy_if_foreign(self) -> str:
-        """Return what ends such a program for good, if hadelect has not started it."""
+        """Return the advice on how to stop, for good, a scheduler that hadelect did not start.
+
+        HAD reads this on the member where it has found such a process, and adds the text to its
+        report. This runs on the event loop, and must not block.
+        """
         return "stop it, and disable its own service"
 
     def own_users(self) -> list[str]:
-        """Return the names or numbers of the users that it becomes by itself."""
+        """Return the names or uids of the users to which the scheduler switches by itself.
+
+        The search for a second scheduler ignores a process unless it belongs to one of these users,
+        to root, to HAD's own user or to <X>_USER.
+        """
         return []
 
     def named_configuration(self, argv: Sequence[str], environ: Mapping[str, str]) -> str:
-        """Return the file or directory that an option or a variable names, or "" if none does."""
+        """Return the configuration that a process with these arguments and variables names.
+
+        The answer is the path of a file or directory, or "" if the process names none. A process
+        that names none is taken for this pool's scheduler.
+        """
         return ""
 
     def usual_configurations(self) -> list[Path]:
+        """Return the places where the program looks for its configuration if none is named."""
         return []
 
     def configurations(self) -> list[Path]:
-        """Return our configuration. If we name none, return all places where it usually is."""
+        """Return the places where the configuration of this pool's scheduler may be.
+
+        This is the one place that hadelect.conf names, or else all of `usual_configurations`. A
+        subclass need not override this method.
+        """
         named = self.named_configuration(self.argv, self.environ)
         return [Path(named)] if named else self.usual_configurations()
 
     def states_in(self, configuration: Path) -> list[Path]:
-        """Return where that configuration puts the state, as far as no tool must be asked."""
+        """Return where this configuration puts the state, or [] if only a tool could tell.
+
+        A process with another configuration is still taken for this pool's scheduler if both
+        configurations have the same state.
+        """
         return []
 
-    # --- Must a neighbour fill up first, as the collector of a negotiator does? ---
+    # --- A daemon that must collect data first, as the collector beside a negotiator must ---
 
     @property
     def needs_warm_up(self) -> bool:
+        """Return whether the scheduler is useless until a daemon beside it has collected data.
+
+        HAD reads this again and again on each head node, on the event loop, so it must not block.
+        If the answer is True and <X>_READY is not set, HAD calls `warm_up_lacks` on standbys and
+        `warmer_members` on the leader.
+        """
         return False
 
     def warm_up_lacks(self, me: Address, members: Sequence[Address]) -> str:
-        """Return why it would be of no use on this standby yet, or "" if it would be."""
+        """Return why the scheduler would be useless on this standby, or "" if it would work.
+
+        HAD calls this on each standby in a separate thread, every 30 s, or every 5 s while there is
+        a reason. The method may block. `members` are the head nodes. A reason or an OSError makes
+        this standby not ready.
+        """
         return ""
 
     def warmer_members(self, me: Address, members: Sequence[Address]) -> tuple[list[Address], str]:
-        """Return the members where it would work, if it does not on this leader, and the reason."""
+        """Return the head nodes on which the scheduler would work, if it is useless on this leader.
+
+        The second value is the reason. Return no head nodes if the scheduler works here. HAD calls
+        this on the leader in a separate thread, every 3 s. The method may block, and an OSError is
+        taken for an empty list. If two calls in a row return head nodes, the leader tries to hand
+        over to each of them in turn.
+        """
         return [], ""
+
+    # --- Other machines ---
 
     @staticmethod
     async def check_machines(pool: PoolView, seconds: float) -> Findings:
-        """Check the machines of the cluster. Find nothing if the pool runs another program."""
+        """Check how the cluster's machines are configured, and return within `seconds`.
+
+        `hadelect check pool` awaits this on the machine where the command is typed, so the method
+        must not block that event loop. Every module is asked, and the first answer that is not
+        empty is printed. So return `Findings()` if the pool runs another module's program.
+        """
         return Findings()
 
     @staticmethod
     async def rival_at(ip: str, port: int, seconds: float) -> str:
-        """Return a warning if the scheduler's own failover answers at this member's port, or ""."""
+        """Return a warning if the scheduler's own failover daemon answers at this address, or "".
+
+        An example of such a daemon is condor_had. Any member's HAD asks every module when something
+        at a peer's port breaks off the handshake. The method runs on the event loop, must not block
+        it, and must return within `seconds` (0.25). The log and `hadelect status` show the warning.
+        """
         return ""
 
 
 class Advertiser(Protocol):
-    """Shows this member in the scheduler's own tools."""
+    """An Advertiser shows a head node in the scheduler's own tools, such as `condor_status`.
+
+    The HAD of each head node makes one Advertiser for every module that has one, whichever
+    scheduler the pool runs. So an Advertiser must do nothing if its scheduler's tools are missing.
+    """
 
     def send(self, config: Config, rules: Rules, *, leads: bool) -> None:
-        """This may block. Raises OSError or ValueError, with the warning for the log."""
+        """Tell the scheduler's tools that this head node exists, and whether it leads.
+
+        HAD calls this in a separate thread when it starts, when it gains or loses the leadership,
+        and every HAD_UPDATE_INTERVAL. The method may block, which delays only the next call. It may
+        raise OSError or ValueError, whose text HAD logs as a warning.
+        """
 
     def interrupt(self) -> None:
-        """End a `send` that is under way, and send nothing more. This never blocks."""
+        """Abort a `send` that is under way, and make every later `send` do nothing.
+
+        HAD calls this on the event loop at a clean stop, just before `withdraw`. It must not block.
+        """
 
     def withdraw(self, config: Config) -> None:
-        """This may block. Raises as `send` does."""
+        """Remove this head node from the scheduler's tools.
+
+        HAD calls this in a separate thread at a clean stop, and waits at most 2 s. The method may
+        raise OSError or ValueError, whose text HAD logs as a warning.
+        """
 
 
 @dataclass(frozen=True, slots=True)
 class Module:
-    """One line of the table in table.py."""
+    """A Module names the classes that support one scheduler. `MODULES` in table.py lists all."""
 
-    name: str  # This is what the administrator writes after `--scheduler`.
-    started: str  # This is the name of the program that its recipe starts.
+    # `name` is the value of `init --scheduler` and of HAD_SCHEDULER. It must be in lower case.
+    name: str
+    # `started` is the file name of the program that the recipe writes into hadelect.conf. With
+    # HAD_SCHEDULER, HAD refuses to start on a head node whose hadelect.conf names another program.
+    started: str
     program: type[Program]
+    # `recipe` gets the scheduler as hadelect.conf has it, or None if `init` has yet to write that.
     recipe: Callable[[ControlleeSpec | None], Recipe]
-    service: Callable[[Callable[[], Config]], Service] | None = None  # HAD_SCHEDULER needs this.
+    # Without a `service`, HAD refuses a HAD_SCHEDULER that names this module.
+    service: Callable[[Callable[[], Config]], Service] | None = None
     advertiser: Callable[[], Advertiser] | None = None
-    # The scheduler only appends to the files of these names, and keeps them open.
-    # It may replace them by a rename.
+    # `append_only` has the base names of the files that the scheduler keeps open and only appends
+    # to. The scheduler may replace such a file by a rename. With HAD_SCHEDULER, the replication
+    # daemon usually reads only the end of these files.
     append_only: tuple[str, ...] = ()
 
 
 def is_path(text: str) -> bool:
+    """Return whether the text is an absolute path that has only printable characters."""
     return text.startswith("/") and text.isprintable()

@@ -1,8 +1,15 @@
-"""A recipe tells `hadelect init` what a scheduler's own configuration says, which lines belong into
-hadelect.conf, and what the administrator must change. It gives `activate` and `deactivate` their
-commands. The scheduler's files are only read.
+"""Defines what `hadelect init`, `activate` and `deactivate` ask of a scheduler's module.
 
-The lines are those of the examples in deploy/; a test compares them.
+A `Recipe` tells these commands what the scheduler's own configuration says, which lines belong into
+hadelect.conf, what the administrator must change, and which shell commands to run.
+
+1. No daemon uses a Recipe. Every method runs in the main thread of a command, on the machine where
+   the administrator has typed that command. A method may block, and has no time limit.
+2. A method only reads, because it is also called with `--dry-run`. It returns changes as shell
+   commands or as steps for the administrator.
+3. To refuse, a method raises SetupError. The command then prints the text, and exits with 1.
+4. The lines for hadelect.conf match the examples in deploy/. tests/setup/test_schedulers.py
+   compares them.
 """
 
 import os
@@ -27,32 +34,38 @@ PACKAGED = Path("/usr/share/hadelect")
 
 
 class SetupError(Exception):
-    """Nothing was changed. The text has the cause and the remedy."""
+    """A SetupError makes a set-up command refuse or fail. Its text gives cause and remedy."""
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """What the administrator does next."""
+    """A Step is one numbered instruction that a command prints for the administrator."""
 
     text: str
+    # `commands` are printed below the text: shell commands, or lines for a configuration file.
+    # hadelect never runs them.
     commands: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
 class Pool:
-    members: tuple[Address, ...]
+    """A Pool has the settings of hadelect.conf that a `Recipe` needs for its steps and commands."""
+
+    members: tuple[Address, ...]  # `members` has only the head nodes, in the order of HAD_LIST.
     witnesses: tuple[Address, ...]
-    address: ServiceAddress | None
-    state: tuple[Path, ...]
+    address: ServiceAddress | None  # `address` is the service address, if the pool has one.
+    state: tuple[Path, ...]  # `state` has the paths of STATE_FILE, and may be empty.
     replicates: bool
-    controllee: ControlleeSpec
+    controllee: ControlleeSpec  # `controllee` is the scheduler's command.
 
     @property
     def voters(self) -> tuple[Address, ...]:
+        """Return all members: the head nodes, and then the witnesses."""
         return self.members + self.witnesses
 
     @classmethod
     def of(cls, settings: Settings) -> Self:
+        """Return the pool that these settings of a hadelect.conf describe."""
         replicates = settings.boolean("HAD_USE_REPLICATION")
         state = settings.paths("STATE_FILE") if replicates or settings.is_set("STATE_FILE") else ()
         lists = (settings.members("HAD_LIST"), settings.members("HAD_WITNESS_LIST"))
@@ -61,29 +74,65 @@ class Pool:
 
 
 class Recipe:
-    """This class is the recipe for any program. The subclasses know more."""
+    """A Recipe tells `hadelect init`, `activate` and `deactivate` how to set up one scheduler.
 
-    pool = "hadelect"  # HAD_POOL.
-    example = ""  # Its directory in deploy/.
-    needs_address = False
-    unit = ""  # The scheduler's own systemd unit, which must be off while hadelect runs it.
-    may_have_our_ports = False  # Its own failover may still listen there for a while.
-    state_option = "--state"  # This is where the administrator names another place for the state.
+    This base class is the recipe for a program that no module knows. A subclass needs a constructor
+    that takes only `spec`, and its own `lines`. The other methods are optional.
+    """
+
+    # `init` writes `pool` as HAD_POOL, unless the pool has a name from --pool-name.
+    pool = "hadelect"
+    # `example` names the scheduler's directory in deploy/, or is "". On each head node, `init`
+    # installs the systemd drop-ins from deploy/EXAMPLE/hadelect-had.service.d/.
+    example = ""
+    needs_address = False  # If `needs_address` is True, `init` insists on --address.
+    # `unit` is the scheduler's own systemd unit, which must be off while hadelect runs the
+    # scheduler. The option --unit replaces this name.
+    unit = ""
+    # If `may_have_our_ports` is True, the scheduler's own failover daemons may still listen at
+    # hadelect's ports for a while. `activate` then waits up to 180 s for these ports.
+    may_have_our_ports = False
+    # `state_option` tells the administrator where to name another directory for the state.
+    state_option = "--state"
 
     def __init__(
         self, program: str, spec: ControlleeSpec | None = None, arguments: str = ""
     ) -> None:
-        """`spec` is the scheduler as hadelect.conf has it. It is None before that file exists."""
+        """Remember the scheduler's program. A subclass also reads the scheduler's configuration.
+
+        `program` is a full path. `spec` is the scheduler as hadelect.conf has it, or None if that
+        file does not exist yet. A subclass raises SetupError if the scheduler is not installed, or
+        if its configuration cannot be read.
+
+        On the first machine, `init` makes a Recipe without `spec`, to write hadelect.conf. After
+        that, `init`, `activate` and `deactivate` make one with `spec` on each head node. On a
+        witness, `activate` and `deactivate` use only `unit`, and ignore a SetupError.
+        """
         self.program = program
+        # The shell commands of `stop`, `takeover` and `handback` run with `environ`.
         self.environ = environ_of(spec)
         self._arguments = arguments
-        self.members: list[str] = []  # HOST or HOST:PORT, if its configuration names several.
-        self.state: tuple[Path, ...] = ()
-        self.neighbours: Mapping[Path, str] = {}  # This is the same as in StatePlace.
-        self.shared_because = ""  # Why its configuration suggests that the state is shared.
+        # `members` is the default of --members. It has HOST or HOST:PORT for each head node, if the
+        # scheduler's configuration names several.
+        self.members: list[str] = []
+        self.state: tuple[Path, ...] = ()  # `state` is the default of --state.
+        # `neighbours` has the paths that belong to one machine, each with a description for
+        # messages. `init` refuses to replicate a state that contains one of them.
+        self.neighbours: Mapping[Path, str] = {}
+        # `shared_because` says why the scheduler's configuration suggests a shared state. If it is
+        # set, `init` does not take a local disk as proof of the opposite, and asks for --state-is.
+        self.shared_because = ""
 
     def lines(self, guard: str) -> str:
-        """`guard`: a command that must succeed before each start, or ""."""
+        """Return the lines of hadelect.conf that start the scheduler.
+
+        `init` calls this once, on the first machine, and all members get the same text. The lines
+        must set HAD_CONTROLLEE and the program's path. They should set HAD_SCHEDULER if the module
+        has a `Service`. `init` itself adds the members, TLS, the service address and STATE_FILE.
+
+        `guard` is a command that must succeed before each start, or "". It checks that a shared
+        state is mounted. End the text with `guard_lines(guard)`.
+        """
         return f"""\
 # It must stay in the foreground. A probe: SCHEDULER_CHECK = COMMAND.
 HAD_CONTROLLEE = SCHEDULER
@@ -94,45 +143,89 @@ SCHEDULER_ARGS = {self._arguments}
     # --- What the administrator does ---
 
     def state_move(self, pool: Pool) -> list[str]:
-        """Return the lines that say how its state gets a directory of its own."""
+        """Return instructions for moving the state into a directory of its own, as lines of text.
+
+        `init` calls this on a head node whose state contains files of other programs, and adds the
+        lines to its refusal.
+        """
         return []
 
     def preparations(self, pool: Pool) -> list[Step]:
-        """Return what `init` asks for before `activate`, while the scheduler still runs."""
+        """Return the steps that the administrator must do before `hadelect activate`.
+
+        `init` calls this on each head node, and prints the steps. The old scheduler still runs
+        while the administrator does them. The steps should include those of `hindrances`.
+        """
         return self.hindrances(pool)
 
     def hindrances(self, pool: Pool) -> list[Step]:
-        """Return what must change in its files on this head node. Until then `activate` refuses."""
+        """Return what must change in the scheduler's files here before hadelect can run it.
+
+        `activate` calls this on each head node that is not active yet. If there is any step,
+        `activate` prints the steps, and refuses.
+        """
         return []
 
     def clients(self, pool: Pool) -> list[Step]:
-        """Return what must change on the other machines of the cluster after the cut-over."""
+        """Return what must change on the cluster's other machines after the cut-over.
+
+        `init` prints these steps on each head node. `activate` prints them again on the head node
+        where the cut-over has succeeded. Nothing checks that they were done.
+        """
         return []
 
     def hindrances_without_pool(self, pool: Pool) -> list[Step]:
-        """Return what must change in its files here before it runs on this machine alone."""
+        """Return what must change in the scheduler's files before it runs here without hadelect.
+
+        `deactivate` calls this on the head node that gets the scheduler back. If there is any step,
+        `deactivate` prints the steps, and refuses. `activate` prints them after a failed cut-over.
+        """
         return []
 
     def clients_without_pool(self, pool: Pool) -> list[Step]:
-        """Return what must change on the other machines when it runs on this machine alone."""
+        """Return what must change on the other machines when the scheduler runs without hadelect.
+
+        `deactivate` prints these steps at its end, on the head node that has got the scheduler
+        back.
+        """
         return []
 
-    # --- Shell commands for `activate` and `deactivate`. Each may be repeated. ---
+    # --- Shell commands for `activate` and `deactivate` ---
+    #
+    # Each command runs in `/bin/sh -ec` without a time limit, and must be safe to run twice. If a
+    # command fails, the later ones do not run. The default commands act on `unit` with `systemctl`.
 
     def stop(self, pool: Pool) -> list[str]:
-        """Return what ends the scheduler that its own service runs, so that it saves its state."""
+        """Return the shell commands that stop the scheduler so that it saves its state.
+
+        `activate` runs them on a machine where the scheduler runs without hadelect, and then waits
+        up to 180 s for the scheduler to exit. If the list is empty, `activate` refuses there.
+        """
         return self._systemctl("stop")
 
     def takeover(self, pool: Pool) -> list[str]:
-        """Return what keeps it from starting by itself, and prepares this machine for hadelect."""
+        """Return the shell commands that keep the scheduler from starting without hadelect.
+
+        The commands may also prepare this machine in other ways. `activate` runs them on each head
+        node before it starts hadelect there, and after `stop` if the scheduler was running.
+        """
         return self._systemctl("disable --now", "mask")
 
     def handback(self, pool: Pool) -> list[str]:
-        """Return what has its own service run it again."""
+        """Return the shell commands that make the scheduler's own service run the scheduler again.
+
+        `deactivate` runs them on the head node that gets the scheduler back, and `activate` runs
+        them after a failed cut-over. Both then wait up to 150 s for the scheduler's process. If the
+        list is empty, the administrator must start the scheduler.
+        """
         return self._systemctl("unmask", "enable --now")
 
     def _systemctl(self, *verbs: str) -> list[str]:
-        """A unit whose own file is in /etc/systemd/system cannot be masked."""
+        """Return one `systemctl` command for each verb, or [] if the scheduler's unit is unknown.
+
+        `mask` is left out if the unit's own file is in /etc/systemd/system, because systemd cannot
+        mask such a unit.
+        """
         if not self.unit:
             return []
         file = UNITS / (self.unit if "." in self.unit else f"{self.unit}.service")
@@ -151,10 +244,15 @@ def environ_of(spec: ControlleeSpec | None) -> dict[str, str]:
 
 
 def guard_lines(guard: str) -> str:
+    """Return the lines of hadelect.conf that run `guard` before each start, or "" for no guard."""
     return guard and f"HAD_PRE_START = {guard}\nHAD_POST_STOP = /bin/true\n"
 
 
 def installed(name: str, spec: ControlleeSpec | None = None) -> str:
+    """Return the full path of the program `name`. Raises SetupError if it is not installed.
+
+    The search covers PATH, the system's usual directories, and those beside the program of `spec`.
+    """
     found = shutil.which(name, path=f"{environ_of(spec).get('PATH', '')}:{SYSTEM_PATH}")
     if found is None:
         raise SetupError(f"{name} is not installed here; install it, or add its directory to PATH")
@@ -162,15 +260,21 @@ def installed(name: str, spec: ControlleeSpec | None = None) -> str:
 
 
 def host_in(entry: str) -> str:
+    """Return the host in an entry such as `cm1:9618?sock=collector`."""
     return re.sub(r"(:\d+)?(\?.*)?$", "", entry)
 
 
 def short_name(host: str) -> str:
+    """Return a host name in lower case and without its domain. An IP address stays as it is."""
     return host if values.is_literal(host) else host.lower().partition(".")[0]
 
 
 def deploy() -> Path:
-    """The examples and scripts: in a clone, in an environment, or the package's."""
+    """Return the directory that has hadelect's examples and scripts. Raises SetupError.
+
+    The directory is deploy/ of a git clone, share/hadelect of a Python environment, or the
+    package's /usr/share/hadelect.
+    """
     places = (Path(__file__).parents[2] / "deploy", Path(sys.prefix, "share/hadelect"), PACKAGED)
     for place in places:
         if (place / "slurm/slurmctld-answers").exists():

@@ -1,4 +1,7 @@
-"""The schedulers that hadelect knows. No other file imports their modules."""
+"""Lists the schedulers that hadelect knows, and finds the module that is responsible for a pool.
+
+No file outside a scheduler's own package imports that package, except this one.
+"""
 
 import os
 from collections.abc import Callable, Iterator, Sequence
@@ -17,11 +20,12 @@ NAMES = ", ".join(module.name for module in MODULES)
 
 
 def module_named(name: str) -> Module | None:
+    """Return the module with this name, in upper or lower case, or None if there is none."""
     return next((module for module in MODULES if module.name == name.lower()), None)
 
 
 def module_of(path: str) -> Module | None:
-    """Return the module that knows this program, or its wrapper."""
+    """Return the module that knows the program or wrapper script at `path`, or None."""
     name = Path(path).name
     known = (one for one in MODULES if one.program.is_called(name) or one.program.wrapper == name)
     return next(known, None) if name else None
@@ -32,7 +36,11 @@ def _module_that_starts(argv: Sequence[str]) -> Module | None:
 
 
 def program_of(spec: ControlleeSpec) -> Program:
-    """Nothing is known of a program behind another wrapper, or behind another manager."""
+    """Return the `Program` that answers questions about this scheduler's command.
+
+    The answer is the base class, which knows nothing, if the command is an unknown program or
+    wrapper script, or if another manager starts the scheduler.
+    """
     module = module_of(spec.argv[0]) if spec.argv else None
     return module.program(spec) if module else Program(spec)
 
@@ -45,7 +53,10 @@ def default_environment(config: Config) -> dict[str, str]:
 
 
 def with_built_in_probe(config: Config) -> Config:
-    """Add the program's own probe, if it has one, unless <X>_CHECK or HAD_SCHEDULER is set."""
+    """Return the configuration with the program's built-in probe added, if the program has one.
+
+    Nothing is added if <X>_CHECK or HAD_SCHEDULER is set.
+    """
     key, built_in = ActionKind.CHECK.value, program_of(config.controllee).built_in_probe()
     if built_in is None or config.scheduler or key in dict(config.actions):
         return config
@@ -54,24 +65,30 @@ def with_built_in_probe(config: Config) -> Config:
 
 
 def advertisers() -> list[Advertiser]:
-    """An advertiser does nothing on a machine without its scheduler's tools."""
+    """Return a new `Advertiser` for each module that has one, whichever scheduler the pool runs."""
     return [module.advertiser() for module in MODULES if module.advertiser]
 
 
 def service_of(config: Callable[[], Config]) -> Service | None:
-    """Return None if HAD_SCHEDULER is not set."""
+    """Return a new `Service` of the module that HAD_SCHEDULER names, or None if there is none."""
     module = module_named(config().scheduler)
     return module.service(config) if module and module.service else None
 
 
 def append_only_of(config: Config) -> tuple[str, ...]:
-    """Return the base names of the scheduler's journals. There are none without HAD_SCHEDULER."""
+    """Return the base names of the files to which the scheduler only appends.
+
+    The answer is empty unless HAD_SCHEDULER is set.
+    """
     module = module_named(config.scheduler)
     return module.append_only if module else ()
 
 
 def wrong_module(config: Config) -> Iterator[str]:
-    """Yield why HAD_SCHEDULER cannot work. A witness need not know the scheduler's program."""
+    """Yield an error message if HAD_SCHEDULER is unknown, or does not fit the scheduler's program.
+
+    On a witness, the program is not checked.
+    """
     module, argv = module_named(config.scheduler), config.controllee.argv
     if config.scheduler and (module is None or module.service is None):
         known = " or ".join(one.name for one in MODULES if one.service)
@@ -84,7 +101,7 @@ def wrong_module(config: Config) -> Iterator[str]:
 
 
 def background_warnings(config: Config) -> Iterator[str]:
-    """Yield a warning if the program would go to the background by itself."""
+    """Yield a warning if <X>_ARGS lacks the option that keeps the scheduler in the foreground."""
     spec = config.controllee
     name = Path(spec.argv[0]).name if spec.argv and spec.external is None else ""
     for module in MODULES:
@@ -97,7 +114,7 @@ def background_warnings(config: Config) -> Iterator[str]:
 
 
 def advice_on(config: Config) -> Iterator[str]:
-    """Yield what is allowed, but could be better."""
+    """Yield advice about the scheduler's settings that work, but could be better."""
     yield from program_of(config.controllee).advice()
     if external := config.controllee.external:
         harms = (one.program.advice_on_manager(" ".join(external.start)) for one in MODULES)
@@ -112,7 +129,10 @@ def advice_on(config: Config) -> Iterator[str]:
 
 
 def recipe_named(text: str) -> Recipe:
-    """`text` is the name of a module, or a program with its arguments. Raises SetupError."""
+    """Return the recipe for the value of `init --scheduler`. Raises SetupError.
+
+    `text` is the name of a module, or the full path of a program with its arguments.
+    """
     program, _, arguments = text.strip().partition(" ")
     if module := module_named(program):
         return module.recipe(None)
@@ -124,7 +144,7 @@ def recipe_named(text: str) -> Recipe:
 
 
 def recipe_for(spec: ControlleeSpec) -> Recipe:
-    """Return the recipe of the program that hadelect.conf runs. Raises SetupError."""
+    """Return the recipe for the scheduler that hadelect.conf starts. Raises SetupError."""
     program = spec.argv[0] if spec.argv else ""
     name = Path(program).name
     known = (one for one in MODULES if name in (one.started, one.program.wrapper))
@@ -133,7 +153,11 @@ def recipe_for(spec: ControlleeSpec) -> Recipe:
 
 
 async def check_machines(pool: PoolView, seconds: float) -> Findings:
-    """A client does not know the pool's program, so each module looks whether it is its own."""
+    """Return what the responsible module finds on the cluster's machines, for `check pool`.
+
+    A machine that is no member does not know the pool's program. So all modules are asked in turn,
+    and the first answer that is not empty is returned.
+    """
     for module in MODULES:
         if (found := await module.program.check_machines(pool, seconds)) != Findings():
             return found
@@ -141,7 +165,7 @@ async def check_machines(pool: PoolView, seconds: float) -> Findings:
 
 
 async def rival_at(ip: str, port: int, seconds: float) -> str:
-    """Return a warning if a scheduler's own failover answers at this member's port, or ""."""
+    """Return a warning if a scheduler's own failover daemon answers at a member's port, or ""."""
     for module in MODULES:
         if warning := await module.program.rival_at(ip, port, seconds):
             return warning
