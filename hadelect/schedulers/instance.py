@@ -1,9 +1,10 @@
-"""Tells this pool's scheduler from another instance of the same program.
+"""Decides whether a process is this pool's scheduler, or another instance of the same program.
 
-A user's personal HTCondor on a login node, or the slurmctld of another cluster, is no second
-scheduler of this pool. In doubt, a process of root or of the scheduler's user is taken for one.
+A user's personal HTCondor on a login node, or the slurmctld of another cluster, is not a second
+scheduler of this pool. In doubt, a process of root or of the scheduler's user is taken for this
+pool's scheduler.
 
-This reads files and asks for users: do not call it on the event loop.
+The methods here read files and look up users, so do not call them on the event loop.
 """
 
 import contextlib
@@ -19,26 +20,34 @@ from hadelect.schedulers.table import program_of
 
 @frozen_struct
 class Process:
-    """What the kernel shows of a process that runs the scheduler's program."""
+    """A Process is what /proc shows about a process that runs the scheduler's program."""
 
     argv: tuple[str, ...]
     environ: Mapping[str, str]
-    directories: tuple[Path, ...]  # It may have been started in any of these.
+    # The process may have been started in any of these `directories`.
+    directories: tuple[Path, ...]
     open_files: tuple[Path, ...]
 
 
 class PoolScheduler:
-    """The scheduler as this pool's configuration describes it."""
+    """A PoolScheduler recognises the processes that use this pool's configuration or state."""
 
     def __init__(self, spec: ControlleeSpec, state: Sequence[Path]) -> None:
-        """`spec` must have an `argv`. `state` is STATE_FILE, and may be empty."""
+        """Describe the scheduler by its command `spec` and by `state`, the paths of STATE_FILE.
+
+        `spec.argv` must not be empty. `state` may be empty.
+        """
         self._program = program_of(spec)
         self.argv = self._program.argv
         self.name = Path(self.argv[0]).name
         self._state = state
 
     def users(self) -> set[int]:
-        """Return the ids of the users that it is started as, or that it becomes by itself."""
+        """Return the uids under which this pool's scheduler may run.
+
+        These are root, the user of this process, <X>_USER, and the users to which the scheduler
+        switches by itself.
+        """
         found = {0, os.geteuid()}
         for name in filter(None, (self._program.spec.user, *self._program.own_users())):
             with contextlib.suppress(KeyError, ValueError):
@@ -46,7 +55,12 @@ class PoolScheduler:
         return found
 
     def is_run_by(self, process: Process) -> bool:
-        """Return False if the process names another configuration, and does not use our state."""
+        """Return whether this process is an instance of this pool's scheduler.
+
+        The answer is False only if the process does not use this pool's state, and names another
+        configuration. For a program with `is_known_by_state`, the state alone decides if STATE_FILE
+        is set.
+        """
         program = self._program
         if program.is_known_by_state and self._state:
             return self._has_state(process.open_files)
@@ -58,13 +72,15 @@ class PoolScheduler:
             return is_alike or self._has_state(process.open_files)
         theirs = [directory / named for directory in process.directories]
         if not Path(named).is_absolute() and not any(map(os.path.exists, theirs)):
-            return True  # It has left the directory in which that name had a meaning.
+            # The process has left the directory to which its relative path refers, so we cannot
+            # tell.
+            return True
         if _real(theirs) & _real(program.configurations()):
             return True
         return self._has_state([*process.open_files, *self._states_in(theirs)])
 
     def _has_state(self, paths: Sequence[Path]) -> bool:
-        """Return whether one of these paths belongs to this pool's state."""
+        """Return whether one of these paths lies in this pool's state."""
         ours = _real([*self._state, *self._states_in(self._program.configurations())])
         return any(path.is_relative_to(root) for path in paths for root in ours)
 

@@ -1,4 +1,4 @@
-"""Looks at this machine for the modules: runs a scheduler's tools, and checks disk and systemd."""
+"""Offers helpers to the schedulers' modules: they run tools, and check disks, users and units."""
 
 import contextlib
 import os
@@ -17,25 +17,33 @@ from hadelect.schedulers.recipe import SYSTEM_PATH
 from hadelect.schedulers.service import Obstacle, Severity
 
 MB = 1024 * 1024
-LEAST_ROOM, LEAST_FILES = 32 * MB, 200  # With less, the next few jobs fill the disk.
+# With less room or fewer free inodes than this, the next few jobs fill the disk.
+LEAST_ROOM, LEAST_FILES = 32 * MB, 200
 WARN_FACTOR = 8  # A warning comes when this many times the least room is left.
 UNITS = Path("/etc/systemd/system")
 SOCKETS = Path("/proc/net")
 LISTENS = re.compile(r"^ *\d+: \w+:(\w+) \S+ 0A ", re.MULTILINE)
 LONGEST_COMPLAINT = 200
-LONGEST_FILE = 16 * MB  # Of a job's script or environment.
+LONGEST_FILE = 16 * MB  # `read_below` refuses a job's script or environment that is larger.
 
 
 @dataclass(frozen=True, slots=True)
 class ToolResult:
-    code: int | None  # None means that it did not end in time.
+    """A ToolResult has the exit code and the output of a command that `run_tool` has run."""
+
+    # `code` is None if the tool did not exit in time, and 127 if it could not be started.
+    code: int | None
     output: str = ""
-    complaint: str = ""  # This is its last line on stderr, or why it could not be run.
-    errors: str = ""  # This is all of its stderr.
+    # `complaint` is the tool's last line on stderr, or says why the tool has given no exit code.
+    complaint: str = ""
+    errors: str = ""  # `errors` is all that the tool wrote to stderr.
 
 
 def find_tool(name: str, beside: str = "") -> str | None:
-    """Prefer the tool from the same installation as the program `beside`."""
+    """Return the path of the tool `name`, or None if it is not installed.
+
+    A tool from the same installation as the program `beside` is preferred.
+    """
     home = Path(beside).parent
     own = f"{home}:{home.parent / 'bin'}:" if beside else ""
     return shutil.which(name, path=f"{own}{os.environ.get('PATH', '')}:{SYSTEM_PATH}")
@@ -48,7 +56,11 @@ def run_tool(
     given: str = "",
     user: str = "",
 ) -> ToolResult:
-    """Root runs the tool as `user`, if that is given."""
+    """Run a command, kill it after `seconds`, and return its exit code and its output.
+
+    `given` is the command's standard input. If `user` is set and this process is root, the command
+    runs as that user. A command that cannot be started raises no error, but has the exit code 127.
+    """
     rights: dict[str, Any] = {}
     if user and os.geteuid() == 0:
         if (account := account_of(user)) is None:
@@ -77,9 +89,10 @@ def run_tool(
 
 
 def read_below(top: Path, path: Path) -> bytes:
-    """Read a file of a job. Raises OSError if it is too long, or is no plain file.
+    """Return the content of the file `path`, without following any link below the directory `top`.
 
-    The scheduler's user may have put links below `top`. We are root, so we follow none.
+    The scheduler's user may have put links there, and hadelect runs as root. Raises OSError, also
+    if the file is larger than LONGEST_FILE or is not a regular file.
     """
     with contextlib.ExitStack() as opened:
         fd = os.open(top, os.O_RDONLY)
@@ -94,20 +107,21 @@ def read_below(top: Path, path: Path) -> bytes:
 
 
 def disk_obstacles(state: Path, bytes_to_save: int) -> Iterator[Obstacle]:
-    """A planned move needs room for the scheduler's last save, and for our copy of that save.
+    """Yield an obstacle if the disk of `state` is read-only, full, or nearly full.
 
-    The blocks that are reserved for root do not count, because a scheduler has a user of its own.
+    A planned move needs room for the scheduler's last save, which has `bytes_to_save` bytes, and
+    for our copy of that save. The blocks that are reserved for root are not counted as free,
+    because a scheduler has a user of its own.
     """
     disk = os.statvfs(state)
     free, needed = disk.f_bavail * disk.f_frsize, LEAST_ROOM + 3 * bytes_to_save
-    has_limit = (
-        disk.f_files > 0 and 0 <= disk.f_favail <= disk.f_files
-    )  # btrfs and CephFS have none.
+    # btrfs and CephFS have no limit on the number of files.
+    has_limit = disk.f_files > 0 and 0 <= disk.f_favail <= disk.f_files
     files = disk.f_favail if has_limit else WARN_FACTOR * LEAST_FILES
     if disk.f_flag & os.ST_RDONLY:
         yield Obstacle(Severity.CANNOT_SAVE, f"the disk of {state} is read-only; see `dmesg`")
         return
-    # The texts name the limit, so that they do not change with every write.
+    # The texts give the limit instead of the free room, so that they do not change at every write.
     for factor, severity, what in (
         (1, Severity.CANNOT_SAVE, "is full"),
         (WARN_FACTOR, Severity.WARNING, "will soon be full"),
@@ -121,7 +135,7 @@ def disk_obstacles(state: Path, bytes_to_save: int) -> Iterator[Obstacle]:
 
 
 def enabled_unit_obstacles(name: str) -> Iterator[Obstacle]:
-    """Find a unit of the scheduler that systemd would start at the next boot."""
+    """Yield an obstacle if systemd would start the scheduler's own unit `name` at the next boot."""
     unit = f"{name}.service"
     is_masked = os.path.realpath(UNITS / unit) == os.devnull
     wanting = (*UNITS.glob("*.wants"), *UNITS.glob("*.requires"))
@@ -143,7 +157,7 @@ def listening_ports() -> set[int]:
 
 
 def account_of(user: str) -> pwd.struct_passwd | None:
-    """`user` is a name or a number."""
+    """Return the passwd entry for a user's name or uid, or None if there is no such user."""
     try:
         return pwd.getpwuid(int(user)) if user.isdecimal() else pwd.getpwnam(user)
     except KeyError:
@@ -151,9 +165,11 @@ def account_of(user: str) -> pwd.struct_passwd | None:
 
 
 def closed_directory(user: str, directories: Sequence[Path]) -> Path | None:
-    """Return a directory that this user cannot use, or one above the first that they cannot pass.
+    """Return the first directory whose permissions lock `user` out, or None if there is none.
 
-    If the mode of a directory does not allow it, the kernel is asked, because an ACL may.
+    The user must be able to read, write and enter each of `directories`, and to pass through all
+    parents of the first one. If the mode bits deny this, the kernel is asked, because an ACL may
+    allow it. The answer is None for an unknown user.
     """
     account = account_of(user)
     if account is None:
@@ -169,7 +185,10 @@ def closed_directory(user: str, directories: Sequence[Path]) -> Path | None:
 
 
 def _is_denied(account: pwd.struct_passwd, rights: str, path: Path) -> bool:
-    """Raises OSError, also if this process may not become that user."""
+    """Return whether `test`, run as this user, finds one of `rights` (such as "rwx") missing.
+
+    Raises OSError, also if this process may not switch to that user.
+    """
     if account.pw_uid == 0:
         return False
     questions = [word for right in rights for word in ("-a", f"-{right}", str(path))]

@@ -1,6 +1,7 @@
-"""Set-ups in which the scheduler's own configuration does not fit STATE_FILE.
+"""Finds set-ups in which the scheduler's own configuration does not fit STATE_FILE.
 
-The faults of the paths themselves are in config/state_faults.py. Each text has its remedy.
+Each message includes its remedy. `roots` always means the paths of STATE_FILE. The faults of these
+paths themselves are found in config/state_faults.py.
 """
 
 import os
@@ -28,7 +29,10 @@ SYSTEM_DIRECTORIES = (
 
 
 def scheduler_faults(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterator[str]:
-    """Yield the settings with which the scheduler would start on something else than the state."""
+    """Yield a message for each setting with which the scheduler would ignore the replicated state.
+
+    `roots` are the paths of STATE_FILE.
+    """
     if option := program_of(scheduler).discarding_option():
         yield (
             f"{scheduler.name}_ARGS has {option}, so {scheduler.name} discards its state at every"
@@ -38,7 +42,9 @@ def scheduler_faults(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterat
 
 
 def state_outside_roots(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterator[str]:
-    """The scheduler keeps its state outside STATE_FILE."""
+    """Yield a message if the scheduler stores its state outside `roots`, the paths of
+    STATE_FILE.
+    """
     place = program_of(scheduler).state_place()
     if place is None:
         return
@@ -52,9 +58,9 @@ def state_outside_roots(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Ite
 
 
 def crowded_state(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterator[str]:
-    """Yield a warning for each root that is not the scheduler's alone.
+    """Yield a warning for each path of STATE_FILE that also contains files of other programs.
 
-    `check config` does not fail for this, because replication works. It copies too much.
+    `check config` does not fail for this, because replication works. It only copies too much.
     """
     place = program_of(scheduler).state_place()
     for text in files_of_others(roots, place.neighbours if place else {}):
@@ -65,7 +71,10 @@ def crowded_state(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterator[
 
 
 def files_of_others(roots: Sequence[Path], neighbours: Mapping[Path, str]) -> Iterator[str]:
-    """Yield one sentence for each root that also holds the files of other programs."""
+    """Yield a sentence for each of `roots` that contains a system directory or one of `neighbours`.
+
+    `neighbours` has paths that belong to one machine, each with its description for the sentence.
+    """
     places = {Path(name): "files of other programs" for name in SYSTEM_DIRECTORIES}
     places |= {place: what for place, what in neighbours.items() if place not in places}
     for root in roots:

@@ -1,4 +1,6 @@
-"""HTCondor's negotiator, and its job queue, the schedd."""
+"""This package supports two schedulers of HTCondor: the negotiator, and the schedd (the job
+queue).
+"""
 
 from hadelect.schedulers.htcondor.collector_ad import CollectorAd
 from hadelect.schedulers.htcondor.negotiator import NegotiatorService

@@ -1,7 +1,7 @@
 """Sends the users' priorities to the collectors, where `condor_userprio` reads them.
 
-The negotiator can do that itself, but it then matches nothing while it waits for a dead collector.
-So it sends no accounting ads (defaults.py), and the leader's daemon sends them in its place.
+The negotiator can do that itself, but it then matches no job while it waits for a dead collector.
+So hadelect switches that off (defaults.py), and the leader's HAD sends the accounting ads instead.
 """
 
 import re
@@ -17,9 +17,12 @@ QUESTION = ("-negotiator", "-long", "-modular")
 
 
 def publish(tools: Tools, own: str, collectors: Sequence[str], *, is_only: bool) -> None:
-    """If ours `is_only` negotiator, the ads of the last leader are removed. Else users stand twice.
+    """Fetch the users' priorities from the negotiator, and send them to all `collectors`.
 
-    A collector or a negotiator that does not answer is not reported here, because `status` does so.
+    `own` is this member's collector, which knows the negotiator. `is_only` means that the pool
+    allows only one negotiator. The ads of the previous leader are then removed, so that no user is
+    listed twice. A daemon that does not answer is not reported here, because `hadelect status`
+    reports it.
     """
     names = tools.run("condor_status", "-pool", own, "-negotiator", "-af:V", "Name").output.split()
     modular = {"USERPRIO_USE_NEGOTIATOR_MODULAR_QUERY": "true"}
@@ -40,7 +43,10 @@ def publish(tools: Tools, own: str, collectors: Sequence[str], *, is_only: bool)
 
 
 def ads_in(printed: str, quoted_name: str, now: int) -> Iterator[str]:
-    """Yield an ad for each group, and for each user who waits or had a slot in the last day."""
+    """Yield accounting ads from `printed`, the output of `condor_userprio -long`.
+
+    There is an ad for each group, and for each user who waits or had a slot in the last day.
+    """
     more = f'MyType = "Accounting"\nNegotiatorName = {quoted_name}\nLastUpdate = {now}\n'
     for ad in filter(None, map(str.strip, printed.split("\n\n"))):
         used = re.search(r"^LastUsageTime = (\d+)$", ad, re.MULTILINE)

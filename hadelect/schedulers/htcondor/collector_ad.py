@@ -1,7 +1,8 @@
-"""Shows this member in HTCondor's collectors, as condor_had does: `condor_status -subsystem had`.
+"""Shows this head node in HTCondor's collectors, as condor_had does: `condor_status -subsystem
+had`.
 
-HTCondor's own condor_advertise sends the ad. A dead collector delays the next ad. If the program
-is not installed, nothing is sent.
+HTCondor's own condor_advertise sends the ad. A dead collector delays the next ad. If
+condor_advertise is not installed, nothing is sent.
 """
 
 import os
@@ -20,12 +21,14 @@ from hadelect.core.texts.pool_name import SUFFIX
 from hadelect.core.vocabulary import Rules
 from hadelect.supervisor.spec import NOT_FOR_CONTROLLEES
 
-UPDATE, WITHDRAW = "UPDATE_HAD_AD", "INVALIDATE_HAD_ADS"  # Commands of condor_advertise.
-LIMIT = 60.0  # Seconds for all collectors. condor_advertise gives a dead one up after 20 s.
+UPDATE, WITHDRAW = "UPDATE_HAD_AD", "INVALIDATE_HAD_ADS"  # These are commands of condor_advertise.
+# condor_advertise gets so many seconds for all collectors. It waits 20 s for each dead one.
+LIMIT = 60.0
 MISSED = 3  # Collectors forget an ad that was not sent again for so many intervals.
 
-# The event loop stands still until the new process runs its program, and may not wait for a slow
-# disk. The shell is in memory; it waits for the disk by itself.
+# condor_advertise is started through a shell. While a new process loads its program, the event loop
+# stands still, and must not wait for a slow disk. The shell is in memory already, and then waits
+# for the disk on its own.
 INDIRECT = ("/bin/sh", "-c", 'exec "$0" "$@"')
 
 Value = str | int | bool | None
@@ -33,16 +36,16 @@ Value = str | int | bool | None
 
 @frozen_struct
 class Identity:
-    """What is the same in every ad of one run."""
+    """An Identity has the attributes that are the same in every ad that one HAD process sends."""
 
-    name: str  # The collector keeps one ad for each.
+    name: str  # A collector stores one ad for each `name`.
     machine: str
-    address: str  # <IP:PORT>; "" if it is not known.
+    address: str  # `address` has the form <IP:PORT>, or is "" if it is unknown.
     condor_version: str
 
 
 class CollectorAd:
-    """This is HTCondor's `Advertiser`."""
+    """A CollectorAd is the `Advertiser` that sends this head node's ad to HTCondor's collectors."""
 
     def __init__(self) -> None:
         self._started = int(time.time())
@@ -82,7 +85,9 @@ class CollectorAd:
             raise OSError(f"condor_advertise: not all collectors know of this member: {because}")
 
     def _run(self, config: Config, program: str, command: str, ad: str = "") -> tuple[str, str]:
-        """Return what it prints, and why it failed."""
+        """Run condor_advertise with `ad` as its input. Return its output, and why it failed or
+        "".
+        """
         environment = {**os.environ, **dict(config.controllee.environment)}
         with subprocess.Popen(
             [*INDIRECT, program, command],
@@ -103,11 +108,14 @@ class CollectorAd:
         return output, (last or f"exit code {process.returncode}") if process.returncode else ""
 
 
-# --- the ad ---
+# --- The content of the ad ---
 
 
 def identity_of(config: Config, version: str) -> Identity:
-    """Ask the resolver about this host. `version`: the output of `condor_advertise -version`."""
+    """Return the name, machine and address for this head node's ad. This resolves host names.
+
+    `version` is the output of `condor_advertise -version`.
+    """
     me = config.me
     machine = socket.getfqdn(me.host)
     alone = sum(entry.host == me.host for entry in config.voters) == 1
@@ -116,7 +124,7 @@ def identity_of(config: Config, version: str) -> Identity:
 
 
 def sinful(entry: Address) -> str:
-    """An address as HTCondor writes it."""
+    """Return the entry as `<IP:PORT>`, HTCondor's "sinful string", or "" if it does not resolve."""
     try:
         found = socket.getaddrinfo(entry.host, entry.port, type=socket.SOCK_STREAM)
     except OSError:
@@ -126,7 +134,10 @@ def sinful(entry: Address) -> str:
 
 
 def had_ad(config: Config, rules: Rules, identity: Identity, *, leads: bool) -> dict[str, Value]:
-    """The attributes of condor_had's own ad, and two of ours. A witness has no HadIndex."""
+    """Return the attributes of this member's ad: those that condor_had sends, and two of ours.
+
+    HadIndex is None for a witness.
+    """
     members = rules.identity.members
     return {
         "MyType": "HAD",
@@ -145,13 +156,15 @@ def had_ad(config: Config, rules: Rules, identity: Identity, *, leads: bool) -> 
 
 
 def withdrawal(name: str) -> str:
-    """The query for the ad that is to be removed."""
+    """Return the query that makes a collector remove the ad with this name."""
     query = text_of({"MyType": "Query", "TargetType": "HAD", "Name": name})
     return f"{query}Requirements = TARGET.Name == {_literal(name)}\n"
 
 
 def text_of(ad: Mapping[str, Value]) -> str:
-    """One `NAME = VALUE` a line; what is not known is left out."""
+    """Return the ad with one `NAME = VALUE` on each line. Values that are "" or None are left
+    out.
+    """
     return "".join(
         f"{name} = {_literal(value)}\n" for name, value in ad.items() if value not in ("", None)
     )

@@ -1,7 +1,9 @@
-"""What HTCondor's collectors know. A negotiator asks the one beside it, and matches nothing while
-that is empty: for minutes after a boot or a restart of HTCondor.
+"""Compares how many ads the collectors of the head nodes have.
 
-All functions block. Without condor_status nobody knows anything, and nothing is held against us.
+A negotiator asks the collector beside it, and matches no job while that collector is empty. A
+collector may be empty for minutes after a boot or a restart of HTCondor.
+
+All functions block. If condor_status is missing, no collector answers, and no fault is reported.
 """
 
 import contextlib
@@ -12,19 +14,24 @@ from threading import Thread
 from hadelect.config.model import Address
 from hadelect.schedulers.htcondor.tools import Tools
 
-ENOUGH = 0.8  # Of the ads that the fullest collector has.
+ENOUGH = 0.8  # A collector is full enough with this share of the fullest collector's ads.
 ANSWER_SECONDS = 20.0
-# Not `-startd`: that lists one ad for each machine, which comes long after its slots.
+# These options of condor_status select each kind of ad. The slots are not selected with `-startd`,
+# because that lists one ad for each machine, which arrives long after the machine's slots.
 KINDS = {"slots": (), "users with idle jobs": ("-submitters", "-constraint", "IdleJobs > 0")}
-# The daemons that send each kind. Two collectors that are reconfigured at once block each other.
-# `condor_reconfig -all -startd` would not do, because it needs those ads of the machines.
+# These options list the daemons that send each kind of ad. The advice reconfigures only these
+# daemons, because two collectors that are reconfigured at once block each other. `condor_reconfig
+# -all -startd` would not work, because it needs the machines' late ads.
 SENDERS = {"slots": "-af MyAddress", "users with idle jobs": "-submitters -af MyAddress"}
 
-Counts = dict[str, int]  # By kind.
+Counts = dict[str, int]  # This maps each kind in KINDS to the number of its ads.
 
 
 def lacks_ads(tools: Tools, me: Address, members: Sequence[Address]) -> str:
-    """Why our collector is not full enough; "" = it is, or no other one answers."""
+    """Return why this head node's collector has too few ads, compared with the other collectors.
+
+    Return "" if it has enough, or if no other collector answers.
+    """
     collectors = tools.collectors_of([me.host, *(member.host for member in members)])
     counts = _ask_all(tools, collectors)
     ours = counts.pop(me.host)
@@ -46,7 +53,10 @@ def lacks_ads(tools: Tools, me: Address, members: Sequence[Address]) -> str:
 
 
 def could_match_instead(tools: Tools, me: Address, members: Sequence[Address]) -> list[Address]:
-    """The members whose collectors know slots and idle jobs, if ours does not."""
+    """Return the other head nodes whose collectors know both slots and idle jobs.
+
+    Return [] if the collector of `me` knows both, too.
+    """
     collectors = tools.collectors_of([me.host, *(member.host for member in members)])
     if _can_match(_ask(tools, collectors.pop(me.host), "-limit", "1")):
         return []
@@ -62,7 +72,10 @@ def _can_match(counts: Counts | None) -> bool:
 def _ask_all(
     tools: Tools, collectors: Mapping[str, str], *options: str
 ) -> dict[str, Counts | None]:
-    """At the same time, because a machine that is off takes long."""
+    """Return the numbers of ads by host, with None for a collector that does not answer.
+
+    All collectors are asked at the same time, because a machine that is off takes long.
+    """
     counts: dict[str, Counts | None] = dict.fromkeys(collectors)
 
     def ask(host: str) -> None:
@@ -70,7 +83,8 @@ def _ask_all(
 
     threads = [Thread(target=ask, args=(host,), daemon=True) for host in collectors]
     for thread in threads:
-        with contextlib.suppress(RuntimeError):  # No thread can be had: it does not answer.
+        # If no thread can be started, this collector is treated as silent.
+        with contextlib.suppress(RuntimeError):
             thread.start()
     for thread in filter(Thread.is_alive, threads):
         thread.join()
@@ -78,7 +92,7 @@ def _ask_all(
 
 
 def _ask(tools: Tools, collector: str, *options: str) -> Counts | None:
-    """None = it does not answer."""
+    """Return how many ads of each kind this collector has, or None if it does not answer."""
     counts = {}
     for kind, selection in KINDS.items():
         words = ("condor_status", "-pool", collector, *selection, *options, "-af", "Name")

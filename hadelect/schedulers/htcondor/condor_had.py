@@ -10,11 +10,11 @@ RUNS = (
 # HTCondor's DC_QUERY_INSTANCE, which each of its daemons answers to everybody. A packet begins with
 # one byte (1 = the last packet of a message) and the length of the rest.
 QUESTION = struct.pack(">BIq", 1, 8, 60045)
-ANSWER = struct.pack(">BI", 1, 16)  # Then 16 hexadecimal digits.
+ANSWER = struct.pack(">BI", 1, 16)  # The answer goes on with 16 hexadecimal digits.
 
 
 async def is_condor_daemon_at(ip: str, port: int, seconds: float) -> bool:
-    """Whether a daemon of HTCondor answers there within `seconds`."""
+    """Return whether a daemon of HTCondor answers at this address and port within `seconds`."""
     writer = None
     try:
         async with asyncio.timeout(seconds):

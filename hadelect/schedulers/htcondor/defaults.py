@@ -1,22 +1,24 @@
-"""What a daemon of HTCondor gets from hadelect if the administrator has set nothing else."""
+"""Defines the variables and the probe that hadelect gives a daemon of HTCondor by default."""
 
 from hadelect.config.model import ActionSpec, CheckSpec
 
 # HTCondor's daemons trust the other children of their condor_master without a handshake. A
-# negotiator that is no such child tries this with the collector beside it and is refused, for 98 s.
+# negotiator that hadelect starts is no such child, so the collector beside it would refuse it for
+# 98 s. hadelect sets this variable to False.
 FAMILY_SESSION = "_CONDOR_SEC_USE_FAMILY_SESSION"
-# A negotiator asks the collector beside it, not a random one that may be dead (37 s without a
-# match). And it sends no accounting ads, for which it would wait 25 s for a dead collector.
-# It wakes up often, so that the built-in probe can tell an idle one from a hung one.
+# The first variable makes a negotiator ask the collector beside it, and not a random one that may
+# be dead (37 s without a match). The second keeps it from sending accounting ads, for which it
+# would wait 25 s for a dead collector. The third wakes it up every 5 s, so that the built-in probe
+# can tell an idle negotiator from a hung one.
 FOR_NEGOTIATORS = {
     "_CONDOR_HAD_USE_PRIMARY": "True",
     "_CONDOR_NEGOTIATOR_ADVERTISE_ACCOUNTING": "False",
     "_CONDOR_TOUCH_LOG_INTERVAL": "5",
 }
 
-# The probe for condor_negotiator: it ends as soon as the kernel has run that process. A question
-# would not do: a healthy negotiator answers none during a long cycle. An idle one wakes every 5 s
-# (FOR_NEGOTIATORS). A wrapper script, which only waits, is not judged.
+# This probe for condor_negotiator succeeds as soon as the kernel has run that process. The probe
+# sends no request, because a healthy negotiator answers none during a long cycle. An idle
+# negotiator wakes up every 5 s (FOR_NEGOTIATORS). A wrapper script only waits, so it always passes.
 NEGOTIATOR_RUNS = """
 cd "/proc/$HADELECT_PID" || exit 3
 head -zn 1 cmdline | grep -qz 'condor_negotiator$' || exit 0
@@ -24,6 +26,6 @@ usage() { grep ctxt_switches status; cut -d ' ' -f 14,15 stat; }
 before=$(usage)
 while sleep 5 && [ "$(usage)" = "$before" ]; do :; done
 """
-# Three failures take longer than its longest wait for a collector (60 s).
+# Three failed probes take longer than the negotiator's longest wait for a collector (60 s).
 NEGOTIATOR_PROBE = ActionSpec("the built-in probe", ("/bin/sh", "-c", NEGOTIATOR_RUNS), 30)
 NEGOTIATOR_CHECKS = CheckSpec(interval=10, failures=3)

@@ -1,10 +1,11 @@
 """Reads the schedd's job_queue.log, and raises its next cluster id: `job_log.py FILE OLD NEW`.
 
-The file has one record on each line, and the last value of an attribute counts. The records between
-BEGIN and COMMIT count only if COMMIT is there.
+The log has one record on each line, and the last value of an attribute is the valid one. The
+records after a BEGIN are valid only if their COMMIT is there.
 
-The supervisor runs this file in the scheduler's process tree, so it ends with the lease, and the
-replication takes its write for the schedd's. It imports nothing of hadelect, to start fast.
+The supervisor runs this file in the scheduler's process tree. So the repair is killed if the lease
+ends, and the replication daemon takes its write for the schedd's. The file imports nothing of
+hadelect, so that it starts fast.
 """
 
 import os
@@ -18,7 +19,7 @@ LONGEST_NUMBER = 12
 
 
 def rfind(fd: int, text: bytes, end: int, start: int = 0) -> int:
-    """Return the offset of the last such text between `start` and `end`, or -1."""
+    """Return the offset of the last `text` in the file between `start` and `end`, or -1 if none."""
     while end - start >= len(text):
         begin = max(start, end - CHUNK)
         if (found := os.pread(fd, end - begin, begin).rfind(text)) >= 0:
@@ -28,7 +29,11 @@ def rfind(fd: int, text: bytes, end: int, start: int = 0) -> int:
 
 
 def committed_end(fd: int, start: int = 0) -> int:
-    """Return where the records end that the schedd would use. No BEGIN is open at `start`."""
+    """Return the offset in job_queue.log at which the valid records end.
+
+    An unfinished line or a transaction without COMMIT is not valid. The search begins at `start`,
+    which must not be inside a transaction.
+    """
     end = rfind(fd, b"\n", os.fstat(fd).st_size) + 1
     commit = rfind(fd, COMMIT, end, start)
     begin = rfind(fd, BEGIN, end, max(start, commit))
@@ -36,7 +41,10 @@ def committed_end(fd: int, start: int = 0) -> int:
 
 
 def next_cluster(fd: int, end: int, start: int = 0) -> int | None:
-    """Return None if the format is unknown, or if no record between the two offsets says it."""
+    """Return the last NextClusterNum that job_queue.log has between the offsets `start` and `end`.
+
+    Return None if there is no such record, or if the format is unknown.
+    """
     found = rfind(fd, NEXT_CLUSTER, end, start) if HEADER.match(os.pread(fd, 80, 0)) else -1
     if found < 0:
         return None
@@ -45,7 +53,11 @@ def next_cluster(fd: int, end: int, start: int = 0) -> int | None:
 
 
 def raise_next_cluster(path: str, old: int, new: int) -> None:
-    """An unfinished end is cut off first. The schedd would drop it, and our record with it."""
+    """Append a record to job_queue.log that changes the next cluster id from `old` to `new`.
+
+    An unfinished end of the log is cut off first, because the schedd would drop our record together
+    with that end. The process exits with an error if the log does not have `old`.
+    """
     fd = os.open(path, os.O_RDWR | os.O_NOFOLLOW)
     end = committed_end(fd)
     if next_cluster(fd, end) != old:

@@ -1,8 +1,9 @@
-"""Checks for `hadelect check pool` that each machine is configured for all central managers.
+"""Checks for `hadelect check pool` that each HTCondor machine is configured for all head nodes.
 
-1. HTCondor's own tools answer (condor_status, condor_config_val). Without them nothing is checked.
-2. No machine is waited for longer than the given time. Execute nodes come and go: only a central
-   manager that does not answer is a finding.
+1. The answers come from condor_status and condor_config_val. Without these tools, nothing is
+   checked.
+2. No machine is waited for longer than the given time. A machine that does not answer is reported
+   only if it is a head node, because execute nodes come and go.
 """
 
 import asyncio
@@ -20,8 +21,8 @@ from hadelect.config.own_entry import resolve_within_limit
 from hadelect.config.values import is_literal
 from hadelect.schedulers.interface import Findings
 
-AT_ONCE = 8  # Processes.
-SHOWN = 3  # Machines named in one finding.
+AT_ONCE = 8  # At most so many condor_config_val processes run at the same time.
+SHOWN = 3  # One finding lists at most so many machines.
 ALLOW = ("ALLOW_NEGOTIATOR", "HOSTALLOW_NEGOTIATOR")
 NAMES = ("DAEMON_LIST", "COLLECTOR_HOST", *ALLOW)
 # hadelect replaces these daemons, or runs them itself. Each value says what harm the daemon does if
@@ -32,25 +33,39 @@ REPLACED_DAEMONS = {
     "REPLICATION": "it overwrites the state that hadelect replicates",
 }
 
-Addresses = Mapping[str, frozenset[str]]  # Of host names, as far as they resolve.
+# This maps each host name that resolves to its IP addresses.
+Addresses = Mapping[str, frozenset[str]]
 
 
 @dataclass(frozen=True, slots=True)
 class Machine:
+    """A Machine is a host of the HTCondor pool, with the settings that its condor_master
+    reports.
+    """
+
     name: str
     ip: str
-    values: Mapping[str, str] | None = None  # Of NAMES, those that are defined; None = no answer.
-    pool: tuple[str, ...] = ()  # The options that name a collector which knows it.
+    # `values` has those settings of NAMES that are defined. It is None if the machine has not
+    # answered.
+    values: Mapping[str, str] | None = None
+    pool: tuple[str, ...] = ()  # `pool` has the options that choose a collector which knows it.
 
     def words(self, name: str) -> list[str]:
+        """Return the entries of the list in this machine's setting `name`, or [""] if it is
+        unset.
+        """
         return re.split(r"[,\s]+", (self.values or {}).get(name, "").strip())
 
 
 class ToolError(Exception):
-    """A tool of HTCondor's has failed; the text says why."""
+    """A ToolError means that one of HTCondor's tools has failed. The text says why."""
 
 
 async def check_htcondor(pool: PoolView, seconds: float) -> Findings:
+    """Ask all HTCondor machines for their settings within `seconds`, and return what is wrong.
+
+    The result is empty if the pool runs no negotiator, or if HTCondor's tools are missing.
+    """
     if not pool.runs_negotiator or not all(
         map(shutil.which, ("condor_status", "condor_config_val"))
     ):
@@ -68,11 +83,14 @@ async def check_htcondor(pool: PoolView, seconds: float) -> Findings:
     return judge_machines(sorted(hosts), machines, known)
 
 
-# --- asking ---
+# --- Asking the machines ---
 
 
 async def run_tool(*command: str) -> tuple[str, str]:
-    """What it prints on stdout and stderr. Raises ToolError."""
+    """Run one of HTCondor's tools, and return its stdout and its stderr.
+
+    Raises ToolError if the tool fails without output, unless it only reports an undefined setting.
+    """
     process = await asyncio.create_subprocess_exec(
         *command,
         stdin=asyncio.subprocess.DEVNULL,
@@ -81,7 +99,7 @@ async def run_tool(*command: str) -> tuple[str, str]:
     )
     try:
         out, err = await process.communicate()
-    except asyncio.CancelledError:  # Its time is over.
+    except asyncio.CancelledError:  # The caller's time limit has passed.
         with contextlib.suppress(ProcessLookupError):
             process.kill()
         await process.wait()
@@ -94,7 +112,11 @@ async def run_tool(*command: str) -> tuple[str, str]:
 
 
 async def list_machines(hosts: Iterable[str], end: float) -> list[Machine]:
-    """All that any collector knows: one that has just started knows few. Raises ToolError."""
+    """Return all machines that any collector lists before `end`, a time of the event loop.
+
+    The collectors of all `hosts` are asked, because a collector that has just started knows few
+    machines. Raises ToolError if a collector fails and no machine is found.
+    """
     errors: list[str] = []
 
     async def ask(*pool: str) -> list[Machine]:
@@ -107,8 +129,9 @@ async def list_machines(hosts: Iterable[str], end: float) -> list[Machine]:
             return []
         return [replace(one, pool=pool) for one in parse_machines(listed)]
 
-    # Without -pool it asks any of COLLECTOR_HOST, which need not be a member. The next question may
-    # go to one that hangs: so a named collector, later in this list, takes its place.
+    # Without -pool, condor_status asks any collector of COLLECTOR_HOST, which need not be on a
+    # member. A later question without -pool may go to a collector that hangs. So the answers of the
+    # named collectors come later in this list, and replace the first answer.
     lists = await asyncio.gather(ask(), *(ask("-pool", host) for host in sorted(hosts)))
     found = {one.name: one for listed in lists for one in listed}
     if errors and not found:
@@ -117,13 +140,13 @@ async def list_machines(hosts: Iterable[str], end: float) -> list[Machine]:
 
 
 def parse_machines(listed: str) -> list[Machine]:
-    """Lines such as `cm1.example.org <10.0.0.1:9618?addrs=…>`."""
+    """Return a Machine for each line such as `cm1.example.org <10.0.0.1:9618?addrs=…>`."""
     found = re.findall(r"^(\S+) <\[?([\da-fA-F.:]+?)\]?:\d+[?>]", listed, re.MULTILINE)
     return [Machine(name, ip) for name, ip in dict(found).items()]
 
 
 async def ask_machine(machine: Machine, turns: asyncio.Semaphore, end: float) -> Machine:
-    """The machine with its values, if it answers until `end`."""
+    """Return the machine with its settings, or unchanged if it gives no answer before `end`."""
     try:
         async with asyncio.timeout_at(end), turns:
             words = (*machine.pool, "-name", machine.name, "-master", *NAMES)
@@ -131,15 +154,19 @@ async def ask_machine(machine: Machine, turns: asyncio.Semaphore, end: float) ->
     except (ToolError, TimeoutError):
         return machine
     undefined = re.findall(r"^Not defined: (\w+)$", complaint, re.MULTILINE)
-    defined = [name for name in NAMES if name not in undefined]  # One line for each, in order.
+    # The tool prints one line for each defined name, in the order of NAMES.
+    defined = [name for name in NAMES if name not in undefined]
     return replace(machine, values=dict(zip(defined, output.splitlines(), strict=False)))
 
 
-# --- judging ---
+# --- Judging their answers ---
 
 
 def judge_machines(hosts: list[str], machines: Iterable[Machine], known: Addresses) -> Findings:
-    """`hosts`: those of HAD_LIST."""
+    """Return what is wrong in the machines' DAEMON_LIST, COLLECTOR_HOST and ALLOW_NEGOTIATOR.
+
+    `hosts` are the head nodes, and `known` has the IP addresses of host names.
+    """
     machines = sorted(machines, key=lambda machine: machine.name)
     answered = [machine for machine in machines if machine.values is not None]
     managers = {
@@ -185,11 +212,14 @@ def judge_machines(hosts: list[str], machines: Iterable[Machine], known: Address
 
 
 def is_same_machine(host: str, name: str, ip: str, known: Addresses) -> bool:
+    """Return whether `host` is the machine that a collector lists with this name and this
+    address.
+    """
     return host.lower() == name.lower() or ip in known.get(host, {host})
 
 
 def is_collector(host: str, machine: Machine, known: Addresses) -> bool:
-    """Whether COLLECTOR_HOST of that machine names this host, under whatever name."""
+    """Return whether the machine's COLLECTOR_HOST lists `host`, under any of that host's names."""
     for entry in machine.words("COLLECTOR_HOST"):
         other = host_of(entry)
         same = known.get(host, frozenset({host})) & known.get(other, frozenset({other}))
@@ -199,7 +229,7 @@ def is_collector(host: str, machine: Machine, known: Addresses) -> bool:
 
 
 def host_of(entry: str) -> str:
-    """The host of `cm1.example.org:9618?sock=collector` or `<[2001:db8::1]:9618>`."""
+    """Return the host in `cm1.example.org:9618?sock=collector` or in `<[2001:db8::1]:9618>`."""
     entry = entry.strip("<>").partition("?")[0]
     if entry.startswith("["):
         return entry[1:].partition("]")[0]
@@ -207,8 +237,9 @@ def host_of(entry: str) -> str:
 
 
 def refuses(machine: Machine, host: str, known: Addresses) -> bool:
-    """Whether its schedd takes no word from a negotiator on `host`. Without a list, HTCondor's
-    defaults hold, which fit.
+    """Return whether the machine has a schedd that would refuse a negotiator on `host`.
+
+    The answer is False if ALLOW_NEGOTIATOR is not set, because HTCondor's defaults work.
     """
     patterns = [word for name in ALLOW for word in machine.words(name) if word]
     if not patterns or "SCHEDD" not in map(str.upper, machine.words("DAEMON_LIST")):
@@ -218,7 +249,11 @@ def refuses(machine: Machine, host: str, known: Addresses) -> bool:
 
 
 def admits(pattern: str, place: str) -> bool:
-    """Whether an entry of an ALLOW_ list fits a host name or address. It may begin with a user."""
+    """Return whether `pattern`, an entry of an ALLOW_ list, matches the host name or address
+    `place`.
+
+    The entry may begin with a user, which is ignored.
+    """
     user, slash, where = pattern.partition("/")
     if "@" in user:
         return not slash or admits(where, place)
@@ -229,6 +264,7 @@ def admits(pattern: str, place: str) -> bool:
 
 
 def names_of(machines: list[Machine]) -> str:
+    """Return the names of the first few machines for a message, and how many more there are."""
     shown = [machine.name for machine in machines[:SHOWN]]
     more = len(machines) - len(shown)
     return ", ".join(shown) + (f" and {more} more" if more else "")

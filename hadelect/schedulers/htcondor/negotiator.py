@@ -1,4 +1,8 @@
-"""HTCondor's negotiator as its users see it. docs/admin/htcondor.md says the same."""
+"""Checks that HTCondor's negotiator can match jobs, and publishes the users' priorities.
+
+HAD uses this file with HAD_SCHEDULER = htcondor. docs/admin/htcondor.md describes the same
+behaviour for administrators.
+"""
 
 import contextlib
 import time
@@ -18,17 +22,22 @@ from hadelect.schedulers.htcondor.tools import Tools, collector_entry
 from hadelect.schedulers.machine import ToolResult, disk_obstacles
 from hadelect.schedulers.service import Answer, Obstacle, Severity
 
+# condor_master must not start these daemons, because hadelect runs or replaces them.
 NOT_FOR_THE_MASTER = ("NEGOTIATOR", "HAD", "REPLICATION")
 SETTINGS = (
     *("DAEMON_LIST", "ACCOUNTANT_DATABASE_FILE"),
     *("COLLECTOR_HOST", "COLLECTOR_LOG", "COLLECTOR_ADDRESS_FILE"),
 )
 POLL_SECONDS = 0.25
-REPORT_SECONDS = 15.0  # A new negotiator has reported twice by then.
+REPORT_SECONDS = 15.0  # A new negotiator has sent its ad to the collector twice within this time.
 ONLY_ONE = "COLLECTOR_ALLOW_ONLY_ONE_NEGOTIATOR"
 
 
 class NegotiatorService(CondorService):
+    """A NegotiatorService is the `Service` for condor_negotiator. It watches the collectors,
+    too.
+    """
+
     program = NEGOTIATOR
     compared: ClassVar = {
         "TRUST_DOMAIN": "TRUST_DOMAIN",
@@ -44,27 +53,36 @@ class NegotiatorService(CondorService):
 
     def __init__(self, config: Callable[[], Config]) -> None:
         super().__init__(config)
-        self._usage = ""  # What the kernel had counted for the negotiator at the last question.
-        self._answering = ""  # The host whose collector knew the negotiator at the last question.
-        self._reported_pid = 0  # The collector of this member has known this negotiator.
+        # `_usage` is the result of `_usage_of` for the negotiator at the last question.
+        self._usage = ""
+        # `_answering` is the host whose collector last knew the negotiator. It is asked first.
+        self._answering = ""
+        # `_reported_pid` is the last negotiator process that this member's collector has known.
+        self._reported_pid = 0
         self._refusals, self._startds = Refusals(), Startds()
 
     def environment(self) -> dict[str, str]:
-        """A collector that has just started learns of the negotiator in seconds, not minutes."""
+        """Return the variable that makes the negotiator send its ad every 10 s.
+
+        A collector that has just started then learns of the negotiator in seconds, not minutes.
+        """
         return {"_CONDOR_NEGOTIATOR_UPDATE_INTERVAL": "10"}
 
     # --- Are users served? ---
 
     def ask(self, *, leads: bool) -> Answer:
-        """A healthy negotiator answers no question during a long cycle. So the leader looks whether
-        the kernel runs it, and everybody asks whether a collector knows it.
+        """Return whether a collector knows the negotiator, and on the leader whether it is active.
+
+        The negotiator itself is not asked, because a healthy one answers nothing during a long
+        cycle. Instead, the leader checks that the kernel has run the process.
         """
         config = self._config()
         if not leads:
             return self._ask_collectors([member.host for member in config.members])
         if not self._wait_for_activity(config.check.timeout):
             return Answer(Outcome.FAILED, f"it has not run for {config.check.timeout:g} s")
-        # The first probe comes before its first report, and the next probe only after 40 s.
+        # The first probe comes before the negotiator's first ad, and the next probe only after 40
+        # s. So the first probe waits for that ad.
         pid, deadline = self.pid, time.monotonic() + REPORT_SECONDS
         while (answer := self._ask_collectors([config.me.host])).outcome is not Outcome.DONE:
             if pid == self._reported_pid or pid != self.pid or time.monotonic() > deadline:
@@ -88,7 +106,11 @@ class NegotiatorService(CondorService):
         return Answer(Outcome.UNKNOWN, because)
 
     def _wait_for_activity(self, seconds: float) -> bool:
-        """Wait until it has run since the last question. An idle one wakes up every 5 s."""
+        """Wait until the kernel has run the negotiator since the last call. Return False at a
+        timeout.
+
+        Even an idle negotiator wakes up every 5 s.
+        """
         deadline = time.monotonic() + seconds
         while (usage := _usage_of(self.pid)) in {"", self._usage}:
             if time.monotonic() > deadline:
@@ -98,6 +120,7 @@ class NegotiatorService(CondorService):
         return True
 
     def tend(self) -> None:
+        """Send the users' priorities from the negotiator to all collectors."""
         config, tools = self._config(), self._tools
         collectors = tools.collectors_of([member.host for member in config.members])
         settings = tools.settings(ONLY_ONE, "COLLECTOR_HOST")
@@ -113,7 +136,8 @@ class NegotiatorService(CondorService):
             return []
         try:
             settings = tools.settings(*SETTINGS)
-        except OSError as error:  # The negotiator that runs has not read this mistake.
+        # A negotiator that runs has not read this mistake, so a leader need not move.
+        except OSError as error:
             return [Obstacle(Severity.NOT_READY if leads else Severity.UNABLE, str(error))]
         host = config.me.host
         own = collector_entry(host, list(values.entries(settings["COLLECTOR_HOST"])))
@@ -133,7 +157,11 @@ def _negotiators(tools: Tools, collector: str) -> ToolResult:
 
 
 def _silent(host: str, ran: ToolResult) -> str:
-    """The tool's own words are general advice, so they are left out if it has run at all."""
+    """Return the message that the collector on `host` does not answer.
+
+    The complaint of condor_status is only general advice. So it is included only if the tool could
+    not be started.
+    """
     because = f" ({ran.complaint})" if ran.code == 127 else ""
     return f"the collector on {host} does not answer{because}; see `systemctl status condor` there"
 
@@ -149,7 +177,10 @@ def _daemons_of_the_master(daemon_list: str) -> Iterator[Obstacle]:
 
 
 def _usage_of(pid: int) -> str:
-    """Return a text that changes whenever the process runs, or "" if it is stopped or gone."""
+    """Return the process's CPU time and context switches as a text, or "" if it is stopped or gone.
+
+    The text changes whenever the kernel runs the process.
+    """
     with contextlib.suppress(OSError):
         state, *fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
         switches = Path(f"/proc/{pid}/status").read_text().partition("voluntary_ctxt_switches")[2]

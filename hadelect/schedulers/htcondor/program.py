@@ -1,4 +1,4 @@
-"""What HTCondor's own tools say about a daemon that hadelect runs."""
+"""Answers questions about a daemon of HTCondor, from its options and with HTCondor's tools."""
 
 import os
 from collections.abc import Mapping, Sequence
@@ -18,6 +18,10 @@ ANSWER_SECONDS = 5.0
 
 
 class CondorDaemon(Program):
+    """CondorDaemon is the `Program` for the negotiator, and for other HTCondor daemons but the
+    schedd.
+    """
+
     no_configuration = "ONLY_ENV"
 
     @staticmethod
@@ -35,7 +39,11 @@ class CondorDaemon(Program):
 
     @staticmethod
     def default_environment(spec: ControlleeSpec) -> dict[str, str]:
-        """A script may start the negotiator. A condor_master has a family of its own."""
+        """Return the default variables for a daemon of HTCondor, or {} for any other program.
+
+        A scheduler with the name NEGOTIATOR is taken for such a daemon, because a script may start
+        the negotiator. condor_master gets no variables, because its children may trust each other.
+        """
         started = Path(spec.argv[0]).name if spec.argv else ""
         is_daemon = spec.name.upper() == "NEGOTIATOR" or started.startswith("condor_")
         if not is_daemon or started == "condor_master":
@@ -56,7 +64,10 @@ class CondorDaemon(Program):
 
     @property
     def remedy_if_foreign(self) -> str:
-        """HTCondor's own service must stay, because it runs the collector."""
+        """Return the advice to take the daemon out of DAEMON_LIST, unless it is condor_master.
+
+        HTCondor's own service must stay enabled, because it runs the collector.
+        """
         daemon = self.started.removeprefix("condor_").upper()
         if daemon == "MASTER":
             return super().remedy_if_foreign
@@ -97,6 +108,8 @@ class CondorDaemon(Program):
 
 
 class Schedd(CondorDaemon):
+    """Schedd is the `Program` for condor_schedd."""
+
     is_known_by_state = True
 
     @staticmethod
@@ -105,7 +118,7 @@ class Schedd(CondorDaemon):
 
     @staticmethod
     def foreground_option(name: str) -> str:
-        """CondorDaemon answers for all daemons of HTCondor."""
+        """Return "", because `CondorDaemon` gives the option for all daemons of HTCondor."""
         return ""
 
     def ports(self) -> list[int]:
@@ -113,12 +126,15 @@ class Schedd(CondorDaemon):
 
 
 def port_in(argv: Sequence[str]) -> list[int]:
-    """Return the port that counts among the arguments of a daemon, or nothing."""
+    """Return the port of the last -p option of a daemon as a list, or [] if there is no such
+    port.
+    """
     given = [value for option, value in pairwise(argv) if option in {"-p", "-port"}]
     return [int(value) for value in given[-1:] if value.isdecimal()]
 
 
 def _of_negotiator(scheduler: ControlleeSpec, environ: Mapping[str, str]) -> StatePlace | None:
+    """Ask condor_config_val where the negotiator stores the priorities. Return None if unknown."""
     command = _config_val_command(scheduler.argv)
     if not command:
         return None
@@ -134,7 +150,10 @@ def _of_negotiator(scheduler: ControlleeSpec, environ: Mapping[str, str]) -> Sta
 
 
 def _config_val_command(argv: Sequence[str]) -> list[str]:
-    """The tool of the negotiator's own installation, reading as the negotiator does; [] = none."""
+    """Return a condor_config_val command that reads the configuration as this negotiator does.
+
+    The tool must be of the negotiator's own installation. Return [] if it is not there.
+    """
     sbin = Path(os.path.realpath(argv[0])).parent
     tools = (directory / "condor_config_val" for directory in (sbin, sbin.parent / "bin"))
     tool = next((tool for tool in tools if os.access(tool, os.X_OK)), None)

@@ -1,4 +1,7 @@
-"""How `hadelect init` sets up HTCondor's negotiator and its schedd. condor_config_val answers."""
+"""Tells `hadelect init`, `activate` and `deactivate` how to set up HTCondor's negotiator or schedd.
+
+HTCondor's configuration is read with condor_config_val.
+"""
 
 import shlex
 from pathlib import Path
@@ -27,7 +30,8 @@ SETTINGS = (
     *("NEGOTIATOR", "SCHEDD", "SPOOL", "ACCOUNTANT_DATABASE_FILE", "LOCAL_CONFIG_DIR"),
     *("DAEMON_LIST", "COLLECTOR_HOST", "SHARED_PORT_PORT", "HAD_LIST", "HAD_USE_PRIMARY"),
 )
-# deploy/htcondor/50-central-managers.config has the same lines, and says why.
+# These lines shorten a schedd's wait for a dead collector. The example
+# deploy/htcondor/50-central-managers.config has the same lines, and explains each.
 FOR_A_DEAD_COLLECTOR = (
     "SCHEDD.QUERY_TIMEOUT = 5",
     "SCHEDD_INTERVAL = 30",
@@ -37,7 +41,8 @@ FOR_A_DEAD_COLLECTOR = (
 
 FOR_THE_MASTER = "99-hadelect.config"
 DAEMONS = "condor_config_val DAEMON_LIST"
-# A file that HTCondor reads after ours may set DAEMON_LIST again.
+# This command fails if DAEMON_LIST still has a daemon that hadelect replaces. That can happen,
+# because a file that HTCondor reads after ours may set DAEMON_LIST again.
 REQUIRE_NO_NEGOTIATOR = (
     f"if {DAEMONS} | grep -qiwE '{'|'.join(NOT_FOR_THE_MASTER)}'; then"
     f" echo Take {', '.join(NOT_FOR_THE_MASTER)} out of this line:;"
@@ -47,10 +52,18 @@ RECONFIGURE = "if systemctl is-active --quiet condor; then condor_reconfig; fi"
 
 
 class CondorRecipe(Recipe):
+    """A CondorRecipe is the common base of the `Recipe` classes for the negotiator and the
+    schedd.
+    """
+
     example = "htcondor"
 
     def __init__(self, program: str, spec: ControlleeSpec | None) -> None:
-        """HTCondor's other daemons do not have the settings that only our daemon is given."""
+        """Read HTCondor's settings with condor_config_val. Raises SetupError.
+
+        The `_CONDOR_` variables of <X>_ENVIRONMENT are left out, because HTCondor's other daemons
+        do not have them.
+        """
         installed("condor_config_val", spec)
         ours = dict(spec.environment) if spec else {}
         environ = {
@@ -74,15 +87,21 @@ class CondorRecipe(Recipe):
         return list(values.entries(self._settings[name]))
 
     def _environment(self, *more: str) -> str:
-        """Return the value for <X>_ENVIRONMENT. The daemon must read what `init` has read."""
+        """Return the value for <X>_ENVIRONMENT: the variables `more`, and CONDOR_CONFIG if it is
+        set.
+
+        The scheduler must read the same configuration as `init`.
+        """
         return ";".join([*([f"CONDOR_CONFIG={self._conf}"] if self._conf else []), *more])
 
     def _place_of(self, name: str) -> Path:
-        """Return where HTCondor reads this file of ours last."""
+        """Return the path for our file `name` in the last directory of LOCAL_CONFIG_DIR."""
         return Path(*self._list("LOCAL_CONFIG_DIR")[-1:], name)
 
     def _install_command(self, name: str, *more: str) -> str:
-        """Return the command that installs this file of ours, with these lines added."""
+        """Return the command that installs deploy/htcondor/`name`, with the lines `more`
+        appended.
+        """
         ours, place = (
             shlex.quote(str(one)) for one in (deploy() / "htcondor" / name, self._place_of(name))
         )
@@ -100,6 +119,10 @@ class CondorRecipe(Recipe):
 
 
 class NegotiatorRecipe(CondorRecipe):
+    """A NegotiatorRecipe is the `Recipe` that moves condor_negotiator from condor_master to
+    hadelect.
+    """
+
     pool = "condor"
     may_have_our_ports = True
 
@@ -128,7 +151,9 @@ NEGOTIATOR_ARGS = -f
 {guard_lines(guard)}"""
 
     def _collector_line(self, pool: Pool) -> list[str]:
-        """Return the line for COLLECTOR_HOST, unless that names every member already."""
+        """Return a COLLECTOR_HOST line with all head nodes, or [] if the present one lists them
+        all.
+        """
         known = self._list("COLLECTOR_HOST")
         wanted = dict.fromkeys(
             [*known, *(collector_entry(one.host, known) for one in pool.members)]
@@ -144,7 +169,11 @@ NEGOTIATOR_ARGS = -f
         return [*self._central_manager(pool), *collectors]
 
     def _central_manager(self, pool: Pool) -> list[Step]:
-        """HTCondor makes the directory of the priorities when it first starts."""
+        """Return the steps that this machine still needs to become a central manager of HTCondor.
+
+        If the directory of the users' priorities is missing, HTCondor has never run here, because
+        HTCondor makes that directory at its first start.
+        """
         if not pool.replicates or pool.state[0].parent.is_dir():
             return super().hindrances(pool)
         text = (
@@ -176,20 +205,31 @@ NEGOTIATOR_ARGS = -f
         ]
 
     def stop(self, pool: Pool) -> list[str]:
-        """`condor_restart` and a stop of condor.service would empty the collector."""
+        """Return the commands that take the negotiator out of DAEMON_LIST, so that it is stopped.
+
+        `condor_restart` or a stop of condor.service would also empty the collector.
+        """
         return [*self._without_negotiator(), "condor_reconfig"]
 
     def takeover(self, pool: Pool) -> list[str]:
         return [*self._without_negotiator(), RECONFIGURE, "systemctl enable --now condor"]
 
     def handback(self, pool: Pool) -> list[str]:
-        """If the administrator's own files have no negotiator on this machine, ours adds it."""
+        """Return the commands that make condor_master run the negotiator again.
+
+        They remove our file. If the administrator's own files start no negotiator on this machine,
+        they write a new file of ours that does.
+        """
         ours = shlex.quote(str(self._place_of(FOR_THE_MASTER)))
         add = f"echo 'DAEMON_LIST = $(DAEMON_LIST), NEGOTIATOR' > {ours}"
         return [f"rm -f {ours}", f"{DAEMONS} | grep -qiw NEGOTIATOR || {add}", "condor_reconfig"]
 
     def _without_negotiator(self) -> list[str]:
-        """A file of ours that does its job stays, because the administrator may have changed it."""
+        """Return the commands that take NEGOTIATOR, HAD and REPLICATION out of DAEMON_LIST.
+
+        Return [] if our file exists and has that effect, because the administrator may have edited
+        it.
+        """
         named = dict.fromkeys(map(str.upper, ("MASTER", "COLLECTOR", *self._list("DAEMON_LIST"))))
         stay = [name for name in named if name not in NOT_FOR_THE_MASTER]
         if stay == list(named) and self._place_of(FOR_THE_MASTER).exists():
@@ -199,21 +239,24 @@ NEGOTIATOR_ARGS = -f
 
 
 class ScheddRecipe(CondorRecipe):
-    """It is a new schedd, beside any that condor_master runs."""
+    """A ScheddRecipe is the `Recipe` for a new schedd, beside any schedd that condor_master
+    runs.
+    """
 
     pool = "schedd"
     needs_address = True
     PORT = 9615
     FOR_USERS = "60-hadelect-schedd.config"
-    # Otherwise a command that is under way at a power cut waits six minutes for its answer.
+    # Without this variable, a user's command that is under way at a power cut waits six minutes.
     NOTICES_A_MOVE = "_CONDOR_TCP_KEEPALIVE_INTERVAL=5"
 
     def __init__(self, spec: ControlleeSpec | None = None) -> None:
         super().__init__(SCHEDD, spec)
         own = f"ha-{pool_name.chosen() or self.pool}"
         self._name = f"{own}@"
-        # With this file, HTCondor's commands ask no collector. A mere address would not do: they
-        # would not know the schedd's release, and refuse arguments with blanks.
+        # With this file, HTCondor's commands need no collector to find the schedd. An address alone
+        # is not enough: the commands would not know the schedd's release, and would refuse
+        # arguments with blanks.
         self._ad = f"/etc/condor/{own}.ad"
         self.state = (Path("/var/lib/condor/ha-spool"),)
         self.neighbours = {Path(self._settings["SPOOL"]): "the SPOOL of HTCondor's other daemons"}

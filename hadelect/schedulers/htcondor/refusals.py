@@ -1,8 +1,9 @@
-"""Tells a pool whose machines the collector refuses from a pool that has no execute nodes.
+"""Finds machines whose ads the collector refuses, because such a pool only looks empty.
 
-Only the collector's log shows a refusal. An address counts as refused if it stands there more than
-once, and the collector has had no ad from that machine since then. If the log says that slots were
-refused, only a slot shows that all is well again. What an earlier collector refused does not count.
+Only the collector's log shows a refusal. An address is taken for refused if the log has more than
+one refusal of it, and the collector has had no ad from that machine since then. If the log says
+that slots were refused, only an ad of a slot shows that all is well again. Refusals from before the
+collector's last start are ignored.
 """
 
 import contextlib
@@ -23,20 +24,26 @@ REFUSAL = re.compile(
 ADDRESS = re.compile(r"^<\[?([\da-fA-F.:]+?)\]?:\d+\S* (\d+)$", re.MULTILINE)
 STARTED = "(CONDOR_COLLECTOR) STARTING UP"
 REMEMBERED_SECONDS = 660  # A daemon of HTCondor tries again every five minutes.
-MOST_BYTES = 2**20  # One look reads at most so much of the log.
+MOST_BYTES = 2**20  # One check reads at most so many bytes of the log.
 SHOWN = 3
 MASTERS: tuple[str, ...] = ("-master",)
 SLOTS: tuple[str, ...] = ("-constraint", "SlotID == 1", "-limit", "200")
 
 
 class Refusals:
+    """A Refusals object follows the collector's log, and remembers which addresses were refused."""
+
     def __init__(self) -> None:
-        self._read = (0, 0)  # The log's inode, and how far we have read it.
-        # The last two refusals, by the address and by the kind of ad that would disprove them.
+        self._read = (0, 0)  # `_read` has the log's inode, and how far we have read the log.
+        # `_times` has the times of the last two refusals. The key is the address, and the kind of
+        # ad that would show that the address is accepted again.
         self._times: dict[tuple[str, tuple[str, ...]], list[float]] = {}
 
     def obstacles(self, tools: Tools, collector: str, log: Path) -> Iterator[Obstacle]:
-        """A pool that still has other slots only gets a warning."""
+        """Yield an obstacle if the collector's log shows that it keeps refusing some machines.
+
+        The obstacle is only a warning if the collector knows slots of other machines.
+        """
         with contextlib.suppress(OSError):
             self._follow(log)
         self._times = {
@@ -60,7 +67,7 @@ class Refusals:
             )
 
     def _follow(self, log: Path) -> None:
-        """Read the new lines. Raises OSError."""
+        """Read the log's new lines, and record the refusals in them. Raises OSError."""
         with open(os.open(log, os.O_RDONLY | os.O_NONBLOCK), "rb") as file:  # noqa: PTH123 - It may be a pipe.
             found, (inode, offset) = os.fstat(file.fileno()), self._read
             is_same = inode == found.st_ino and offset <= found.st_size
@@ -77,7 +84,9 @@ class Refusals:
 
 
 def _time_of(stamp: str) -> float:
-    """Return 0 if the log has another format than HTCondor's default."""
+    """Return a time stamp of the log in seconds since 1970, or 0 if its format is not the
+    default.
+    """
     try:
         return time.mktime(time.strptime(stamp.partition(".")[0], "%m/%d/%y %H:%M:%S"))
     except ValueError:
@@ -85,7 +94,7 @@ def _time_of(stamp: str) -> float:
 
 
 def _last_heard_from(tools: Tools, collector: str, *selection: str) -> dict[str, int]:
-    """Return when the collector last had such an ad from each address."""
+    """Return, by IP address, when the collector last received an ad that matches `selection`."""
     words = ("-pool", collector, *selection, "-af", "MyAddress", "LastHeardFrom")
     found = ADDRESS.findall(tools.run("condor_status", *words).output)
     return {address: int(at) for address, at in sorted(found)}

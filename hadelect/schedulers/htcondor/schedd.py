@@ -1,4 +1,7 @@
-"""HTCondor's job queue as its users see it. docs/admin/schedd.md says the same.
+"""Checks that HTCondor's schedd serves its users, and keeps it from giving a cluster id twice.
+
+HAD uses this file with HAD_SCHEDULER = schedd. docs/admin/schedd.md describes the same behaviour
+for administrators.
 
 The schedd writes a job to the disk before it answers. So jobs are lost only if the next schedd
 starts on another copy of job_queue.log. An id here is a cluster id, and stands for all its jobs.
@@ -27,9 +30,12 @@ from hadelect.schedulers.machine import closed_directory, disk_obstacles, listen
 from hadelect.schedulers.recipe import short_name
 from hadelect.schedulers.service import Answer, Counter, LostJob, Obstacle, Severity, StartPlan
 
-MARGIN = 10_000  # A schedd makes fewer clusters in the half minute that nobody may know of.
+# A start skips so many ids. A schedd makes fewer clusters in the half minute before a failure,
+# whose ids the other members may not have learned.
+MARGIN = 10_000
 HIGHEST_ID = 2**31 - 1
-LAST_BYTES = 16 * 2**20  # Lost jobs are looked for in so much of a saved copy's end.
+# Lost jobs are searched in so many bytes at the end of a saved copy's job_queue.log.
+LAST_BYTES = 16 * 2**20
 OF_CLUSTER = re.compile(r'^103 0(\d+)\.-1 (Owner|Iwd|Cmd) "(.*)"$', re.MULTILINE)
 NUMBERS = [f"SCHEDD_CLUSTER_{name}_VALUE" for name in ("INITIAL", "MAXIMUM", "INCREMENT")]
 NO_ADDRESS = "HAD_SCHEDULER = schedd needs HAD_SERVICE_ADDRESS, and `-p PORT` in SCHEDD_ARGS"
@@ -37,12 +43,17 @@ NOT_ADVERTISED = (
     "no collector knows the schedd, so no job starts; see its SchedLog, and allow the service"
     " address to advertise a schedd"
 )
-UNKNOWN_TIMES = 3  # A new schedd may wait 20 s for a collector.
-# Otherwise a tool ends by itself after 20 s, with words that do not tell silence from a refusal.
+# A schedd that no collector knows is reported only after so many checks in a row, because a new
+# schedd may wait 20 s for a collector.
+UNKNOWN_TIMES = 3
+# Without this setting a tool exits after 20 s, with a message that does not tell silence from a
+# refusal.
 PATIENT = {"TOOL_TIMEOUT_MULTIPLIER": "100"}
 
 
 class ScheddService(CondorService):
+    """A ScheddService is the `Service` for a condor_schedd that listens at the service address."""
+
     program = SCHEDD
     compared: ClassVar = {
         "TRUST_DOMAIN": "TRUST_DOMAIN",
@@ -57,17 +68,22 @@ class ScheddService(CondorService):
 
     def __init__(self, config: Callable[[], Config]) -> None:
         super().__init__(config)
-        self._settings: dict[str, str] = {}  # These are the last that could be read.
-        self._read = (b"", 0, 0)  # The log's first line, how far we have read it, and its next id.
-        self._times_unknown = 0  # So often in a row no collector has known this run of the schedd.
+        self._settings: dict[str, str] = {}  # `_settings` has the last values that could be read.
+        # `_read` has the first line of job_queue.log, how far we have read, and the next id so far.
+        self._read = (b"", 0, 0)
+        # `_times_unknown` counts the checks in a row in which no collector knew this schedd.
+        self._times_unknown = 0
 
     def environment(self) -> dict[str, str]:
-        """Running jobs find the next schedd, because it has the same address and port.
+        """Return the variables that bind the schedd to the service address and to its own port.
 
-        Its connections come from that address, too. So the next leader resets those of a dead one.
-        Otherwise a job that ends during a failover would wait five minutes for the dead machine.
+        Running jobs then find the next schedd, because it has the same address and port. The
+        schedd's own connections come from that address, too, so the next leader resets the
+        connections of a dead leader. Otherwise a job that ends during a failover would wait five
+        minutes for the dead machine.
 
-        It asks the collectors in a fixed order, and shares no log with an ordinary schedd.
+        The variables also make the schedd ask the collectors in a fixed order, and give it a log
+        that it shares with no ordinary schedd.
         """
         address = self._config().service_address
         settings = {
@@ -84,17 +100,22 @@ class ScheddService(CondorService):
         return {f"_CONDOR_{name}": value for name, value in settings.items()}
 
     def _read_settings(self) -> dict[str, str]:
-        """Raises OSError."""
+        """Read the schedd's settings for its queue, and remember and return them. Raises
+        OSError.
+        """
         self._settings = self._tools.settings("JOB_QUEUE_LOG", "CONDOR_FSYNC", *NUMBERS)
         return self._settings
 
     def _last_settings(self) -> dict[str, str]:
-        """Raises OSError if they could never be read."""
+        """Return the settings that were read last, or else read them now. Raises OSError."""
         return self._settings or self._read_settings()
 
     # --- Are users served? ---
 
     def _endpoint(self) -> str:
+        """Return the schedd's IP:PORT, or "" if the service address or the port is not
+        configured.
+        """
         address = self._config().service_address
         ports = port_in(self._argv)
         if address is None or not ports:
@@ -103,7 +124,10 @@ class ScheddService(CondorService):
         return f"[{ip}]:{ports[-1]}" if ip.version == 6 else f"{ip}:{ports[-1]}"
 
     def ask(self, *, leads: bool) -> Answer:
-        """Anybody may read the queue. So the second question proves that we are trusted."""
+        """Run `condor_q` and `condor_ping`, and return whether the schedd has answered both.
+
+        Anybody may read the queue, so only the ping for WRITE proves that the schedd trusts us.
+        """
         endpoint, tools, seconds = self._endpoint(), self._tools, self._config().check.timeout
         if not endpoint:
             return Answer(Outcome.UNKNOWN, NO_ADDRESS)
@@ -121,7 +145,10 @@ class ScheddService(CondorService):
         return Answer(Outcome.DONE)
 
     def tend(self) -> None:
-        """Look whether a collector knows the schedd. Otherwise none of its jobs is matched."""
+        """Check whether any collector knows the schedd, and count the failures for `obstacles`.
+
+        No job of a schedd is matched unless a collector knows that schedd.
+        """
         tools, own = self._tools, self._config().me.host
         named = values.entries(tools.settings("COLLECTOR_HOST")["COLLECTOR_HOST"])
         collectors = sorted(named, key=lambda one: short_name(host_of(one)) != short_name(own))
@@ -133,7 +160,11 @@ class ScheddService(CondorService):
     # --- Could this member serve? ---
 
     def obstacles(self, *, leads: bool, in_doubt: bool) -> list[Obstacle]:
-        """A leader is not moved for a mistake that its successor would have, too."""
+        """Return what is wrong with the schedd's configuration, spool, disk or port on this
+        machine.
+
+        A leader is not moved for a mistake that its successor would have, too.
+        """
         if self._config().witness:
             return []
         grave = Severity.NOT_READY if leads else Severity.UNABLE
@@ -174,7 +205,11 @@ class ScheddService(CondorService):
         return self._ids().later(one, other)
 
     def counter(self) -> Counter | None:
-        """Read only the new end of the log. The file is never behind the schedd, so it is "now"."""
+        """Return the next cluster id in job_queue.log, or None if it cannot be read.
+
+        Only the part of the log that is new since the last call is read. The time of the save is
+        given as now, because the schedd writes each change before it answers.
+        """
         try:
             with Path(self._last_settings()["JOB_QUEUE_LOG"]).open("rb") as file:
                 header, (known, start, next_id) = file.readline(80), self._read
@@ -184,11 +219,15 @@ class ScheddService(CondorService):
                 next_id = job_log.next_cluster(file.fileno(), end, start) or next_id
         except OSError:
             return None
-        self._read = (header, max(0, end - 1), next_id)  # A record begins with the last newline.
+        # The next search begins at the last newline, because the pattern of a record includes it.
+        self._read = (header, max(0, end - 1), next_id)
         return Counter(next_id, time.time(), time.time()) if next_id else None
 
     def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
-        """On a shared spool, an unplanned end loses nothing."""
+        """Return a plan that skips cluster ids if job_queue.log may lack the last jobs.
+
+        On a shared spool, an unplanned end loses nothing, unless CONDOR_FSYNC is off.
+        """
         self._read, self._times_unknown = (b"", 0, 0), 0
         settings = self._read_settings()
         log, counter, ids = settings["JOB_QUEUE_LOG"], self.counter(), self._ids()
@@ -220,7 +259,7 @@ class ScheddService(CondorService):
 
 
 def _committed_tail(log: Path) -> str:
-    """Raises OSError."""
+    """Return the last LAST_BYTES of job_queue.log, without an open transaction. Raises OSError."""
     fd = os.open(log, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK)
     try:
         end = job_log.committed_end(fd)

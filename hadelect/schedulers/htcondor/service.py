@@ -1,4 +1,4 @@
-"""What the services of the negotiator and of the schedd have in common."""
+"""Compares HTCondor's settings between the head nodes, for the negotiator and for the schedd."""
 
 import hashlib
 import os
@@ -12,8 +12,13 @@ from hadelect.schedulers.service import Service
 
 
 class CondorService(Service):
+    """A CondorService is the common base of the `Service` classes for the negotiator and the
+    schedd.
+    """
+
     program: ClassVar[str]
-    # These settings must be equal on all head nodes. A name stands for all that fit its pattern.
+    # `compared` has the settings that must be equal on all head nodes. Each key is a name for
+    # messages, and stands for all settings that match its pattern.
     compared: ClassVar[dict[str, str]]
 
     @property
@@ -27,7 +32,11 @@ class CondorService(Service):
         return Tools(self._argv, {**os.environ, **dict(spec.environment)}, spec.user)
 
     def facts(self, *, leads: bool) -> Facts:
-        """Defaults are not compared, because they differ while HTCondor is being upgraded."""
+        """Return one digest for each group of HTCondor's settings that all head nodes must share.
+
+        Return () if the configuration cannot be read. Settings that have their default are left
+        out, because the defaults differ while HTCondor is being upgraded.
+        """
         try:
             changed = sorted(self._tools.changed_settings())
         except OSError:

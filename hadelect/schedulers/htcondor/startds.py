@@ -1,8 +1,9 @@
 """Remembers the execute nodes through a restart of all collectors.
 
 An idle startd reports every five minutes, and a new collector refuses its first report. Until the
-second one, the pool looks as if it had no execute nodes. So each head node keeps the addresses that
-its collector knows in a file. The file tells the two cases apart, and lets one command reach them.
+second report, the pool looks as if it had no execute nodes. So each head node stores the addresses
+that its collector knows in a file. With this file, hadelect can tell a new collector from a pool
+without execute nodes, and the administrator can reach all startds with one command.
 """
 
 import contextlib
@@ -17,7 +18,7 @@ from pathlib import Path
 from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.service import Obstacle, Severity
 
-FILE = "startds"  # In HAD_STATE_DIR, with one address on each line.
+FILE = "startds"  # This file in HAD_STATE_DIR has one address on each line.
 FILLING_SECONDS = 660  # After this time, every startd that lives has reported to a new collector.
 ENOUGH = 0.8  # A new collector is full when it knows this share of the earlier number.
 AGAIN_SECONDS = 30.0  # While all is well, the collector is asked only this often.
@@ -25,13 +26,22 @@ ADDRESS = re.compile(r"^<[^\s'\"\\]+>$", re.MULTILINE)  # xargs passes such a li
 
 
 class Startds:
+    """A Startds object compares the execute nodes that the collector knows with those it knew
+    before.
+    """
+
     def __init__(self) -> None:
         self._well_at = -math.inf
 
     def obstacles(
         self, tools: Tools, collector: str, its_address_file: Path, state_dir: Path
     ) -> Iterator[Obstacle]:
-        """A collector writes its address file when it starts, and when it is reconfigured."""
+        """Yield an obstacle if a restarted collector still lacks many execute nodes that it knew
+        before.
+
+        Otherwise store the collector's present nodes in `state_dir`. The time of `its_address_file`
+        tells when the collector last started or was reconfigured.
+        """
         if time.monotonic() - self._well_at < AGAIN_SECONDS:
             return
         ran, file = (
@@ -54,7 +64,10 @@ class Startds:
 
 
 def _missing(file: Path, *, knows_some: bool) -> Obstacle:
-    """If some have reported, the others may be off. So that is only a warning."""
+    """Return the obstacle which says that the collector lacks execute nodes, and how to fill it.
+
+    If the collector knows some nodes, the others may be off, so the obstacle is only a warning.
+    """
     remedy = f"to fill it now, run `xargs condor_reconfig < {shlex.quote(str(file))}` there twice"
     if knows_some:
         text = "its collector knows fewer execute nodes than before its start"
@@ -68,7 +81,9 @@ def _text_of(file: Path) -> str:
 
 
 def _replace(file: Path, text: str) -> None:
-    """The file is needed after a power cut."""
+    """Replace the file with `text`, and sync the content first, because it must survive a power
+    cut.
+    """
     new = file.with_suffix(".new")
     with new.open("w") as opened:
         opened.write(text)

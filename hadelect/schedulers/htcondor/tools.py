@@ -1,4 +1,4 @@
-"""Runs HTCondor's own tools, with the configuration that our daemon reads. All methods block."""
+"""Runs HTCondor's own tools, such as condor_status and condor_config_val. All methods block."""
 
 import os
 import re
@@ -16,10 +16,13 @@ TOOL_SECONDS = 10.0
 
 
 class Tools:
-    def __init__(self, argv: Sequence[str], environ: Mapping[str, str], user: str = "") -> None:
-        """The arguments are those of the daemon. Its program may be a bare name.
+    """A Tools object runs HTCondor's tools with the configuration that the scheduler reads."""
 
-        A `user` may own the tools and the configuration, so they never run with more rights.
+    def __init__(self, argv: Sequence[str], environ: Mapping[str, str], user: str = "") -> None:
+        """Prepare to run tools for the daemon with this command line, environment and user.
+
+        The program in `argv` may be a bare name. The tools run as `user`, because that user may own
+        the tools and the configuration, and must not gain root's rights through them.
         """
         self._program, self._user = argv[0], user
         self._environ = {k: v for k, v in environ.items() if k not in NOT_FOR_CONTROLLEES}
@@ -33,14 +36,20 @@ class Tools:
     def run(
         self, *words: str, seconds: float = TOOL_SECONDS, given: str = "", **settings: str
     ) -> ToolResult:
-        """The `settings` win over HTCondor's configuration."""
+        """Run the tool `words[0]` with the other words as arguments, and return its result.
+
+        `given` is the tool's standard input. `settings` override HTCondor's configuration.
+        """
         beside = self._program if os.sep in self._program else ""
         argv = (find_tool(words[0], beside) or words[0], *words[1:])
         more = {f"_CONDOR_{name}": value for name, value in settings.items()}
         return run_tool(argv, seconds, {**self._environ, **more}, given, self._user)
 
     def settings(self, *names: str) -> dict[str, str]:
-        """Return each value as the daemon reads it, or "". Raises OSError with the tool's words."""
+        """Return the value of each setting as the daemon reads it, with "" for an undefined one.
+
+        Raises OSError with the message of condor_config_val.
+        """
         ran = self.run("condor_config_val", *self._reader, *names)
         undefined = re.findall(r"^Not defined: (\w+)$", ran.errors, re.MULTILINE)
         defined, lines = [name for name in names if name not in undefined], ran.output.splitlines()
@@ -58,7 +67,7 @@ class Tools:
         return [(name.upper(), line or lines) for name, line, _, lines in found]
 
     def collectors_of(self, hosts: Sequence[str]) -> dict[str, str]:
-        """Return what `-pool` needs for each host. COLLECTOR_HOST may name a port."""
+        """Return, for each host, the value of `-pool` that reaches its collector, with any port."""
         try:
             entries = list(values.entries(self.settings("COLLECTOR_HOST")["COLLECTOR_HOST"]))
         except OSError:
@@ -67,7 +76,10 @@ class Tools:
 
 
 def collector_entry(host: str, entries: Sequence[str]) -> str:
-    """Return the entry that names this host. Otherwise make one with the port of the first."""
+    """Return the entry for `host` among the `entries` of COLLECTOR_HOST.
+
+    If there is none, return a new entry for `host`, with the port of the first entry.
+    """
     for entry in entries:
         if short_name(host_of(entry)) == short_name(host):
             return entry

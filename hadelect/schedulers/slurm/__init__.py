@@ -1,4 +1,4 @@
-"""Slurm's controller, slurmctld."""
+"""This package supports Slurm's controller, slurmctld."""
 
 from hadelect.schedulers.interface import Module
 from hadelect.schedulers.slurm.program import Slurmctld

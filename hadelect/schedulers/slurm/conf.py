@@ -1,4 +1,7 @@
-"""Reads slurm.conf and the options of slurmctld. `scontrol` would need a slurmctld that runs."""
+"""Reads slurm.conf and the options of slurmctld.
+
+hadelect parses the file itself, because `scontrol show config` needs a running slurmctld.
+"""
 
 import hashlib
 import os
@@ -18,20 +21,26 @@ DEFAULT_STATE = "/var/spool"
 DEFAULT_SLURMD_SPOOL = "/var/spool/slurmd"
 MAX_INCLUDE_DEPTH = 50
 MAX_INCLUDES = 10_000
-MAX_MEGABYTES = 32  # For all files together. 200,000 lines with one node each need about 20.
+# This limit is for all files together. 200,000 lines with one node each need about 20 MB.
+MAX_MEGABYTES = 32
 MAX_PATH = 4096
-MOST_FILES = 10  # Further included files get one digest together.
-# These settings name the machine itself, so they may differ between head nodes.
+MOST_FILES = 10  # So many files get a digest each. All further files share one digest.
+# These settings name the controller's machine, so they may differ between head nodes.
 HOST_SETTINGS = ("slurmctldhost", "controlmachine", "controladdr", "backupcontroller", "backupaddr")
 
 
 class ConfError(ValueError):
-    """slurm.conf cannot be read whole. The text has the file, the cause and the remedy."""
+    """A ConfError means that slurm.conf or a file that it includes cannot be read.
+
+    The text gives the file, the cause and the remedy.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """The first setting of a line, and where the administrator finds it."""
+    """A Line is the first setting on one line of Slurm's configuration, with its file and
+    number.
+    """
 
     name: str
     value: str
@@ -43,7 +52,10 @@ class Line:
 
 
 def neighbours_in(settings: Mapping[str, str]) -> dict[Path, str]:
-    """Return SlurmdSpoolDir, which belongs to one machine, unless it is no full path."""
+    """Return SlurmdSpoolDir with a description for messages, or {} if it is not a full path.
+
+    That directory belongs to one machine, so it must not lie in a replicated state.
+    """
     text = settings.get("slurmdspooldir", DEFAULT_SLURMD_SPOOL)
     return {Path(text): f"SlurmdSpoolDir ({Path(text)})"} if is_path(text) else {}
 
@@ -69,12 +81,18 @@ def conf_of(argv: Sequence[str], environ: Mapping[str, str]) -> Path | None:
 
 
 def slurm_settings(conf: Path) -> list[tuple[str, str]]:
-    """In their order, with names in lower case. Raises ConfError."""
+    """Return all names and values in this slurm.conf, in their order. Raises ConfError.
+
+    The names are in lower case.
+    """
     return SlurmConf(conf).settings
 
 
 def number_in(settings: Mapping[str, str], name: str, default: int) -> int:
-    """Slurm allows a number to be hexadecimal, or to end with k for 1024."""
+    """Return the setting `name` as a number, or `default` if it is missing or is not a number.
+
+    Slurm allows a number to be hexadecimal, or to end with k for 1024.
+    """
     text = settings.get(name, "").lower()
     digits = text.removesuffix("k")
     try:
@@ -84,13 +102,14 @@ def number_in(settings: Mapping[str, str], name: str, default: int) -> int:
 
 
 class SlurmConf:
-    """slurm.conf and the files that it includes, as they were at one moment."""
+    """A SlurmConf is the content of slurm.conf and of the files that it includes, at one moment."""
 
     def __init__(self, path: Path) -> None:
-        """Raises ConfError."""
+        """Read the slurm.conf at `path`, and all files that it includes. Raises ConfError."""
         self.path = path
+        # `settings` has all names, in lower case, and their values, in the order of the files.
         self.settings: list[tuple[str, str]] = []
-        self.values: dict[str, str] = {}  # Of two equal names, the last one counts.
+        self.values: dict[str, str] = {}  # `values` has the last value of each name.
         self._lines: dict[str, list[Line]] = {}
         self._by_file: dict[str, list[tuple[str, str]]] = {}
         self._stamps: dict[Path, tuple[int, int]] = {}
@@ -100,21 +119,31 @@ class SlurmConf:
 
     @property
     def mistake(self) -> str:
-        """Return why slurmctld would refuse these files, or "". Only slurmctld knows all names."""
+        """Return why slurmctld would refuse these files, or "" if no mistake was found.
+
+        A wrong name of a setting is not found, because only Slurm knows all names.
+        """
         if self._mistake or self.values.get("clustername"):
             return self._mistake
         return f"{self.path} has no ClusterName; add it, or name the right file in SLURM_CONF"
 
     def lines(self, *names: str) -> list[Line]:
-        """Return the lines that begin with these names, which are given in lower case."""
+        """Return the lines that begin with one of these settings. Give the names in lower case."""
         return [line for name in names for line in self._lines.get(name, ())]
 
     def has_word(self, name: str, word: str) -> bool:
-        """Slurm looks for such a word anywhere in the value, in any case."""
+        """Return whether the value of the setting `name` contains `word`, in upper or lower case.
+
+        Slurm itself also accepts such a word anywhere in the value.
+        """
         return word.lower() in self.values.get(name, "").lower()
 
     def _read(self, file: Path, called: str, within: tuple[tuple[int, int], ...]) -> None:
-        """`within` has the device and the inode of each file that leads to this one."""
+        """Add the settings of one file, and of the files that it includes. Raises ConfError.
+
+        `called` is the file's name for messages. `within` has the device and the inode of each file
+        whose Include lines lead to this file.
+        """
         content, identity = self._content(file, called)
         if identity in within:
             raise ConfError(f"{called} includes itself; remove that Include line")
@@ -164,7 +193,11 @@ class SlurmConf:
     def _include(
         self, name: str, parent: Path, number: int, within: tuple[tuple[int, int], ...]
     ) -> None:
-        """A name is relative to slurm.conf. Before 23.02 it was relative to the including file."""
+        """Read the file that the Include line `number` of `parent` names. Raises ConfError.
+
+        A relative name is looked up beside slurm.conf, and then beside `parent`, where Slurm looked
+        before 23.02.
+        """
         line, cluster = f"{parent}, line {number}", self.values.get("clustername", "").lower()
         self._includes += 1
         if len(within) > MAX_INCLUDE_DEPTH or self._includes > MAX_INCLUDES:
@@ -183,15 +216,19 @@ class SlurmConf:
         self._read(file, f"{file} (included in {line})", within)
 
     def has_changed(self) -> bool:
-        """Raises OSError."""
+        """Return whether one of the files has changed since it was read. Raises OSError."""
         return any(_stamp(path) != stamp for path, stamp in self._stamps.items())
 
     def address_lines(self) -> list[tuple[str, str]]:
+        """Return the settings that say at which hosts and which port slurmctld is reached."""
         return [one for one in self.settings if one[0] in (*HOST_SETTINGS, "slurmctldport")]
 
     @cached_property
     def digests(self) -> tuple[tuple[str, str], ...]:
-        """Return a digest for each file, without comments and without the lines that name hosts."""
+        """Return the name and a digest of each file, so that head nodes can compare their files.
+
+        The digests leave out comments, and the settings that name the controller's machine.
+        """
         kept = {
             name: [one for one in settings if one[0] not in HOST_SETTINGS]
             for name, settings in self._by_file.items()

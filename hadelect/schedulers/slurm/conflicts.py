@@ -1,7 +1,9 @@
-"""Finds what in slurm.conf works against hadelect, apart from the lines that name controllers.
+"""Finds the settings in slurm.conf that work against hadelect.
 
-A Step is something that breaks the pool. Its commands are lines of slurm.conf. Advice is a sentence
-about something that may be meant so, and that refuses nothing.
+controllers.py handles the lines that name controllers. The functions here give two kinds of
+results. A Step is about a setting that breaks the pool, and its `commands` are lines of slurm.conf.
+Advice is a sentence about a setting that the administrator may have chosen on purpose, and never
+makes a command refuse.
 """
 
 import contextlib
@@ -15,7 +17,7 @@ from hadelect.schedulers.recipe import Step, short_name
 from hadelect.schedulers.slurm.conf import DEFAULT_STATE, Line, SlurmConf, number_in
 from hadelect.schedulers.slurm.controllers import Ip, controllers_in, in_place_of, ips_of
 
-MESSAGE_TIMEOUT = 30  # Seconds: so long commands should wait for a slurmctld that moves.
+MESSAGE_TIMEOUT = 30  # Slurm's commands should wait this many seconds for a slurmctld that moves.
 UNKILLABLE_FACTOR = 5  # slurm.conf(5) wants UnkillableStepTimeout so many times MessageTimeout.
 TIMEOUTS = ("messagetimeout", "unkillablesteptimeout")
 PRIMARY_PROGRAMS = ("slurmctldprimaryonprog", "slurmctldprimaryoffprog")
@@ -26,7 +28,7 @@ CLEANED = ("/tmp", "/var/tmp", "/run", "/var/run", "/dev/shm")  # noqa: S108 - N
 
 
 def required_edits(conf: SlurmConf, ip: Ip) -> Iterator[Step]:
-    """Yield the edits without which users are not served at the service address."""
+    """Yield the edits of slurm.conf without which users are not served at the service address."""
     if (named := conf.values.get("slurmctldaddr")) and ip not in ips_of(named):
         yield removal_step(conf.lines("slurmctldaddr"), f"commands go there, and not to {ip}")
     yield from _communication(conf, ip)
@@ -36,10 +38,12 @@ def required_edits(conf: SlurmConf, ip: Ip) -> Iterator[Step]:
 
 
 def removal_step(lines: list[Line], because: str) -> Step:
+    """Return the step that tells the administrator to remove these lines of slurm.conf, and why."""
     return Step(f"On every machine, remove {' and '.join(map(str, lines))}: {because}.")
 
 
 def _communication(conf: SlurmConf, ip: Ip) -> Iterator[Step]:
+    """Yield a step if CommunicationParameters keeps slurmctld from listening at `ip`."""
     name = "communicationparameters"
     harmful = ["NoCtldInAddrAny", *["DisableIPv4"] * (ip.version == 4)]
     causes = [f"with {word}" for word in harmful if conf.has_word(name, word)]
@@ -57,7 +61,7 @@ def _communication(conf: SlurmConf, ip: Ip) -> Iterator[Step]:
 
 
 def _mentions(script: Path, ip: Ip) -> bool:
-    """Return whether the program has this address outside its comments."""
+    """Return whether the text of `script` contains the address `ip` outside its comments."""
     with contextlib.suppress(OSError):
         if script.is_file():
             with script.open("rb") as opened:
@@ -67,7 +71,10 @@ def _mentions(script: Path, ip: Ip) -> bool:
 
 
 def missing_prerequisites(conf: SlurmConf, environ: Mapping[str, str]) -> Iterator[Step]:
-    """Yield what slurm.conf needs of a new head node. slurmctld does not start without it."""
+    """Yield a step if this machine lacks SlurmUser's account, or the key for auth/slurm.
+
+    slurmctld does not start without them.
+    """
     for line in conf.lines("slurmuser")[-1:]:
         if account_of(line.value) is None:
             yield Step(f"Make the user of {line} here, with the same uid as on the other machines.")
@@ -78,11 +85,15 @@ def missing_prerequisites(conf: SlurmConf, environ: Mapping[str, str]) -> Iterat
 
 
 def parse_errors(conf: SlurmConf, program: str, environ: Mapping[str, str]) -> Iterator[Step]:
-    """Only Slurm knows its keywords. With a wrong one, the old slurmctld could not be put back."""
+    """Yield a step if Slurm's own parser, in `scontrol`, finds an error in slurm.conf.
+
+    Only Slurm knows all its keywords. With a wrong keyword, even the old slurmctld could not be
+    started again after a failed cut-over.
+    """
     tool = find_tool("scontrol", program)
     if tool is None or Path(tool).resolve().parents[1] != Path(program).resolve().parents[1]:
         return
-    asked = (tool, "show", "hostnames", "any")  # This asks no slurmctld.
+    asked = (tool, "show", "hostnames", "any")  # This command needs no running slurmctld.
     ran = run_tool(asked, ANSWER_SECONDS, {**environ, "SLURM_CONF": str(conf.path)})
     if ran.code and (lines := re.findall(r"error: (.*Pars(?:e|ing) error.*)", ran.errors)):
         yield Step(f"Correct {conf.path}, because Slurm cannot read it: {'; '.join(lines[:2])}")
@@ -93,7 +104,11 @@ def _has_own_auth(conf: SlurmConf) -> bool:
 
 
 def timeout_lines(conf: SlurmConf) -> list[str]:
-    """Return the lines that are missing. Before 24.05 the second one does not follow the first."""
+    """Return the lines that would raise MessageTimeout and UnkillableStepTimeout enough for a move.
+
+    A line is left out if its timeout is long enough. Both lines are needed, because before Slurm
+    24.05 the second timeout does not grow with the first.
+    """
     present = number_in(conf.values, "messagetimeout", 10)
     unkillable = UNKILLABLE_FACTOR * max(present, MESSAGE_TIMEOUT)
     is_short = number_in(conf.values, "unkillablesteptimeout", 60) < unkillable
@@ -108,6 +123,7 @@ def is_configless(conf: SlurmConf) -> bool:
 
 
 def configless_advice(conf: SlurmConf, server: str) -> str:
+    """Return the sentence that tells configless nodes to fetch slurm.conf from `server`."""
     port = conf.values.get("slurmctldport", "6817").partition("-")[0]
     return (
         f"configless machines must fetch slurm.conf from {server}, port {port}: name it in"
@@ -117,7 +133,7 @@ def configless_advice(conf: SlurmConf, server: str) -> str:
 
 
 def advice_on(conf: SlurmConf) -> Iterator[str]:
-    """Yield all advice, for `check config`."""
+    """Yield all advice about this slurm.conf that `hadelect check config` prints."""
     if lines := timeout_lines(conf):
         yield (
             f"write {' and '.join(lines)} into slurm.conf: commands then wait for a slurmctld that"
@@ -129,7 +145,9 @@ def advice_on(conf: SlurmConf) -> Iterator[str]:
 
 
 def doubtful_settings(conf: SlurmConf) -> Iterator[str]:
-    """Yield what only the administrator can judge."""
+    """Yield advice about settings that may harm the pool, but that only the administrator can
+    judge.
+    """
     for line in conf.lines(*PRIMARY_PROGRAMS):
         yield f"{line} runs at every move; remove that line if the program moves an address"
     yield from _accounting(conf)
@@ -149,7 +167,9 @@ def doubtful_settings(conf: SlurmConf) -> Iterator[str]:
 
 
 def _accounting(conf: SlurmConf) -> Iterator[str]:
-    """Hadelect does not move slurmdbd."""
+    """Yield advice if slurm.conf expects slurmdbd on a head node, since hadelect does not move
+    it.
+    """
     if not conf.has_word("accountingstoragetype", "slurmdbd"):
         return
     host = conf.values.get("accountingstoragehost", "localhost")

@@ -1,7 +1,8 @@
-"""The lines of slurm.conf that name controllers: what they say, and what they must say.
+"""Reads the lines of slurm.conf that name controllers, and works out what they must say.
 
-slurmctld compares the names with its `hostname -s` or `hostname`, letter for letter. Everybody else
-connects to the address in parentheses. A head node knows only its own name for certain.
+slurmctld compares the names in such a line with its `hostname -s` or `hostname`, letter for letter.
+All other programs connect to the address in parentheses. A head node knows only its own host name
+for certain. In this file, `members` always means the head nodes.
 """
 
 import contextlib
@@ -18,12 +19,16 @@ from hadelect.schedulers.recipe import Step, short_name
 from hadelect.schedulers.slurm.conf import HOST_SETTINGS, SlurmConf
 
 Ip = IPv4Address | IPv6Address
-UNKNOWN_NAME = "HOSTNAME_OF_"  # This stands before a member whose `hostname -s` we cannot know.
+# This prefix marks the placeholder for a head node whose `hostname -s` we cannot know.
+UNKNOWN_NAME = "HOSTNAME_OF_"
 
 
 @dataclass(frozen=True, slots=True)
 class Controller:
-    """One controller in Slurm's eyes. With several names, any of these machines may be it."""
+    """A Controller is one SlurmctldHost line: its host names, and the address that clients use.
+
+    If the line has several names, any of these machines may be the controller.
+    """
 
     names: tuple[str, ...]
     address: str
@@ -34,16 +39,21 @@ class Controller:
 
     @property
     def is_here(self) -> bool:
+        """Return whether a slurmctld on this machine would recognise itself in this line."""
         is_anywhere = [name.lower() for name in self.names] == ["localhost"]
         return is_anywhere or bool({own_name(), socket.gethostname()}.intersection(self.names))
 
 
 def own_name() -> str:
+    """Return this machine's host name, as `hostname -s` prints it."""
     return socket.gethostname().partition(".")[0]
 
 
 def controllers_in(conf: SlurmConf) -> list[Controller]:
-    """The primary comes first. Slurm ignores the older names if SlurmctldHost is set."""
+    """Return the controllers that slurm.conf names, with the primary controller first.
+
+    Like Slurm, this ignores ControlMachine and BackupController if SlurmctldHost is set.
+    """
     hosts = [text for name, text in conf.settings if name == "slurmctldhost"]
     pairs = [text.removesuffix(")").partition("(")[::2] for text in hosts] or [
         (conf.values[name], conf.values.get(address, ""))
@@ -54,39 +64,48 @@ def controllers_in(conf: SlurmConf) -> list[Controller]:
 
 
 def is_primary_here(controllers: Sequence[Controller]) -> bool:
-    """A backup line for this machine wins over a list in the first line."""
+    """Return whether a slurmctld on this machine would be the primary controller.
+
+    If the first line lists this machine among several, and a backup line names it alone, Slurm
+    takes the backup line.
+    """
     ours = [one for one in controllers if one.is_here]
     ours.sort(key=lambda one: len(one.names) > 1)
     return bool(ours) and ours[0] is controllers[0]
 
 
 def ips_of(host: str) -> set[Ip]:
-    """Return nothing for a name that does not resolve in time."""
+    """Return the IP addresses of a host, or an empty set if its name does not resolve in time."""
     found = [host] if is_literal(host) else own_entry.resolve_within_limit([host]).get(host, ())
     return {ip_address(one) for one in found}
 
 
 def own_member(members: Sequence[Address]) -> Address | None:
+    """Return this machine's entry among `members`, or None if it cannot be identified."""
     with contextlib.suppress(Refused):
         return own_entry.find(tuple(members), None, own_entry.this_host())
     return None
 
 
 def in_place_of(conf: SlurmConf, *names: str) -> str:
-    """Return the words that name the lines which must go, or "" if there are none."""
+    """Return the words ", in place of …" with the lines that set `names`, or "" if there are
+    none.
+    """
     lines = conf.lines(*names)
     return f", in place of {', '.join(map(str, lines))}" if lines else ""
 
 
-# --- With the pool ---
+# --- The lines while hadelect runs slurmctld ---
 
 
 def has_only_address(conf: SlurmConf, ip: Ip) -> bool:
+    """Return whether slurm.conf names exactly one controller, and its address is `ip`."""
     controllers = controllers_in(conf)
     return len(controllers) == 1 and ip in ips_of(controllers[0].address)
 
 
 def wrong_address(conf: SlurmConf, members: Sequence[Address], ip: Ip) -> Iterator[Step]:
+    """Yield the step that corrects SlurmctldHost, unless the only controller is at `ip` already."""
     if not has_only_address(conf, ip):
         text = (
             f"slurm.conf must have one controller, at the service address {ip}. On every machine,"
@@ -96,9 +115,10 @@ def wrong_address(conf: SlurmConf, members: Sequence[Address], ip: Ip) -> Iterat
 
 
 def moving_controller(conf: SlurmConf, members: Sequence[Address], ip: Ip) -> Controller:
-    """Return the controller that stands for all head nodes.
+    """Return the SlurmctldHost line that lists all head nodes at the service address `ip`.
 
-    If the administrator has written such a line, its names stay.
+    If the administrator has written such a line already, its names are kept, and only this
+    machine's name is corrected or added.
     """
     present, me = controllers_in(conf), own_member(members)
     is_moving = bool(present) and ip in ips_of(present[0].address)
@@ -114,7 +134,10 @@ def moving_controller(conf: SlurmConf, members: Sequence[Address], ip: Ip) -> Co
 
 
 def _name_of(member: Address, me: Address | None, present: Sequence[Controller]) -> str:
-    """If this machine is listed under its host name, presume the same of the others."""
+    """Return the `hostname -s` of this head node, or a placeholder if it cannot be known.
+
+    If HAD_LIST has this machine (`me`) under its host name, the same is presumed of the others.
+    """
     if member == me:
         return own_name()
     if known := _listed_name(member, present):
@@ -126,7 +149,7 @@ def _name_of(member: Address, me: Address | None, present: Sequence[Controller])
 
 
 def _listed_name(member: Address, present: Sequence[Controller]) -> str:
-    """Return the name under which slurm.conf has this member, or ""."""
+    """Return the name under which these controllers list this head node, or "" if they do not."""
     for name in (name for one in present for name in one.names):
         if short_name(name) == short_name(member.host):
             return name
@@ -143,7 +166,7 @@ def _is_same_host(one: str, other: str) -> bool:
 def controllers_outside_pool(
     conf: SlurmConf, members: Sequence[Address], ip: Ip | None
 ) -> list[Controller]:
-    """Return the present controllers that are not known as head nodes."""
+    """Return the controllers in slurm.conf that are not known to be head nodes of the pool."""
     return [
         one
         for one in controllers_in(conf)
@@ -152,19 +175,24 @@ def controllers_outside_pool(
     ]
 
 
-# --- Without the pool ---
+# --- The lines after `hadelect deactivate` ---
 
 
 def own_controller(members: Sequence[Address]) -> Controller:
-    """The other members reach this machine by its entry. Its host name may not resolve."""
+    """Return the SlurmctldHost line that names only this machine.
+
+    The address is this machine's entry in HAD_LIST, because its host name may not resolve
+    elsewhere.
+    """
     me = own_member(members)
     return Controller((own_name(),), me.host if me else own_name())
 
 
 def is_reached_here(address: str, members: Sequence[Address], ip: Ip | None) -> bool:
-    """Return whether clients reach this machine there when the service address is gone.
+    """Return whether `address` leads clients to this machine once the service address `ip` is gone.
 
-    An address that we do not know may lead here, as the public one of a cloud does.
+    An address that is neither `ip` nor another head node's is presumed to lead here, as the public
+    address of a cloud machine does.
     """
     me, found = own_member(members), ips_of(address)
     others = (one.host for one in members if me is not None and one != me)

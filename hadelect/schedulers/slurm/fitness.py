@@ -1,4 +1,6 @@
-"""Finds what would keep slurmctld from serving on this machine, although slurm.conf is the same."""
+"""Finds what would keep slurmctld from serving here, even with the same slurm.conf as the
+leader.
+"""
 
 import contextlib
 import glob
@@ -12,7 +14,8 @@ from hadelect.schedulers.slurm.conf import SlurmConf
 from hadelect.schedulers.slurm.controllers import controllers_in, is_primary_here, own_name
 
 PROGRAMS = ("prologslurmctld", "epilogslurmctld", "resumeprogram", "suspendprogram")
-# If the setting matches the pattern, slurmctld reads that file in the directory of slurm.conf.
+# Each row has a setting, a pattern and a file name. If the setting matches the pattern, slurmctld
+# reads that file from the directory of slurm.conf.
 BESIDE = (
     ("jobsubmitplugins", "lua", "job_submit.lua"),
     ("topologyplugin", "tree|block", "topology.conf"),
@@ -22,9 +25,9 @@ BESIDE = (
 
 
 def usable_files(conf: SlurmConf) -> Iterator[tuple[str, Path]]:
-    """Yield the further files that slurmctld uses with these settings, if this machine has them.
+    """Yield the files besides slurm.conf that these settings need, and that this machine has.
 
-    Each comes with a name that is the same on all head nodes.
+    Each path comes with a name that is the same on all head nodes.
     """
     values = conf.values
     for setting, wanted, name in BESIDE:
@@ -38,7 +41,9 @@ def usable_files(conf: SlurmConf) -> Iterator[tuple[str, Path]]:
 
 
 def not_primary_here(conf: SlurmConf) -> Iterator[str]:
-    """Slurmctld is the primary controller only on a host that the first such line names."""
+    """Yield a message if slurm.conf would not make slurmctld the primary controller on this
+    host.
+    """
     controllers, short = controllers_in(conf), own_name()
     if controllers and not is_primary_here(controllers):
         yield (
@@ -48,7 +53,11 @@ def not_primary_here(conf: SlurmConf) -> Iterator[str]:
 
 
 def unwritable_state(conf: SlurmConf, state: Path) -> Iterator[str]:
-    """Slurmctld still answers `squeue` if it can neither save nor accept a job."""
+    """Yield a message if permissions keep SlurmUser from writing into the directory `state`.
+
+    `squeue` does not reveal this, because slurmctld still answers when it can neither save nor
+    accept a job.
+    """
     user = conf.values.get("slurmuser", "root")
     directories = [state, *_job_directories(state)]
     if closed := closed_directory(user, directories):
@@ -61,14 +70,18 @@ def unwritable_state(conf: SlurmConf, state: Path) -> Iterator[str]:
 
 
 def locked_out_user(conf: SlurmConf, state: Path) -> int | None:
-    """Return the uid of SlurmUser if a directory that holds jobs is closed to that user."""
+    """Return the uid of SlurmUser if that user cannot use a directory of the jobs, or else None."""
     user, buckets = conf.values.get("slurmuser", "root"), _job_directories(state)
     account = account_of(user)
     return account.pw_uid if account and closed_directory(user, buckets) in buckets else None
 
 
 def _job_directories(state: Path) -> list[Path]:
-    """Return hash.0 to hash.9, and the first job in each. repair.py mends that job last."""
+    """Return the directories hash.0 to hash.9 of the state, and the first job's directory in each.
+
+    The first job is enough to reveal an interrupted repair, because repair.py changes its owner
+    last.
+    """
     found = [state / f"hash.{digit}" for digit in range(10)]
     for bucket in found[:]:
         with contextlib.suppress(OSError, StopIteration), os.scandir(bucket) as entries:

@@ -1,4 +1,4 @@
-"""Finds what Slurm's installation on this machine gives slurmctld without hadelect."""
+"""Finds the slurm.conf, the options and the variables that slurmctld gets without hadelect."""
 
 import contextlib
 import functools
@@ -24,6 +24,7 @@ ASSIGNMENT = re.compile(
 
 
 def is_packaged(program: str) -> bool:
+    """Return whether this slurmctld is the one that a distribution's package installs."""
     return os.path.realpath(program) == os.path.realpath(conf.PACKAGED_SLURMCTLD)
 
 
@@ -34,7 +35,11 @@ def usual_confs(program: str) -> list[Path]:
 
 
 def default_conf(program: str) -> Path:
-    """Return the file that it reads if none is named. A package may have left a stale one."""
+    """Return the slurm.conf that this slurmctld reads if no option or variable names one.
+
+    A slurmctld that was built from source gets its own file first, because a package may have left
+    a stale one in /etc.
+    """
     real = os.path.realpath(program)
     if not is_packaged(program) and (built_in := _built_in_conf(real)):
         return built_in[0]
@@ -44,7 +49,10 @@ def default_conf(program: str) -> Path:
 
 @functools.cache
 def _built_in_conf(program: str) -> tuple[Path, ...]:
-    """`configure --sysconfdir` has put this path into Slurm's library. No command prints it."""
+    """Return the path of slurm.conf that is compiled into this Slurm, or () if none is found.
+
+    `configure --sysconfdir` has put the path into Slurm's library, and no command prints it.
+    """
     prefix = Path(program).parent.parent
     with contextlib.suppress(OSError):
         for library in (one for pattern in LIBRARIES for one in prefix.glob(pattern)):
@@ -56,19 +64,25 @@ def _built_in_conf(program: str) -> tuple[Path, ...]:
 
 @dataclass(frozen=True, slots=True)
 class UnitSettings:
-    """What slurmctld.service takes from /etc/default/slurmctld or /etc/sysconfig/slurmctld."""
+    """UnitSettings are the options and variables that slurmctld.service gives to slurmctld.
 
-    source: str = ""
-    options: tuple[tuple[str, str], ...] = ()  # Each has its letter and its value.
+    The unit takes them from /etc/default/slurmctld or /etc/sysconfig/slurmctld.
+    """
+
+    source: str = ""  # `source` names the files that set anything, for messages.
+    options: tuple[tuple[str, str], ...] = ()  # Each option is a pair of its letter and its value.
     variables: tuple[tuple[str, str], ...] = ()
 
     @property
     def named_conf(self) -> str:
+        """Return the slurm.conf that -f or SLURM_CONF names, or "" if neither is set."""
         return dict(self.options).get("f") or dict(self.variables).get("SLURM_CONF", "")
 
 
 def unit_settings() -> UnitSettings:
-    """Raises SetupError."""
+    """Read the options and variables that slurmctld.service gives to slurmctld. Raises
+    SetupError.
+    """
     found = {file: _variables_in(file) for file in UNIT_FILES}
     variables = {name: value for one in found.values() for name, value in one.items()}
     source = " and ".join(str(file) for file in found if found[file])
@@ -81,7 +95,10 @@ def unit_settings() -> UnitSettings:
 
 
 def _variables_in(file: Path) -> dict[str, str]:
-    """This is the syntax of systemd's EnvironmentFile, which is no shell. Raises SetupError."""
+    """Return the variables that this file sets, or {} if the file is missing. Raises SetupError.
+
+    The syntax is that of systemd's EnvironmentFile, not that of a shell.
+    """
     try:
         if not file.is_file():
             return {}

@@ -2,11 +2,13 @@
 
 slurmctld answers `sbatch` up to 5 s before it saves job_state, whose header has the next job id.
 
-1. Before a start that may lack the last jobs, that id is raised above all that may have been given.
+1. Before a start that may lack the last jobs, the next id is raised above all ids that may have
+   been given.
 2. At most MaxJobCount jobs exist at one time, and each exists for at least MinJobAge. That limits
-   how many ids slurmctld can give in the seconds that nobody knows of. Array tasks count as jobs.
-3. slurmctld writes a job's directory before it answers, and deletes unknown ones when it starts.
-   So a new directory with an id that job_state has not reached belongs to a lost job.
+   how many ids slurmctld can give before any other member learns of them. Each task of an array is
+   one job in this sum.
+3. slurmctld writes a job's directory before it answers, and deletes unknown directories when it
+   starts. So a new directory with an id that job_state has not reached belongs to a lost job.
 """
 
 import contextlib
@@ -27,17 +29,21 @@ from hadelect.schedulers.slurm import repair
 from hadelect.schedulers.slurm.conf import number_in
 
 T = TypeVar("T")
-UNKNOWN_SECONDS = 30  # Slurm's 5 s, and the time until the other members hear of a save.
+# The pool may not know the ids that slurmctld gave in so many seconds before a crash. These are
+# Slurm's 5 s, and the time until the other members learn of a save.
+UNKNOWN_SECONDS = 30
 MOST_NAMED = 500  # The history has room for this many lost jobs.
 KEPT_SECONDS = 30 * 86_400  # Our copies of the scripts are deleted after this time.
-NAMING_SECONDS = (
-    5.0  # On a slow disk, the search for lost jobs must not delay the start for longer.
-)
-CLOCKS_APART = 300  # munge allows no more between two machines.
+# On a slow disk, the search for lost jobs must not delay the start for longer than this.
+NAMING_SECONDS = 5.0
+CLOCKS_APART = 300  # The clocks of two machines differ by at most so many seconds, or munge fails.
 
 
 def id_range_of(settings: Mapping[str, str]) -> IdRange:
-    """Ids run from FirstJobId to below MaxJobId, and then begin again."""
+    """Return the range of job ids for these settings of slurm.conf, and how many ids to skip.
+
+    The ids run from FirstJobId to below MaxJobId, and then begin again.
+    """
     first = number_in(settings, "firstjobid", 1)
     size = max(1, number_in(settings, "maxjobid", 0x03FF0000) - first)
     age = number_in(settings, "minjobage", 300)  # 0 means that jobs are kept for ever.
@@ -47,7 +53,10 @@ def id_range_of(settings: Mapping[str, str]) -> IdRange:
 
 
 def counter_in(path: Path) -> Counter | None:
-    """Return None if the format is unknown. Raises OSError."""
+    """Return the next job id in the job_state file at `path`, and when the file was saved.
+
+    Return None if the format is unknown. Raises OSError.
+    """
     with path.open("rb") as file:
         next_id = repair.next_id_in(file.read(repair.HEADER.size))
         return None if next_id is None else Counter(next_id, os.fstat(file.fileno()).st_mtime)
@@ -55,13 +64,22 @@ def counter_in(path: Path) -> Counter | None:
 
 @dataclass(frozen=True, slots=True)
 class Planner:
-    state: Path  # StateSaveLocation.
+    """A Planner decides which job ids the next start of slurmctld skips, and finds the lost
+    jobs.
+    """
+
+    state: Path  # `state` is StateSaveLocation.
     ids: IdRange
     copies: Path  # The scripts of lost jobs are copied to this directory.
-    owner: int | None = None  # The directories of the jobs must be given back to this uid.
+    # If `owner` is set, the repair must give the directories of the jobs back to this uid.
+    owner: int | None = None
 
     def plan(self, given: int, *, is_unplanned: bool) -> StartPlan:
-        """See `Service.plan_start`. Raises OSError."""
+        """Return the repair that the state needs before slurmctld starts, and the lost jobs.
+
+        The pool knows that all ids before `given` were used. `is_unplanned` means that the state
+        may lack the last changes. Raises OSError.
+        """
         unfinished = repair.unfinished_saves(self.state)
         path = unfinished.get(self.state / repair.JOB_STATE, self.state / repair.JOB_STATE)
         finish = self._command(0, 0) if unfinished or self.owner is not None else ()
@@ -74,7 +92,8 @@ class Planner:
         if used == saved and not (is_unplanned or has_given):
             return StartPlan(saved, finish)
         deadline, jobs = time.monotonic() + NAMING_SECONDS, dict[int, Path]()
-        with contextlib.suppress(OSError):  # The margin covers the jobs that are not found.
+        # The skipped ids also cover the jobs that are not found.
+        with contextlib.suppress(OSError):
             found = self._jobs_after(counter, self.ids.steps(saved, used) + self.ids.margin)
             jobs.update(_until(deadline, found))
         for number in jobs:
@@ -96,7 +115,11 @@ class Planner:
         return (*python, str(self.state), str(old_id), str(new_id), *owner)
 
     def _jobs_after(self, counter: Counter, count: int) -> Iterator[tuple[int, Path]]:
-        """After the ids have begun again, an old job may have such an id. Its directory is old."""
+        """Yield the id and the directory of each new job among the `count` ids from `counter` on.
+
+        After the ids have begun again, an old job may have such an id. It is left out, because its
+        directory is older than the last save.
+        """
         for bucket in self.state.glob("hash.?"):
             for name in os.listdir(bucket):  # noqa: PTH208 - There may be 100,000 of them.
                 digits = name.removeprefix("job.")
@@ -107,7 +130,11 @@ class Planner:
                     yield int(digits), bucket / name
 
     def _save(self, jobs: Mapping[int, Path], deadline: float) -> tuple[LostJob, ...]:
-        """A full disk costs the copies of the scripts, and nothing else."""
+        """Copy the scripts of these lost jobs to `copies`, and return a description of each job.
+
+        Expired copies are deleted first. If the disk is full, the jobs are returned without
+        scripts.
+        """
         with contextlib.suppress(OSError):
             self.copies.mkdir(mode=0o700, exist_ok=True)
             for old in self.copies.iterdir():
@@ -134,7 +161,11 @@ def _until(deadline: float, items: Iterable[T]) -> Iterator[T]:
 
 
 def _environment_in(state: Path, directory: Path) -> dict[str, str]:
-    """The file has the number of variables in four bytes, and then each one with a zero byte."""
+    """Return the environment that is stored in a job's directory, or {} if it cannot be read.
+
+    The file has the number of variables in four bytes. Each variable follows, and ends with a zero
+    byte.
+    """
     try:
         entries = read_below(state, directory / "environment")[4:].split(b"\0")
     except OSError:

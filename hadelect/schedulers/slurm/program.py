@@ -1,4 +1,4 @@
-"""What slurm.conf and the options of slurmctld say about the slurmctld that hadelect runs."""
+"""Answers questions about slurmctld from its options and from slurm.conf."""
 
 import contextlib
 import os
@@ -22,13 +22,18 @@ from hadelect.schedulers.slurm.installation import usual_confs
 
 
 class Slurmctld(Program):
+    """Slurmctld is the `Program` for Slurm's controller."""
+
     @staticmethod
     def is_called(name: str) -> bool:
         return name == "slurmctld"
 
     @staticmethod
     def foreground_option(name: str) -> str:
-        """Slurmctld is better off in the background: see `advice`."""
+        """Return -D for slurmdbd, and "" for every other program.
+
+        slurmctld should run without -D, because it then survives a failed `scontrol reconfigure`.
+        """
         return "-D" if name == "slurmdbd" else ""
 
     def state_place(self) -> StatePlace | None:
@@ -37,13 +42,14 @@ class Slurmctld(Program):
             return None
         settings = _settings_in(conf)
         path = settings.get("statesavelocation", DEFAULT_STATE)
-        if not is_path(path) or "clustername" not in settings:  # Then slurmctld does not start.
+        # slurmctld would not start with such a file.
+        if not is_path(path) or "clustername" not in settings:
             return None
         return StatePlace(Path(path), f"StateSaveLocation of {conf}", neighbours_in(settings))
 
     def discarding_option(self) -> str:
         recovery = [letter for letter, _ in slurmctld_options(self.argv) if letter in "crR"]
-        return "-c" if recovery[-1:] == ["c"] else ""  # The last one counts.
+        return "-c" if recovery[-1:] == ["c"] else ""  # slurmctld obeys the last of these options.
 
     def advice(self) -> Iterator[str]:
         if "-D" in self.argv:
@@ -56,7 +62,10 @@ class Slurmctld(Program):
                 yield from advice_on(conf)
 
     def conflicts(self, config: Config) -> list[str]:
-        """The service reports a SlurmctldHost line that does not name this machine."""
+        """Return the mistakes in slurm.conf, and its lines that do not fit the service address.
+
+        A SlurmctldHost line that lacks this machine is left to `SlurmService.obstacles`.
+        """
         try:
             conf = self._certain_conf()
         except ConfError as error:
@@ -70,7 +79,10 @@ class Slurmctld(Program):
         return [" ".join((step.text, *step.commands)) for step in steps]
 
     def _certain_conf(self) -> SlurmConf | None:
-        """Return None if we cannot know or may not read the file. Raises ConfError."""
+        """Return the slurm.conf that this slurmctld reads. Raises ConfError.
+
+        Return None if its path is not certain, or if this user may not read the file.
+        """
         path = conf_of(self.argv, self.environ)
         return SlurmConf(path) if path and path.is_absolute() and os.access(path, os.R_OK) else None
 
@@ -90,7 +102,7 @@ class Slurmctld(Program):
 
 
 def _settings_in(conf: Path) -> dict[str, str]:
-    """Return nothing for a file that cannot be read. Of two equal names, the last one counts."""
+    """Return the last value of each setting in this slurm.conf, or {} if it cannot be read."""
     with contextlib.suppress(OSError, ValueError):
         return dict(slurm_settings(conf))
     return {}

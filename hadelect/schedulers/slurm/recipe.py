@@ -1,4 +1,4 @@
-"""How `hadelect init` sets up slurmctld, and what `activate` and `deactivate` ask of slurm.conf."""
+"""Tells `hadelect init`, `activate` and `deactivate` how to set up slurmctld and slurm.conf."""
 
 import os
 import re
@@ -21,17 +21,22 @@ from hadelect.schedulers.slurm import conflicts, controllers, installation, stat
 from hadelect.schedulers.slurm.conf import HOST_SETTINGS, ConfError, SlurmConf, slurmctld_options
 from hadelect.schedulers.slurm.controllers import Controller, Ip, controllers_in, in_place_of
 
-# -D and -d choose the foreground or the background. The others would discard jobs at each move.
+# `init` does not copy these options from slurmctld's unit. -D and -d choose the foreground or the
+# background. -c and -i could discard jobs at each move.
 OF_THE_UNIT, HARMFUL_OPTIONS = "Dd", "ci"
 
 
 class SlurmRecipe(Recipe):
+    """A SlurmRecipe is the `Recipe` for slurmctld. Its steps say what to change in slurm.conf."""
+
     pool, example = "slurm", "slurm"
     needs_address = True
     unit = "slurmctld"
 
     def __init__(self, spec: ControlleeSpec | None = None) -> None:
-        """Raises SetupError."""
+        """Find slurmctld, and read its slurm.conf and the settings of its unit. Raises
+        SetupError.
+        """
         super().__init__(_program_of(spec), spec)
         self._default = installation.default_conf(self.program)
         self._unit = installation.unit_settings()
@@ -50,15 +55,22 @@ class SlurmRecipe(Recipe):
         if len(present) > 1:
             self.shared_because = f"{conf.path} has a backup controller"
 
-    # --- How hadelect starts it ---
+    # --- How hadelect starts slurmctld ---
 
     @staticmethod
     def _settings_of_spec(spec: ControlleeSpec) -> tuple[list[tuple[str, str]], dict[str, str]]:
-        """The daemon does not have the variables of this shell."""
+        """Return the options and the variables that hadelect.conf gives to slurmctld.
+
+        The variables of the administrator's shell are ignored, because HAD does not have them.
+        """
         return list(slurmctld_options(spec.argv)), dict(spec.environment)
 
     def _settings_of_unit(self) -> tuple[list[tuple[str, str]], dict[str, str]]:
-        """Take over the unit's settings, unless SLURM_CONF names another cluster."""
+        """Return the options and the variables that `init` should write for slurmctld.
+
+        They follow slurmctld's own unit. If SLURM_CONF in this shell names another cluster's file,
+        that file is used instead, and the unit's options are left out.
+        """
         asked = os.environ.get("SLURM_CONF")
         if asked and not _is_same(Path(asked), self._unit_conf):
             options, conf = [], Path(asked).absolute()
@@ -95,7 +107,7 @@ SLURMCTLD_START_GRACE  = 120
             commands.append(state_directory.make_directory(self._conf, pool.state[0]))
         return commands
 
-    # --- The way to the pool ---
+    # --- Steps for `init` and `activate` ---
 
     def state_move(self, pool: Pool) -> list[str]:
         return state_directory.how_to_move(self._conf) if pool.state == self.state else []
@@ -109,7 +121,11 @@ SLURMCTLD_START_GRACE  = 120
         return steps
 
     def hindrances(self, pool: Pool) -> list[Step]:
-        """The timeouts hinder nothing. They come with the controller's line, to save an edit."""
+        """Return what must change in slurm.conf, or on this machine, before `activate` goes on.
+
+        Short timeouts do not make `activate` refuse. Their lines are only printed together with the
+        SlurmctldHost line, so that the administrator edits the file once.
+        """
         conf, ip = self._conf, _ip_of(pool)
         steps = list(conflicts.missing_prerequisites(conf, self.environ))
         steps += conflicts.parse_errors(conf, self.program, self.environ)
@@ -138,11 +154,16 @@ SLURMCTLD_START_GRACE  = 120
         return [*self._configless(str(ip)), Step(text, tuple(lines))]
 
     def _names_the_pool(self, ip: Ip) -> bool:
+        """Return whether slurm.conf has only one controller, with this host and the address
+        `ip`.
+        """
         is_primary = controllers.is_primary_here(controllers_in(self._conf))
         return is_primary and controllers.has_only_address(self._conf, ip)
 
     def _missing_names(self, pool: Pool, ip: Ip) -> Controller | None:
-        """Return a better line if the present one works here, but not on all head nodes."""
+        """Return a SlurmctldHost line for all head nodes, or None if the present line lacks
+        none.
+        """
         (present,) = controllers_in(self._conf)
         is_short = len(present.names) < len(pool.members) and present.names != ("localhost",)
         if is_short or controllers.UNKNOWN_NAME in str(present):
@@ -150,6 +171,9 @@ SLURMCTLD_START_GRACE  = 120
         return None
 
     def _edit(self, controller: Controller | None) -> list[Step]:
+        """Return the step that puts this controller and the missing timeouts into slurm.conf, or
+        [].
+        """
         conf = self._conf
         lines = [*([str(controller)] if controller else []), *conflicts.timeout_lines(conf)]
         names = [line.partition("=")[0].lower() for line in lines[bool(controller) :]]
@@ -166,7 +190,11 @@ SLURMCTLD_START_GRACE  = 120
         return [Step(text, tuple(lines))] if lines else []
 
     def _without_address(self, pool: Pool) -> list[Step]:
-        """Each head node then has a file that names only itself."""
+        """Return the step that makes this machine the primary controller, or [] if it is already.
+
+        This is for a pool without a service address. Each head node then needs a slurm.conf that
+        names only that head node.
+        """
         if controllers.is_primary_here(controllers_in(self._conf)):
             return []
         text = (
@@ -177,7 +205,11 @@ SLURMCTLD_START_GRACE  = 120
         return [Step(text, (str(controllers.own_controller(pool.members)),))]
 
     def _old_controllers(self, pool: Pool) -> Iterator[Step]:
-        """`activate` sees only the machines of the pool, and finds no state on a witness."""
+        """Yield a step that stops each controller in slurm.conf which is not a head node.
+
+        If the primary controller is one of them, its step also fetches the state for replication.
+        `activate` cannot do this, because it sees only members, and finds no state on a witness.
+        """
         primary = controllers_in(self._conf)[:1]
         for one in controllers.controllers_outside_pool(self._conf, pool.members, _ip_of(pool)):
             name = one.names[0]
@@ -195,7 +227,11 @@ SLURMCTLD_START_GRACE  = 120
             yield Step(f"{text}:", tuple(commands))
 
     def _advice_on_unit_settings(self) -> Iterator[str]:
-        """A variable may hold a secret, and every user may read hadelect.conf."""
+        """Yield advice about the options and variables of slurmctld's unit that `init` leaves out.
+
+        The variables are not copied, because one may contain a secret, and every user may read
+        hadelect.conf.
+        """
         unit = self._unit
         if not _is_same(self._conf.path, self._unit_conf):
             return
@@ -211,10 +247,14 @@ SLURMCTLD_START_GRACE  = 120
         text = f"From now on, {conflicts.configless_advice(self._conf, server)}. Restart them."
         return [Step(text)] if conflicts.is_configless(self._conf) else []
 
-    # --- The way back ---
+    # --- Steps for `deactivate` ---
 
     def _conf_without_pool(self) -> SlurmConf:
-        """The unit does not have a file that only SLURMCTLD_ARGS names. Raises SetupError."""
+        """Return the slurm.conf that slurmctld reads when its own unit starts it. Raises
+        SetupError.
+
+        That is another file than under hadelect if only SLURMCTLD_ARGS names our file with -f.
+        """
         is_only_ours = "f" in dict(self._options) and self.unit == SlurmRecipe.unit
         if is_only_ours and self._unit_conf.exists():
             other = _read(self._unit_conf)
@@ -243,7 +283,12 @@ SLURMCTLD_START_GRACE  = 120
 
     @staticmethod
     def _names_this_machine(conf: SlurmConf, pool: Pool) -> bool:
-        """A backup controller would start on its own old copy of a state that was replicated."""
+        """Return whether `conf` lets slurmctld run on this machine without hadelect.
+
+        This machine must be the primary controller, and no controller may be at the service
+        address. If the state was replicated, there must be no backup controller, because a backup
+        would start on its own old copy.
+        """
         present, ip = controllers_in(conf), _ip_of(pool)
         return (
             controllers.is_primary_here(present)
@@ -265,7 +310,11 @@ SLURMCTLD_START_GRACE  = 120
 
 
 def _program_of(spec: ControlleeSpec | None) -> str:
-    """Another slurmctld of this machine is of no use to the daemon. Raises SetupError."""
+    """Return the path of slurmctld. Raises SetupError if it is not installed.
+
+    If hadelect.conf names a path, only that path is accepted, because HAD would start no other
+    slurmctld of this machine.
+    """
     if spec is None:
         return installed("slurmctld")
     if not os.access(spec.argv[0], os.X_OK):
@@ -274,7 +323,7 @@ def _program_of(spec: ControlleeSpec | None) -> str:
 
 
 def _read(path: Path) -> SlurmConf:
-    """Raises SetupError."""
+    """Return the slurm.conf at `path`. Raises SetupError if it cannot be read or has a mistake."""
     try:
         conf = SlurmConf(path)
     except ConfError as error:
@@ -293,7 +342,7 @@ def _is_same(one: Path, other: Path) -> bool:
 
 
 def _quoted_list(words: Iterable[str], separator: str) -> str:
-    """Return the value for hadelect.conf in which each word keeps its meaning."""
+    """Join these words into one value for hadelect.conf, with quotes if any word needs them."""
     words = list(words)
     if all(re.fullmatch(r"[\w/.:=+-]+", word) for word in words):
         return separator.join(words)

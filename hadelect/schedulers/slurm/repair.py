@@ -1,7 +1,8 @@
 """Repairs StateSaveLocation before slurmctld starts: `repair.py DIRECTORY OLD_ID NEW_ID [UID]`.
 
-The supervisor runs this file in the scheduler's process tree, so it ends with the lease, and the
-replication takes its writes for those of slurmctld. It imports nothing of hadelect, to start fast.
+The supervisor runs this file in the scheduler's process tree. So the repair is killed if the lease
+ends, and the replication daemon takes its writes for those of slurmctld. The file imports nothing
+of hadelect, so that it starts fast.
 """
 
 import contextlib
@@ -13,16 +14,19 @@ from pathlib import Path
 
 JOB_STATE = "job_state"
 MAGIC = b"\0\0\0\x11PROTOCOL_VERSION\0"
-HEADER = struct.Struct(f">{len(MAGIC)}sHQI")  # Magic, protocol, time of the save, next job id.
+# The header of job_state has the magic text, the protocol, the time of the save, and the next id.
+HEADER = struct.Struct(f">{len(MAGIC)}sHQI")
 NEXT_ID = struct.Struct(">I")
-KNOWN_PROTOCOLS = range(38, 44)  # The high byte: Slurm 22.05 to 25.05.
+# These are the high bytes of the protocols of Slurm 22.05 to 25.05.
+KNOWN_PROTOCOLS = range(38, 44)
 
 
 def unfinished_saves(state: Path) -> dict[Path, Path]:
-    """Return each missing file, with the new one that should have taken its place.
+    """Return each state file that an interrupted save has left missing, with its `.new` file.
 
-    slurmctld writes job_state.new, links job_state to job_state.old, deletes it, and links the new
-    file in its place. After a crash just before that last step, Slurm 25.05 starts without jobs.
+    slurmctld writes job_state.new, links job_state to job_state.old, deletes job_state, and links
+    the new file in its place. After a crash just before that last step, Slurm 25.05 starts without
+    jobs.
     """
     found = {new.with_suffix(""): new for new in state.glob("*.new") if new.stat().st_size}
     return {
@@ -33,7 +37,7 @@ def unfinished_saves(state: Path) -> dict[Path, Path]:
 
 
 def next_id_in(header: bytes) -> int | None:
-    """Return None if this release does not know the format."""
+    """Return the next job id in this header of job_state, or None if the format is unknown."""
     if len(header) < HEADER.size:
         return None
     magic, protocol, _, next_id = HEADER.unpack_from(header)
@@ -41,26 +45,30 @@ def next_id_in(header: bytes) -> int | None:
 
 
 def give_back(state: Path, uid: int) -> None:
-    """Give the directories of the jobs to SlurmUser.
+    """Make `uid`, which is SlurmUser, the owner of the jobs' directories and files.
 
-    A slurmctld that cannot list them takes every script for lost, and fails every waiting job.
+    A slurmctld that cannot list these directories takes every script for lost, and fails every
+    waiting job.
     """
     sys.stdout.write(f"{state}/hash.* is closed to SlurmUser: giving it back to that user\n")
     buckets = list(state.glob("hash.?"))
-    for depth in (0, 2):  # The buckets come first, because the repair has a time limit.
+    # The directories hash.* themselves come first, because the repair has a time limit.
+    for depth in (0, 2):
         for bucket in buckets:
             _give(str(bucket), None, uid, depth)
 
 
 def _give(name: str, parent: int | None, uid: int, depth: int) -> None:
-    """Follow no link, because SlurmUser may have made it. The first entry of a directory comes
-    last, so that an interrupted repair is found by a look at that entry alone.
+    """Give the entry `name`, and `depth` levels below it, to `uid` with read and write permission.
+
+    No link is followed, because SlurmUser may have made it. The first entry of a directory is
+    changed last, so that a check of that entry alone reveals an interrupted repair.
     """
     with contextlib.suppress(OSError), contextlib.ExitStack() as opened:
         fd = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=parent)
         opened.callback(os.close, fd)
         mode = os.fstat(fd).st_mode
-        entries = os.listdir(fd) if depth and stat.S_ISDIR(mode) else []  # noqa: PTH208 - By descriptor.
+        entries = os.listdir(fd) if depth and stat.S_ISDIR(mode) else []  # noqa: PTH208 - pathlib takes no fd.
         for entry in reversed(entries):
             _give(entry, fd, uid, depth - 1)
         os.fchown(fd, uid, -1)
@@ -68,6 +76,10 @@ def _give(name: str, parent: int | None, uid: int, depth: int) -> None:
 
 
 def repair(state: Path, old_id: int, new_id: int) -> None:
+    """Finish the interrupted saves, and change the next job id from `old_id` to `new_id`.
+
+    The process exits with an error if the ids differ and job_state does not have `old_id`.
+    """
     for file, new in unfinished_saves(state).items():
         sys.stdout.write(f"slurmctld was interrupted while it saved {file}: taking {new}\n")
         new.rename(file)

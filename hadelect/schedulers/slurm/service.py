@@ -1,4 +1,8 @@
-"""Slurm as its users see it. docs/admin/slurm.md says the same for administrators."""
+"""Checks that slurmctld serves its users, and prepares its stops and starts.
+
+HAD uses this file with HAD_SCHEDULER = slurm. docs/admin/slurm.md describes the same behaviour for
+administrators.
+"""
 
 import contextlib
 import hashlib
@@ -37,33 +41,43 @@ from hadelect.schedulers.slurm.repair import JOB_STATE
 
 TOOL_SECONDS = 5.0
 SETTLE_SECONDS = 0.3  # Requests that are under way get this long to finish before a stop.
-LOST_JOBS = "lost-jobs"  # In HAD_STATE_DIR.
+LOST_JOBS = "lost-jobs"  # This directory in HAD_STATE_DIR gets the scripts of lost jobs.
 RARELY_SAVED = "part_state"  # slurmctld saves this file every five minutes, and at its end.
 NOT_INSTALLED = "none"
 MUNGE_SOCKET = "/var/run/munge/munge.socket.2"
-# The facts are the release, the path of each further file that slurm.conf needs, and the digests of
-# slurm.conf and of the files that it includes.
+# These are names in the result of `facts`. The facts are Slurm's release, the path of each further
+# file that slurm.conf needs, and the digests of slurm.conf and of the files that it includes.
 RELEASE, NEEDS = "release", "needs "
 # A Slurm command says one of these if slurmctld refuses the connection, or is silent.
 NO_ANSWER = re.compile(r"connect failure|timed out|Connection (refused|reset)|Zero Bytes")
-# A node in one of these states is not touched. The flags are in `sinfo -O StateComplete`.
+# `clean_up` does not touch a node in one of these states, unless Slurm has drained the node for
+# STARTED_TWICE. `sinfo -O StateComplete` shows these flags.
 LEFT_ALONE = re.compile(r"drain|down|fail|reboot|power|not_responding|maint")
 # Slurm drains a node for this reason if it sends the node a job that already runs there.
 STARTED_TWICE = re.compile(r"Duplicate job ?id")
-NEAR_LOSS_SECONDS = 600  # A drain that is further from a loss has another cause.
+# A node that was drained further from the time of a loss than this was drained for another cause.
+NEAR_LOSS_SECONDS = 600
 REFUSE = "tcp flags & (syn | ack) == syn reject with tcp reset"
 NODES_AT_ONCE = 500
 
 
 class SlurmService(Service):
+    """A SlurmService is the `Service` for slurmctld. It reads slurm.conf, and runs Slurm's
+    tools.
+    """
+
     def __init__(self, config: Callable[[], Config]) -> None:
         super().__init__(config)
-        self._conf: SlurmConf | None = None
+        self._conf: SlurmConf | None = None  # `_conf` is the last slurm.conf that could be read.
+        # `_answered_with` is the slurm.conf with which `squeue` last succeeded.
         self._answered_with: SlurmConf | None = None
-        self._has_served = False  # The slurmctld that this member started last has answered.
-        self._release = ((0, 0), "")  # The program's inode and time, and its release.
+        # `_has_served` is True once the slurmctld that this member started last has answered.
+        self._has_served = False
+        # `_release` has the inode and ctime of slurmctld's file, and the release of that file.
+        self._release = ((0, 0), "")
         self._nft_lock = threading.Lock()
-        self._table_may_exist = True  # An earlier daemon may have left the rule.
+        # An earlier HAD may have left the nftables table of `before_stop` behind.
+        self._table_may_exist = True
 
     # --- slurm.conf and Slurm's tools ---
 
@@ -78,14 +92,16 @@ class SlurmService(Service):
         return next(filter(Path.exists, places), places[0])
 
     def _read_conf(self) -> SlurmConf:
-        """Read slurm.conf again if it has changed. Raises OSError, ValueError."""
+        """Return slurm.conf, and read it again first if it has changed. Raises OSError,
+        ValueError.
+        """
         path, conf = self._conf_path(), self._conf
         if conf is None or conf.path != path or conf.has_changed():
             conf = self._conf = SlurmConf(path)
         return conf
 
     def _last_conf(self) -> SlurmConf | None:
-        """Return the last slurm.conf that could be read."""
+        """Return the present slurm.conf, or else the last one that could be read, or else None."""
         try:
             return self._read_conf()
         except (OSError, ValueError):
@@ -97,9 +113,11 @@ class SlurmService(Service):
     def _run(
         self, tool: str, *words: str, seconds: float = TOOL_SECONDS, leads: bool = True
     ) -> ToolResult:
-        """The leader goes by the file of its slurmctld. The others go by that of their users.
+        """Run one of Slurm's commands with the scheduler's environment, and return its result.
 
-        The two differ if the head nodes have no common address.
+        If `leads` is True, the command reads the slurm.conf of this member's slurmctld. Otherwise
+        it reads the slurm.conf that users read. The two files differ if the pool has no service
+        address.
         """
         program = self._program
         environ = {
@@ -117,7 +135,11 @@ class SlurmService(Service):
     # --- Are users served? ---
 
     def ask(self, *, leads: bool) -> Answer:
-        """`scontrol ping` would pass on a slurmctld whose jobs are locked for ever."""
+        """Run `squeue`, and return whether slurmctld has answered.
+
+        `scontrol ping` would not do, because it passes on a slurmctld whose jobs are locked for
+        ever. A failure is UNKNOWN if a restart would not help, as when munge is broken.
+        """
         conf, check = self._last_conf(), self._config().check
         patience = number_in(conf.values, "messagetimeout", 10) + 10 if conf else 0
         seconds = check.timeout if check.is_tuned else max(check.timeout, patience)
@@ -139,8 +161,11 @@ class SlurmService(Service):
     # --- Could this member serve? ---
 
     def obstacles(self, *, leads: bool, in_doubt: bool) -> list[Obstacle]:
-        """A leader that has served is not moved for a line that its slurmctld has not read. Nor is
-        it moved for the owner of its state, because the successor would get the same one.
+        """Return what is wrong with slurmctld's unit, state directory, SlurmctldHost line or munge.
+
+        A leader that has served users is not moved for a line of slurm.conf that its slurmctld has
+        not read. A leader is not moved for the owner of its state either, because the successor
+        would get the same owner.
         """
         found = list(enabled_unit_obstacles("slurmctld"))
         if self._config().witness:
@@ -158,6 +183,7 @@ class SlurmService(Service):
         return [*found, *(self._munge(conf) if in_doubt else ())]
 
     def _munge(self, conf: SlurmConf | None) -> Iterator[Obstacle]:
+        """Yield an obstacle if Slurm uses munge, and munge cannot make a credential here."""
         values, tool = conf.values if conf else {}, find_tool("munge", self._program.argv[0])
         if tool is None or "munge" not in values.get("authtype", "munge"):
             return
@@ -170,7 +196,11 @@ class SlurmService(Service):
             yield Obstacle(Severity.UNABLE, f"munge does not work ({ran.complaint}); {remedy}")
 
     def facts(self, *, leads: bool) -> Facts:
-        """An upgrade under a running slurmctld does not change the format that it writes."""
+        """Return Slurm's release, digests of its configuration, and the files that it needs.
+
+        The leader reports the release that it has started, because an upgrade under a running
+        slurmctld does not change the format that this slurmctld writes.
+        """
         conf = self._last_conf() if leads else self._conf_or_none()
         if not (leads and self._release[1]):
             self._read_release()
@@ -187,7 +217,11 @@ class SlurmService(Service):
             return None
 
     def _read_release(self) -> None:
-        """Ask the `squeue` beside slurmctld: `slurmctld -V` would look like a second one."""
+        """Update `_release` if the file of slurmctld has changed.
+
+        This asks the `squeue` beside slurmctld, because `slurmctld -V` would look like a second
+        scheduler.
+        """
         try:
             found = Path(self._program.argv[0]).stat()
         except OSError:
@@ -225,8 +259,10 @@ class SlurmService(Service):
     # --- A planned stop ---
 
     def before_stop(self) -> None:
-        """While slurmctld shuts down it accepts connections, and then resets them. Such an `sbatch`
-        fails. One that is refused tries again.
+        """Refuse new TCP connections to the service address, with a rule of nftables.
+
+        While slurmctld shuts down, it accepts connections and then resets them, which makes
+        `sbatch` fail. An `sbatch` whose connection is refused tries again.
         """
         address, nft = self._config().service_address, find_tool("nft")
         if address is None or nft is None:
@@ -255,7 +291,10 @@ class SlurmService(Service):
                 self._table_may_exist = ran.code is None
 
     def _table(self) -> str:
-        """Two pools on one machine have two tables, also if their HAD_POOL is the same."""
+        """Return the name of this pool's nftables table.
+
+        Two pools on one machine get different names, even if their HAD_POOL is the same.
+        """
         pool = os.fsencode(f"{self._config().pool}{SUFFIX}")
         return f"inet hadelect_{hashlib.sha256(pool).hexdigest()[:8]}"
 
@@ -267,7 +306,7 @@ class SlurmService(Service):
             return None
         try:
             counter = counter_in(self._state(conf) / JOB_STATE)
-        except OSError:  # It is missing for a moment during each save.
+        except OSError:  # job_state is missing for a moment during each save.
             return None
         if counter is None:
             return None
@@ -291,13 +330,17 @@ class SlurmService(Service):
         return planner.plan(given, is_unplanned=is_unplanned)
 
     def clean_up(self, lost_at: float, *, is_first: bool) -> str:
-        """Undo what the lost seconds have done to the nodes. One command does both:
+        """Run `scontrol update State=UNDRAIN` on the nodes that a loss of changes may have harmed.
 
-        1. A job that ended in those seconds is RUNNING in the state. slurmctld ignores that it is
-           missing when the nodes register after its start, and asks again only after half an hour.
-           UNDRAIN changes nothing on a node that is not drained, but makes slurmctld ask at once.
-        2. A job that started in those seconds is PENDING in the state. Whenever slurmctld starts it
-           again on the same node, Slurm drains that node, although nothing is wrong with it.
+        Return what has failed, or "". The one command repairs two things:
+
+        1. A job that ended in the lost seconds is RUNNING in the state. slurmctld ignores that the
+           job is missing when the nodes register after its start, and asks again only after half an
+           hour. UNDRAIN changes nothing on a node that is not drained, but makes slurmctld ask at
+           once.
+        2. A job that started in the lost seconds is PENDING in the state. Whenever slurmctld starts
+           the job again on the same node, Slurm drains that node, although nothing is wrong with
+           it.
         """
         listed = self._run(
             "sinfo",
@@ -319,13 +362,17 @@ class SlurmService(Service):
 
 
 def _munge_socket(conf: SlurmConf | None) -> str:
-    """Return "" if slurm.conf leaves it to munge."""
+    """Return the socket of munge that slurm.conf names, or "" if munge's default is used."""
     named = re.search(r"socket=([^,]+)", conf.values.get("authinfo", "") if conf else "")
     return named[1] if named else ""
 
 
 def _munge_started_at(conf: SlurmConf | None) -> int:
-    """While munge restarts, slurmctld refuses the news that a job has ended. Nobody repeats it."""
+    """Return a number that changes whenever munge restarts: the ctime of its socket, or 0.
+
+    While munge restarts, slurmctld refuses the message that a job has ended, and nobody repeats
+    that message. So a restart calls for a clean-up.
+    """
     try:
         return Path(_munge_socket(conf) or MUNGE_SOCKET).stat().st_ctime_ns
     except OSError:
@@ -333,16 +380,21 @@ def _munge_started_at(conf: SlurmConf | None) -> int:
 
 
 def _needs_undrain(lost_at: float, state: str, drained_at: str, reason: str) -> bool:
-    """A drain may be older than the last loss, if two losses follow each other."""
+    """Return whether the clean-up must undrain a node with this state and this reason from `sinfo`.
+
+    That is true for a node in normal service, and for a node that Slurm has drained for a duplicate
+    job id near `lost_at`. The drain may be older than `lost_at`, if two losses follow each other.
+    """
     is_near = drained_at.isdecimal() and abs(int(drained_at) - lost_at) < NEAR_LOSS_SECONDS
     is_false_drain = is_near and STARTED_TWICE.fullmatch(reason.strip()) is not None
     return is_false_drain or not LEFT_ALONE.search(state)
 
 
 def can_read(reader: str, writer: str) -> bool:
-    """Slurm reads the state of its own release, of the two before, and since 24.11 of a third.
+    """Return whether the Slurm release `reader`, such as "24.05", can read the state of `writer`.
 
-    Two releases are at most 18 months apart, and so are three since then.
+    Slurm reads the state of its own release and of the two releases before, which are at most 18
+    months older. Since 24.11 it reads a third release, which is at most 21 months older.
     """
     ours, theirs = (12 * int(release[:2]) + int(release[3:]) for release in (reader, writer))
     return 0 <= ours - theirs <= (21 if reader >= "24.11" else 18)

@@ -1,4 +1,4 @@
-"""Tells slurmctld's files in StateSaveLocation from those of others, and how to move them out."""
+"""Finds files of other programs in StateSaveLocation, and says how to move the state away."""
 
 import contextlib
 import fnmatch
@@ -12,7 +12,8 @@ from hadelect.schedulers.interface import is_path
 from hadelect.schedulers.machine import account_of
 from hadelect.schedulers.slurm.conf import DEFAULT_STATE, SlurmConf, neighbours_in
 
-# slurmctld keeps its state under these names. The key for JWT is there unless it is named.
+# slurmctld stores its state under these names. The key for JWT is in the same directory, unless
+# slurm.conf names another path.
 STATE = (
     *("*_state", "*_state.*", "*_usage", "*_usage.*", "last_config_lite*", "last_tres*"),
     *("priority_last_decay_ran*", "clustername", "dbd.messages", "client_nids", "jwt_hs256.key"),
@@ -26,11 +27,14 @@ NEW_PLACE = "/var/spool/slurmctld"
 
 
 def state_of(conf: SlurmConf) -> Path:
+    """Return StateSaveLocation, or Slurm's default if slurm.conf does not set it."""
     return Path(conf.values.get("statesavelocation", DEFAULT_STATE))
 
 
 def files_of_others(conf: SlurmConf) -> dict[Path, str]:
-    """Return the paths that must not lie in a replicated state, each with its name for people."""
+    """Return the paths that must not lie in a replicated state, each with a description for
+    messages.
+    """
     named = (line for name in FILES_OF_SLURMD for line in conf.lines(name)[-1:])
     found = neighbours_in(conf.values)
     found |= {Path(one.value): f"{one.name} ({one.value})" for one in named if is_path(one.value)}
@@ -40,7 +44,11 @@ def files_of_others(conf: SlurmConf) -> dict[Path, str]:
 
 
 def _foreign_entries(conf: SlurmConf) -> Iterator[Path]:
-    """An unknown file of SlurmUser is no reason to refuse: a later Slurm may write it."""
+    """Yield the entries of StateSaveLocation that do not belong to slurmctld.
+
+    An unknown file that SlurmUser owns is taken for slurmctld's, because a later Slurm may write
+    it.
+    """
     account, state = account_of(conf.values.get("slurmuser", "root")), state_of(conf)
     own = [conf.values[name] for name in FILES_OF_SLURMCTLD if conf.values.get(name)]
     with contextlib.suppress(OSError, ValueError):
@@ -56,7 +64,10 @@ def _foreign_entries(conf: SlurmConf) -> Iterator[Path]:
 
 
 def how_to_move(conf: SlurmConf) -> list[str]:
-    """The old files stay, so a mistake in these steps loses nothing."""
+    """Return the instructions that copy slurmctld's files into a new StateSaveLocation.
+
+    The old files stay, so a mistake in these steps loses nothing.
+    """
     old, new = state_of(conf), _free_place(conf)
     names = " -o ".join(f"-name {shlex.quote(one)}" for one in STATE)
     return [
@@ -75,6 +86,7 @@ def how_to_move(conf: SlurmConf) -> list[str]:
 
 
 def make_directory(conf: SlurmConf, path: Path) -> str:
+    """Return the shell command that makes the directory `path` for SlurmUser alone."""
     user = conf.values.get("slurmuser", "root")
     return shlex.join(["install", "-d", "-o", user, "-m", "700", str(path)])
 

@@ -1,6 +1,6 @@
 """Splits one file of Slurm's configuration into lines, by the rules of Slurm's parse_config.c.
 
-The time is linear in the size of the file, whatever it holds.
+The time that this takes is linear in the size of the file, whatever the file contains.
 """
 
 import codecs
@@ -16,7 +16,7 @@ BLANKS = " \t\r\f\v"
 
 
 def wrong_encoding(content: bytes) -> str:
-    """Return what an editor has done to the file that Slurm cannot read, or ""."""
+    """Return why Slurm cannot read this file's encoding or line ends, or "" if both are fine."""
     if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) or b"\0\n\0" in content:
         return "it is UTF-16; save it as UTF-8 without a byte order mark"
     if content.startswith(codecs.BOM_UTF8):
@@ -44,5 +44,5 @@ def lines_of(content: bytes) -> Iterator[tuple[int, str]]:
 
 
 def settings_of(line: str) -> list[tuple[str, str]]:
-    """Return each name as it is written, and its value."""
+    """Return the name and the value of each setting on this line. A name keeps its spelling."""
     return [(name, quoted or word) for name, quoted, word in SETTING.findall(line)]

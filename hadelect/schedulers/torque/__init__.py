@@ -1,4 +1,4 @@
-"""TORQUE's pbs_server."""
+"""This package supports TORQUE's pbs_server."""
 
 from hadelect.schedulers.interface import Module
 from hadelect.schedulers.torque.program import PbsServer

@@ -15,17 +15,17 @@ from hadelect.schedulers import machine
 from hadelect.schedulers.recipe import host_in
 from hadelect.schedulers.service import Obstacle, Severity
 
-AUTHORIZER = (
-    "trqauthd"  # Every client asks this daemon first, and so does the one that starts jobs.
-)
+# Every client asks this daemon first, and so does the daemon that starts jobs.
+AUTHORIZER = "trqauthd"
 JOB_STARTERS = ("pbs_sched", "maui", "moab")
 PROCESSES = Path("/proc")
 
 
 def running_daemons(pids: Iterable[str] | None = None) -> dict[str, str]:
-    """Return the pid of each of TORQUE's other daemons, by its name.
+    """Return the pid of trqauthd and of each daemon that starts jobs, by the daemon's name.
 
-    A process that is stopped by a signal does not count, and neither does one of another user.
+    Only `pids` are searched, if they are given. A process is ignored if a signal has stopped it, or
+    if an ordinary user has started it.
     """
     found = {}
     for pid in filter(str.isdecimal, os.listdir(PROCESSES) if pids is None else pids):  # noqa: PTH208 - There may be thousands.
@@ -40,18 +40,28 @@ def running_daemons(pids: Iterable[str] | None = None) -> dict[str, str]:
 
 
 def _is_of_root(name: str, pid: str) -> bool:
-    """Maui and Moab may have a user of their own."""
+    """Return whether the process belongs to root or to the user of this process.
+
+    The answer is always True for Maui and Moab, which may have a user of their own.
+    """
     return name in JOB_STARTERS[1:] or (PROCESSES / pid).stat().st_uid in (0, os.geteuid())
 
 
 class Daemons:
-    """The daemons that pbs_server needs. All processes are read only if one is missing."""
+    """A Daemons object watches the daemons that pbs_server needs: trqauthd, and one that starts
+    jobs.
+    """
 
     def __init__(self) -> None:
         self._running: Mapping[str, str] = {}
-        self._last_starter = ""  # This one has started jobs here since hadelect's start.
+        # `_last_starter` is the last daemon that was seen to start jobs here since HAD started.
+        self._last_starter = ""
 
     def running(self) -> Mapping[str, str]:
+        """Return the pid of each of these daemons that runs now, by the daemon's name.
+
+        All of /proc is searched only if a daemon is missing among the pids of the last call.
+        """
         running = running_daemons(self._running.values())
         if AUTHORIZER not in running or len(running) < 2:
             running = running_daemons()
@@ -59,23 +69,33 @@ class Daemons:
         return running
 
     def obstacles(self) -> Iterator[Obstacle]:
-        """The daemon that starts jobs may be on another host, so it must have been seen here."""
+        """Yield an obstacle if trqauthd, or the daemon that starts jobs, does not run on this
+        machine.
+
+        The daemon that starts jobs may be on another host. So it is expected only if it was seen
+        here before, or if its unit is enabled here.
+        """
         running = self.running()
         enabled = (
             name for name in JOB_STARTERS if any(machine.UNITS.glob(f"*.wants/{name}.service"))
         )
         expected = "" if starter_among(running) else self._last_starter or next(enabled, "")
-        if AUTHORIZER not in running:  # pbs_sched exits without it.
+        if AUTHORIZER not in running:  # pbs_sched exits without trqauthd.
             yield missing_daemon(AUTHORIZER, "no command works and no job starts", expected)
         elif expected:
             yield missing_daemon(expected, "no job starts")
 
 
 def starter_among(names: Iterable[str]) -> str:
+    """Return the first of these daemons that starts jobs, such as pbs_sched, or "" if none does."""
     return next((name for name in names if name in JOB_STARTERS), "")
 
 
 def missing_daemon(daemon: str, harm: str, other_daemon: str = "") -> Obstacle:
+    """Return the obstacle which says that `daemon` does not run, and what `harm` that does.
+
+    The remedy restarts `other_daemon`, too.
+    """
     units = f"{daemon} {other_daemon}".strip()
     text = f"{daemon} does not run, so {harm} there; run `systemctl restart {units}`"
     return Obstacle(Severity.UNABLE, text)
@@ -91,15 +111,20 @@ def name_of(ip: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """Where server_name leads the clients."""
+    """A Destination says where the file server_name leads TORQUE's clients."""
 
-    is_here: bool  # They would find a pbs_server on this machine. In doubt this is true.
-    address_name: str = ""  # They go to the service address, which has this name.
+    # `is_here` means that clients would find a pbs_server on this machine. In doubt it is True.
+    is_here: bool
+    # `address_name` is the name of the service address if clients go there, and otherwise "".
+    address_name: str = ""
 
 
 @functools.lru_cache(maxsize=1)
 def destination_of(servers: tuple[str, ...], service_ip: str, _period: int) -> Destination:
-    """The name server is asked again only in a new period."""
+    """Resolve `servers`, the entries of server_name, and return where they lead the clients.
+
+    The result is cached. The caller passes a new `_period` to have the names resolved again.
+    """
     hosts = set(map(host_in, servers))
     found = resolve_within_limit(hosts)
     addresses = frozenset[str]().union(*found.values())
@@ -111,7 +136,10 @@ def destination_of(servers: tuple[str, ...], service_ip: str, _period: int) -> D
 
 
 def may_start_jobs(host: str, settings: Mapping[str, str]) -> bool:
-    """Return whether root at this host is a manager or an operator, by `qstat -B -f`."""
+    """Return whether root at `host` is a manager or an operator of pbs_server.
+
+    `settings` are the server's attributes, as `qstat -B -f` prints them.
+    """
     entries = f"{settings.get('managers', '')},{settings.get('operators', '')}".split(",")
     allowed = (entry.strip().lower() for entry in entries)
     return any(fnmatch.fnmatchcase(f"root@{host.lower()}", entry) for entry in allowed)

@@ -1,13 +1,14 @@
 """Keeps TORQUE from giving a job id twice, and finds the jobs that an unplanned end has lost.
 
 For each `qsub`, pbs_server saves the next id in serverdb, then the script, and then the job. Only
-then does it answer. So a crash loses nothing, but a copy that lags and a power cut do.
+then does it answer. So a crash of pbs_server loses nothing, but a power cut or a copy that lags may
+lose jobs.
 
-1. Before a start that may lack the last jobs, the next id is raised above all that may have been
-   given. TORQUE has no limit from which to derive that margin.
-2. A copy may have the raised id of a job, and lack the job. So the void ids begin after the last
-   job that the state has, or whose end is in the accounting log.
-3. A job is named if its file is damaged, or if only its script has arrived.
+1. Before a start that may lack the last jobs, the next id is raised above all ids that may have
+   been given. TORQUE has no limit from which to derive the distance, so MARGIN is fixed.
+2. A copy may have the serverdb that was saved for a job, and lack that job. So the void ids begin
+   after the last job that the state has, or whose end is in the accounting log.
+3. A job is reported as lost if its file is damaged, or if only its script has arrived.
 """
 
 import contextlib
@@ -28,34 +29,45 @@ from hadelect.schedulers.torque import repair
 from hadelect.schedulers.torque.repair import ARRAY, COPY, JOB, SCRIPT, SERVERDB
 
 T = TypeVar("T")
-IDS = 100_000_000  # Then the ids begin again at 0, unless TORQUE was built with maxint-jobids.
-MARGIN = 10_000  # This allows 300 jobs a second in the half minute that nobody may know of.
-RECENT_SECONDS = 60  # A file that is older than serverdb by more was not being written.
+# After so many ids, the ids begin again at 0, unless TORQUE was built with maxint-jobids.
+IDS = 100_000_000
+# A start skips so many ids. This allows 300 jobs a second in the half minute before a failure,
+# whose ids the other members may not have learned.
+MARGIN = 10_000
+# A file that is more than so many seconds older than serverdb was not being written at the failure.
+RECENT_SECONDS = 60
 MOST_NAMED = 500  # The history has room for this many lost jobs.
 KEPT_SECONDS = 30 * 86_400  # Our copies of the scripts are deleted after this time.
-NAMING_SECONDS = (
-    5.0  # On a slow disk, the search for lost jobs must not delay the start for longer.
-)
+# On a slow disk, the search for lost jobs must not delay the start for longer than this.
+NAMING_SECONDS = 5.0
 NUMBER = re.compile(r"\d+")
-ENDED = re.compile(rb"^[^;\n]*;[EDA];(\d+)", re.MULTILINE)  # Ended, deleted or aborted.
+# This matches the accounting record of a job that has ended, or was deleted or aborted.
+ENDED = re.compile(rb"^[^;\n]*;[EDA];(\d+)", re.MULTILINE)
 QUEUED = re.compile(rb"^[^;\n]*;Q;(\d+)", re.MULTILINE)
 OWNER = re.compile(r"<Job_Owner\b[^>]*>([^<@]+)")
 DIRECTORY = re.compile(r"<init_work_dir\b[^>]*>([^<]+)|PBS_O_WORKDIR=([^<,\n]+)")
 
 
 def later(one: int, other: int) -> int:
-    """0 stands for no id."""
+    """Return the one of two job ids that TORQUE gives later. 0 stands for no id.
+
+    A very low id is later than a very high one, because the ids begin again after IDS.
+    """
     low, high = sorted((one, other))
     has_begun_again = low > 0 and high < IDS and high - low > IDS - IDS // 10
     return low if has_begun_again else high
 
 
 def plus(start: int, steps: int) -> int:
+    """Return the job id that comes `steps` ids after `start`. `steps` may be negative."""
     return (start + steps) % IDS if start < IDS else start + steps
 
 
 def counter_in(state: Path) -> Counter | None:
-    """Return None if the format is unknown. Raises OSError."""
+    """Return the next job id in the serverdb of this directory, and when that file was saved.
+
+    Return None if the format is unknown. Raises OSError.
+    """
     with (state / SERVERDB).open("rb") as file:
         next_id, saved_at = repair.next_id_in(file.read()), os.fstat(file.fileno()).st_mtime
     return None if next_id is None else Counter(next_id, saved_at, saved_at)
@@ -63,7 +75,11 @@ def counter_in(state: Path) -> Counter | None:
 
 @dataclass(slots=True)
 class JobFiles:
-    """What the state has of its jobs, by their ids. The tasks of an array have one id."""
+    """JobFiles sorts the job ids in the state by what was found: a whole file, a damaged one, a
+    script.
+
+    All tasks of an array have one id.
+    """
 
     whole: set[int] = field(default_factory=set)
     damaged: dict[int, Path] = field(default_factory=dict)
@@ -72,11 +88,19 @@ class JobFiles:
 
 @dataclass(frozen=True, slots=True)
 class Planner:
-    state: Path  # server_priv.
+    """A Planner decides which job ids the next start of pbs_server skips, and finds the lost
+    jobs.
+    """
+
+    state: Path  # `state` is the directory server_priv.
     copies: Path  # The scripts of lost jobs are copied to this directory.
 
     def plan(self, given: int, *, is_unplanned: bool) -> StartPlan:
-        """See `Service.plan_start`. Raises OSError."""
+        """Return the repair that the state needs before pbs_server starts, and the lost jobs.
+
+        The pool knows that all ids before `given` were used. `is_unplanned` means that the state
+        may lack the last changes. Raises OSError.
+        """
         deadline, files = time.monotonic() + NAMING_SECONDS, list(repair.job_files(self.state))
         finish = self._command(0, 0) if any(one.name.endswith(COPY) for one in files) else ()
         counter = counter_in(self.state) if (self.state / SERVERDB).exists() else None
@@ -85,7 +109,8 @@ class Planner:
         saved = counter.next_id
         numbered = [(int(found[0]), one) for one in files if (found := NUMBER.match(one.name))]
         used = later(saved, given)
-        limit = plus(used, MARGIN)  # A job beyond it is from before the ids began again.
+        # A job with an id beyond `limit` is from before the ids began again.
+        limit = plus(used, MARGIN)
         for number in {number for number, _ in numbered if later(number, limit) != number}:
             used = later(used, plus(number, 1))
         if used == saved and not is_unplanned:
@@ -113,7 +138,10 @@ class Planner:
     def _classify(
         self, files: Iterable[tuple[int, os.DirEntry[str]]], counter: Counter, deadline: float
     ) -> JobFiles:
-        """Only recent files are read. A file that there is no time to look at counts as whole."""
+        """Sort these files of jobs into whole jobs, damaged jobs and recent scripts.
+
+        Only recent files are read. After `deadline`, the remaining job files are taken for whole.
+        """
         by_id, mended = JobFiles(), set[Path | None]()
         for number, entry in sorted(files, key=lambda file: -file[0]):
             path, has_time = Path(entry), time.monotonic() < deadline
@@ -134,9 +162,11 @@ class Planner:
         return by_id
 
     def _ended(self, whole: set[int], deadline: float) -> set[int] | None:
-        """Return the jobs that have ended lately, or None if there is no accounting log.
+        """Return the ids of the jobs that have ended lately, or None if no accounting log can be
+        read.
 
-        Each day has a file. We go back to the last day on which a job was queued that is not lost.
+        Each day has its own log. The search goes back to the last day on which a job was queued
+        that is not lost. `whole` has the ids of the jobs whose files are intact.
         """
         logs = sorted((self.state / "accounting").glob("[0-9]" * 8), reverse=True)
         ended = set[int]()
@@ -151,7 +181,10 @@ class Planner:
         return ended if logs else None
 
     def jobs_between(self, first: int, last: int) -> tuple[LostJob, ...]:
-        """Return the jobs with these void ids, if `state` is a saved copy that still has them."""
+        """Return the jobs in `state` with ids from `first` to `last`, and copy their scripts.
+
+        This is for a saved copy, which may still have the jobs that the pool has lost.
+        """
         by_id, deadline = JobFiles(), time.monotonic() + NAMING_SECONDS
         for entry in repair.job_files(self.state):
             found = NUMBER.match(entry.name)
@@ -161,7 +194,11 @@ class Planner:
         return self._lost_jobs(set(by_id.scripts), by_id, deadline)
 
     def _lost_jobs(self, lost: set[int], by_id: JobFiles, deadline: float) -> tuple[LostJob, ...]:
-        """A full disk costs the copies of the scripts, and nothing else."""
+        """Copy the scripts of these lost jobs to `copies`, and return a description of each job.
+
+        Expired copies are deleted first. If the disk is full, the jobs are returned without
+        scripts.
+        """
         with contextlib.suppress(OSError):
             self.copies.mkdir(mode=0o700, exist_ok=True)
             for old in self.copies.iterdir():
@@ -183,7 +220,11 @@ class Planner:
 
 
 def _first_void(saved: int, used: int, whole: set[int], ended: set[int] | None) -> int:
-    """Without an accounting log, an id below `saved` may belong to a job that has ended well."""
+    """Return the first job id that may belong to a lost job: the id after the last known job.
+
+    `ended` is None if there is no accounting log. The answer is then at least `saved`, the next id
+    in serverdb, because an earlier id may belong to a job that has ended normally.
+    """
     known = [number for number in whole | (ended or set()) if later(number, used) != number]
     after_last = plus(min(known, key=lambda number: (used - number) % IDS), 1) if known else saved
     return later(after_last, saved) if ended is None else after_last

@@ -14,7 +14,9 @@ from hadelect.schedulers.service import Obstacle, Severity
 AGAIN_SECONDS = 30.0  # While all is well, a question is repeated only after this time.
 SILENT_SECONDS = 55.0  # pbs_mom reports every 45 s, unless status_update_time is set.
 NODE_SECONDS = 1.0  # A move does not wait for a node that is off.
-SAMPLE = 3  # So many nodes must refuse a standby. One node's fault is not the pool's.
+# So many nodes are asked, and all of them must refuse a standby before that is an obstacle. The
+# fault of one node is not a fault of the pool.
+SAMPLE = 3
 NODE_STATE = re.compile(r"^(\S+) +([a-z,-]+) *$", re.MULTILINE)
 RELOAD_MOM = "pkill -HUP -ox pbs_mom"  # A restart would lose the exit codes of the running jobs.
 REMEDY = (
@@ -24,16 +26,27 @@ REMEDY = (
 
 
 class Nodes:
+    """A Nodes object tracks which compute nodes report to pbs_server, and whether they accept
+    us.
+    """
+
     def __init__(self, run: Callable[..., ToolResult]) -> None:
-        """`run` runs one of TORQUE's commands."""
+        """Begin without any known node. `run` is the function that runs one of TORQUE's
+        commands.
+        """
         self._run = run
-        self.count = 0  # So many nodes report.
-        self._reporting: list[str] = []  # These are some of them.
+        self.count = 0  # `count` is the number of nodes that report to pbs_server.
+        # `_reporting` has the names of at most SAMPLE of these nodes.
+        self._reporting: list[str] = []
         self._silent_since: float | None = None
         self._listed_at = self._accepted_at = -math.inf
 
     def refresh(self, *server: str) -> None:
-        """Ask the pbs_server that has just answered. A node that is offline need not report."""
+        """Ask `pbsnodes` which nodes report. `server` has the options that choose the pbs_server.
+
+        While some nodes report, the question is repeated only every 30 s. Offline nodes are
+        ignored, because they need not report.
+        """
         if self._reporting and time.monotonic() - self._listed_at < AGAIN_SECONDS:
             return
         ran = self._run("pbsnodes", *server, "-l", "all")
@@ -49,14 +62,19 @@ class Nodes:
             self._silent_since = self._listed_at
 
     def silence_obstacles(self) -> Iterator[Obstacle]:
-        """The leader is not moved for this, because all nodes may be off."""
+        """Yield an obstacle if no compute node has reported to pbs_server for SILENT_SECONDS.
+
+        The leader is not moved for this, because all nodes may be off.
+        """
         since = self._silent_since
         if since is not None and time.monotonic() - since > SILENT_SECONDS:
             text = f"no node reports to pbs_server, so no job starts; if the nodes are on, {REMEDY}"
             yield Obstacle(Severity.NOT_READY, text)
 
     def refusal_obstacles(self, *, in_doubt: bool) -> Iterator[Obstacle]:
-        """Ask some nodes that report to the leader whether they accept this standby."""
+        """Yield an obstacle if a sample of the nodes that report to the leader all refuse this
+        standby.
+        """
         nodes = self._reporting
         if not nodes or (not in_doubt and time.monotonic() - self._accepted_at < AGAIN_SECONDS):
             return

@@ -1,4 +1,4 @@
-"""What its options and the file server_name say about the pbs_server that hadelect runs."""
+"""Answers questions about pbs_server from its options and from the file server_name."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise
@@ -8,11 +8,13 @@ from hadelect.config import parser, values
 from hadelect.schedulers.interface import Program
 
 HOME = Path("/var/spool/torque")
-STATE, SERVER_NAME = "server_priv", "server_name"  # Both are in that directory.
+STATE, SERVER_NAME = "server_priv", "server_name"  # Both are in TORQUE's home directory.
 FOREGROUND = {"pbs_server": "-D", "pbs_server.bin": "-D", "pbs_sched": "-D", "maui": "-d"}
 
 
 class PbsServer(Program):
+    """PbsServer is the `Program` for TORQUE's pbs_server."""
+
     wrapper = "pbs-server"  # This script is in deploy/pbs, for the pools of earlier releases.
 
     @staticmethod
@@ -50,12 +52,15 @@ class PbsServer(Program):
 
 
 def option_in(argv: Sequence[str], letter: str) -> str:
-    """Return the last value of this option, or "" if it is not given."""
+    """Return the last value of the option `-letter` in `argv`, or "" if the option is not given."""
     pairs = pairwise([*argv, ""])
     given = [word[2:] or value for word, value in pairs if word.startswith(f"-{letter}")]
     return given[-1] if given else ""
 
 
 def servers_in(home: Path) -> list[str]:
-    """Return each HOST or HOST:PORT at which clients look. Raises OSError, ValueError."""
+    """Return the HOST or HOST:PORT entries of the file server_name in TORQUE's home directory.
+
+    Clients look for pbs_server at these entries. Raises OSError, ValueError.
+    """
     return list(values.entries(parser.read_file(home / SERVER_NAME)))

@@ -1,4 +1,4 @@
-"""How `hadelect init` sets up pbs_server."""
+"""Tells `hadelect init`, `activate` and `deactivate` how to set up pbs_server."""
 
 import re
 import shlex
@@ -27,8 +27,9 @@ from hadelect.schedulers.torque.nodes import RELOAD_MOM
 from hadelect.schedulers.torque.program import HOME, SERVER_NAME, STATE, option_in, servers_in
 
 ANSWER_SECONDS = 10
-CLIENT_RETRY = 60  # Seconds: so long qsub should wait for a pbs_server that moves.
-# pbs_sched exits if pbs_server stops in the middle of a cycle, and its own unit leaves it off.
+CLIENT_RETRY = 60  # qsub should wait this many seconds for a pbs_server that moves.
+# pbs_sched exits if pbs_server stops in the middle of a cycle, and its own unit does not restart
+# it. So `activate` adds a drop-in that does.
 DROP_INS = "/etc/systemd/system/pbs_sched.service.d"
 DROP_IN = "'[Unit]' StartLimitIntervalSec=0 '[Service]' Restart=always RestartSec=2"
 RESTART_TRQAUTHD = "systemctl restart trqauthd"
@@ -39,6 +40,8 @@ RESTART_PBS_SCHED = (
 
 
 class TorqueRecipe(Recipe):
+    """A TorqueRecipe is the `Recipe` for pbs_server. It reads the file server_name."""
+
     pool, example = "pbs", "pbs"
     unit = "pbs_server"
 
@@ -70,11 +73,14 @@ PBS_SERVER_START_GRACE  = 120
 {guard_lines(guard)}"""
 
     def _quoted(self, name: str | Path) -> str:
-        """Return this path below PBS_HOME as one word of a command."""
+        """Return the path of `name` below PBS_HOME, quoted for a shell."""
         return shlex.quote(str(self._home / name))
 
     def preparations(self, pool: Pool) -> list[Step]:
-        """These steps do no harm while the old pbs_server runs."""
+        """Return the steps that tell the compute nodes and the clients about all head nodes.
+
+        These steps do no harm while the old pbs_server runs.
+        """
         steps, hosts = [], [entry.host for entry in pool.members]
         if pool.address:
             ip = str(pool.address.interface.ip)
@@ -99,7 +105,12 @@ PBS_SERVER_START_GRACE  = 120
         ]
 
     def hindrances(self, pool: Pool) -> list[Step]:
-        """Only the machine where pbs_server runs can be asked for its managers."""
+        """Return the steps that correct server_name, and make root at the service address a
+        manager.
+
+        The managers are checked only on the machine where pbs_server runs, because the others
+        cannot be asked.
+        """
         steps = self._server_name_of_heads(pool)
         if pool.address and (name := name_of(str(pool.address.interface.ip))):
             ran = run_tool(
@@ -127,11 +138,17 @@ PBS_SERVER_START_GRACE  = 120
         return [Step(text, (self._name_servers([socket.gethostname()]), RESTART_TRQAUTHD))]
 
     def stop(self, pool: Pool) -> list[str]:
-        """After SIGTERM alone, pbs_server would go on as long as a job runs."""
+        """Return the commands that stop pbs_server with `qterm`, and then stop its unit.
+
+        After SIGTERM alone, pbs_server would go on as long as a job runs.
+        """
         return [f"qterm -t quick localhost{self._port}", *super().stop(pool)]
 
     def takeover(self, pool: Pool) -> list[str]:
-        """The other daemons must read server_name again."""
+        """Return the commands that mask pbs_server's unit, and restart TORQUE's other daemons.
+
+        trqauthd and the daemon that starts jobs must read server_name again.
+        """
         starter = _starter()
         restarts = RESTART_PBS_SCHED if starter == "pbs_sched" else ()
         run_starter = (f"systemctl enable {starter}", f"systemctl restart {starter}")
@@ -146,10 +163,14 @@ PBS_SERVER_START_GRACE  = 120
         return [entry.host for entry in pool.members]
 
     def _name_servers(self, hosts: list[str]) -> str:
+        """Return the shell command that writes these hosts into the file server_name."""
         return f"echo {','.join(host + self._port for host in hosts)} > {self._quoted(SERVER_NAME)}"
 
     def _server_name_of_heads(self, pool: Pool) -> list[Step]:
-        """Another name for the same address will do."""
+        """Return the step that corrects server_name on the head nodes, or [] if the file is right.
+
+        Another name for the same address is accepted.
+        """
         wanted, named = self._wanted_servers(pool), list(map(host_in, self._servers))
         found = resolve_within_limit([*wanted, *named])
         if {found.get(host, host) for host in wanted} == {found.get(host, host) for host in named}:

@@ -1,7 +1,8 @@
 """Repairs server_priv before pbs_server starts: `repair.py DIRECTORY OLD_ID NEW_ID`.
 
-The supervisor runs this file in the scheduler's process tree, so it ends with the lease, and the
-replication takes its writes for those of pbs_server. It imports nothing of hadelect, to start fast.
+The supervisor runs this file in the scheduler's process tree. So the repair is killed if the lease
+ends, and the replication daemon takes its writes for those of pbs_server. The file imports nothing
+of hadelect, so that it starts fast.
 """
 
 import contextlib
@@ -12,7 +13,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 SERVERDB = "serverdb"
-JOB, ARRAY, COPY, SCRIPT = ".JB", ".TA", ".JC", ".SC"  # The endings of a job's files.
+# These are the suffixes of a job's files. COPY is the temporary file of a save.
+JOB, ARRAY, COPY, SCRIPT = ".JB", ".TA", ".JC", ".SC"
 NEXT_ID = re.compile(rb"\A<server_db>\s.*?<nextjobid>(\d+)</nextjobid>", re.DOTALL)
 BOTH_IDS = re.compile(rb"(<(?:nextjobid|next_job_number)>)\d+")
 ARRAY_ID = re.compile(rb"<jobid>\d+\[\]")
@@ -20,27 +22,32 @@ TASK = re.compile(r"^(\d+)-\d+")  # The files of task 3 of array 12 begin with 1
 
 
 def next_id_in(serverdb: bytes) -> int | None:
-    """Return None if this release does not know the format."""
+    """Return the next job id in this content of serverdb, or None if the format is unknown."""
     found = NEXT_ID.match(serverdb)
     return int(found[1]) if found and serverdb.rstrip().endswith(b"</server_db>") else None
 
 
 def is_whole(job: bytes) -> bool:
+    """Return whether this content of a job's file was written up to its closing tag."""
     return job.rstrip().endswith(b"</job>")
 
 
 def job_files(state: Path) -> Iterator[os.DirEntry[str]]:
-    """With use_jobs_subdirs, the files are in ten directories below `jobs`."""
+    """Yield every regular file in the state's directory `jobs`, and in its ten subdirectories.
+
+    pbs_server uses the subdirectories if use_jobs_subdirs is set.
+    """
     for name in ("", *"0123456789"):
         with contextlib.suppress(FileNotFoundError), os.scandir(state / "jobs" / name) as entries:
             yield from (entry for entry in entries if entry.is_file(follow_symlinks=False))
 
 
 def file_replaced_by(copy: Path) -> Path | None:
-    """Return the file that this copy must replace, or None if the copy is of no use.
+    """Return the job file that this temporary `.JC` file must replace, or None if it is of no use.
 
     pbs_server writes N.JC, deletes N.JB, links N.JC to N.JB, and deletes N.JC. It never reads N.JC,
-    so a crash after the second step loses the job. A job that has been purged has no script.
+    so a crash after the second step loses the job. N.JC is of no use if it is incomplete, if N.JB
+    is intact, or if the script is gone because the job was purged.
     """
     content = copy.read_bytes()
     place = copy.with_suffix(ARRAY if ARRAY_ID.search(content) else JOB)
@@ -50,7 +57,10 @@ def file_replaced_by(copy: Path) -> Path | None:
 
 
 def finish_saves(state: Path) -> None:
-    """A copy of no use is deleted, so that it cannot bring its job back at a later start."""
+    """Complete each interrupted save of a job, by renaming its temporary `.JC` file.
+
+    A `.JC` file of no use is deleted, so that it cannot bring its job back at a later start.
+    """
     for copy in [Path(entry) for entry in job_files(state) if entry.name.endswith(COPY)]:
         if place := file_replaced_by(copy):
             sys.stdout.write(f"pbs_server was interrupted while it saved {place}: taking {copy}\n")
@@ -60,6 +70,10 @@ def finish_saves(state: Path) -> None:
 
 
 def skip_ids(state: Path, old_id: int, new_id: int) -> None:
+    """Change the next job id in serverdb from `old_id` to `new_id`.
+
+    The process exits with an error if serverdb does not have `old_id`.
+    """
     path = state / SERVERDB
     content, new = path.read_bytes(), path.with_name(f"{SERVERDB}.new")
     if next_id_in(content) != old_id:
@@ -73,7 +87,10 @@ def skip_ids(state: Path, old_id: int, new_id: int) -> None:
 
 
 def repair(state: Path, old_id: int, new_id: int) -> None:
-    """A failure of one part does not prevent the other."""
+    """Change the next job id from `old_id` to `new_id`, and complete the interrupted saves.
+
+    The saves are completed even if the id cannot be changed.
+    """
     try:
         if old_id != new_id:
             skip_ids(state, old_id, new_id)

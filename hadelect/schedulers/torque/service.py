@@ -1,4 +1,8 @@
-"""TORQUE as its users see it. docs/admin/torque.md says the same for administrators."""
+"""Checks that pbs_server serves its users, stops it with `qterm`, and prepares its starts.
+
+HAD uses this file with HAD_SCHEDULER = torque. docs/admin/torque.md describes the same behaviour
+for administrators.
+"""
 
 import contextlib
 import re
@@ -38,9 +42,10 @@ from hadelect.schedulers.torque.repair import SERVERDB
 TOOL_SECONDS = 5.0
 LISTEN_SECONDS, RETRY_SECONDS = 30.0, 0.3  # pbs_server listens only when it has read all jobs.
 NAMES_SECONDS = 60.0  # The hosts of server_name are resolved again after this time.
-CYCLE_SECONDS = 600.0  # This is the default of scheduler_iteration.
-LOST_JOBS = "lost-jobs"  # In HAD_STATE_DIR.
-RELEASE, STARTER, NOT_INSTALLED = "release", "starter", "none"  # Of the facts.
+CYCLE_SECONDS = 600.0  # pbs_sched begins a cycle this often, by the default of scheduler_iteration.
+LOST_JOBS = "lost-jobs"  # This directory in HAD_STATE_DIR gets the scripts of lost jobs.
+# RELEASE and STARTER are names in the result of `facts`. NOT_INSTALLED is a value of RELEASE.
+RELEASE, STARTER, NOT_INSTALLED = "release", "starter", "none"
 REFUSED = re.compile(r"errno=111\b")
 # A command says one of these if pbs_server refuses the connection, or is silent.
 NO_ANSWER = re.compile(rf"{REFUSED.pattern}|[Tt]imed? out|Connection reset|End of File")
@@ -48,18 +53,24 @@ SETTING = re.compile(r"^\s+(\w+) = (.*)$", re.MULTILINE)
 
 
 class TorqueService(Service):
+    """A TorqueService is the `Service` for pbs_server. It asks with `qstat`, and stops with
+    `qterm`.
+    """
+
     def __init__(self, config: Callable[[], Config]) -> None:
         super().__init__(config)
         self._daemons = Daemons()
-        self._release = ((0, 0), "")  # The program's inode and time, and its release.
+        # `_release` has the inode and ctime of pbs_server's file, and the release of that file.
+        self._release = ((0, 0), "")
         self._begin_run()
 
     def _begin_run(self) -> None:
-        """Forget what the last pbs_server on this member has said."""
+        """Forget what was learned from the previous pbs_server on this member."""
         self._has_served = False
         self._settings: dict[str, str] = {}
         self._nodes = Nodes(self._run)
-        self._began_at, self._offered = time.monotonic(), 0  # pbs_sched knows so many nodes.
+        # `_offered` is how many nodes reported when `tend` last began a cycle of pbs_sched.
+        self._began_at, self._offered = time.monotonic(), 0
 
     # --- TORQUE's files and tools ---
 
@@ -84,13 +95,19 @@ class TorqueService(Service):
             return []
 
     def _own_server(self) -> str:
-        """Return how a client names the pbs_server of this member, and no other one."""
+        """Return the server name, such as `localhost:15001`, that reaches only this member's
+        pbs_server.
+        """
         named = option_in(self._program.argv, "p") or next(iter(self._servers()), "")
         port = re.search(r"(?:^|:)(\d+)$", named)
         return f"localhost:{port[1]}" if port else "localhost"
 
     def _run(self, tool: str, *words: str, seconds: float = TOOL_SECONDS) -> ToolResult:
-        """TORQUE's commands name the cause of a failure before their last line, so we read all."""
+        """Run one of TORQUE's commands, and return its result with stderr appended to `output`.
+
+        TORQUE's commands often give the cause of a failure before their last line. So `complaint`
+        is the last line that says more than "Unknown error".
+        """
         program = self._program
         ran = run_tool((find_tool(tool, program.argv[0]) or tool, *words), seconds, program.environ)
         output = ran.output + ran.errors
@@ -101,7 +118,10 @@ class TorqueService(Service):
     # --- Are users served? ---
 
     def ask(self, *, leads: bool) -> Answer:
-        """The leader asks its own pbs_server. The others look for it as their users do."""
+        """Run `qstat`, and return whether pbs_server answers and accepts jobs.
+
+        The leader asks its own pbs_server. The other members find the server as users do.
+        """
         ran = self._stat_of_own_server() if leads else self._stat()
         settings = dict(SETTING.findall(ran.output.replace("\n\t", "")))
         if ran.code != 0 or "server_state" not in settings:
@@ -121,11 +141,20 @@ class TorqueService(Service):
         return self._run("qstat", "-B", "-f", *server, seconds=self._patience)
 
     def _are_jobs_locked(self, server: str) -> bool:
-        """`qstat -B` passes if the list of jobs is locked for ever. "Unknown job" is an answer."""
+        """Return whether a `qstat` for one job hangs. The reply "Unknown job" is a good answer.
+
+        `qstat -B` does not reveal this, because it passes even if the list of jobs is locked for
+        ever.
+        """
         return self._run("qstat", f"0{server}", seconds=self._patience).code is None
 
     def _stat_of_own_server(self) -> ToolResult:
-        """The first probe would always fail, and the next one comes only after 40 s."""
+        """Run `qstat -B -f` for this member's pbs_server, and wait up to 30 s for a new one to
+        listen.
+
+        Without this wait the first probe would always fail, and the next probe comes only after 40
+        s.
+        """
         deadline = time.monotonic() + LISTEN_SECONDS
         while True:
             ran = self._stat(self._own_server())
@@ -142,10 +171,11 @@ class TorqueService(Service):
         return Answer(Outcome.FAILED if is_silent else Outcome.UNKNOWN, because)
 
     def tend(self) -> None:
-        """Begin a cycle of pbs_sched when more nodes have reported to a new pbs_server.
+        """Make pbs_sched begin a cycle when more nodes have reported to a new pbs_server.
 
-        Its first cycle finds them down, and in a quiet cluster the next one is ten minutes later.
-        Only setting `scheduling` again begins a cycle, so we look at that setting just before.
+        The first cycle finds the nodes down, and in a quiet cluster the next cycle is ten minutes
+        later. Only setting `scheduling` to True begins a cycle. That setting is read just before,
+        so that scheduling stays off if the administrator has switched it off.
         """
         server, reporting = self._own_server(), self._nodes.count
         is_young = time.monotonic() - self._began_at < CYCLE_SECONDS
@@ -175,6 +205,7 @@ class TorqueService(Service):
         return fitness.destination_of(tuple(self._servers()), ip, period)
 
     def _unknown_to_clients(self, severity: Severity) -> Iterator[Obstacle]:
+        """Yield an obstacle if the file server_name would not lead clients to this machine."""
         if not self._destination().is_here:
             yield Obstacle(
                 severity,
@@ -183,7 +214,11 @@ class TorqueService(Service):
             )
 
     def _refused_starter(self) -> Iterator[Obstacle]:
-        """The leader is not moved for this, because its successor would have the same managers."""
+        """Yield an obstacle if pbs_server refuses the daemon that starts jobs, such as pbs_sched.
+
+        That happens if root at the service address is neither a manager nor an operator. The leader
+        is not moved for this, because its successor would have the same managers.
+        """
         name = self._destination().address_name if self._settings else ""
         starter = fitness.starter_among(self._daemons.running())
         if name and starter and not fitness.may_start_jobs(name, self._settings):
@@ -194,7 +229,11 @@ class TorqueService(Service):
             )
 
     def facts(self, *, leads: bool) -> Facts:
-        """An upgrade under a running pbs_server does not change the format that it writes."""
+        """Return TORQUE's release, the content of server_name, and the daemon that starts jobs.
+
+        The leader reports the release that runs, because an upgrade under a running pbs_server does
+        not change the format that this pbs_server writes.
+        """
         running = self._settings.get("pbs_version", "") if leads else ""
         found = {
             RELEASE: running or self._installed_release(),
@@ -204,7 +243,10 @@ class TorqueService(Service):
         return tuple([(name, value) for name, value in found.items() if value])
 
     def _installed_release(self) -> str:
-        """Ask `qstat`, because `pbs_server --version` would look like a second scheduler."""
+        """Return the installed release of TORQUE, or NOT_INSTALLED, or "" if it is unknown.
+
+        This asks `qstat`, because `pbs_server --version` would look like a second scheduler.
+        """
         try:
             found = Path(self._program.argv[0]).stat()
         except OSError:
@@ -236,9 +278,11 @@ class TorqueService(Service):
     # --- A stop ---
 
     def shut_down(self) -> bool:
-        """After SIGTERM, pbs_server would refuse jobs, and go on until no job runs.
+        """Stop pbs_server with `qterm -t quick`. Return False if another attempt could succeed.
 
-        trqauthd refuses a client in the PID namespace of pbs_server, so no wrapper can do this.
+        After SIGTERM alone, pbs_server would refuse new jobs, and go on until no job runs. A
+        wrapper script cannot run `qterm`, because trqauthd refuses a client in the PID namespace of
+        pbs_server.
         """
         ran = self._run("qterm", "-t", "quick", self._own_server())
         return ran.code == 0 or AUTHORIZER not in self._daemons.running()
@@ -266,6 +310,6 @@ class TorqueService(Service):
 
 
 def _series(release: str) -> tuple[int, ...]:
-    """Return (6, 1) for 6.1.3, or nothing if the release has no number."""
+    """Return the first two numbers of a release, such as (6, 1) for 6.1.3, or () if it has none."""
     found = re.match(r"(\d+)\.(\d+)", release)
     return (int(found[1]), int(found[2])) if found else ()
