@@ -1,1 +1,4 @@
-"""What `hadelect init` and `hadelect certs` find out and write. No daemon imports this."""
+"""This package does the work of `hadelect init`, `certs`, `activate` and `deactivate`.
+
+No daemon imports this package.
+"""

@@ -1,11 +1,13 @@
-"""The one file that an administrator carries to another machine: its configuration and its key.
+"""Writes and reads the file that an administrator carries to another machine of the pool.
 
-The content is a JSON object. Formats 1 and 2 are that object itself, with lines too long for mail.
-Format 3 has its SHA-256 and the object in base64, in short lines between two marks. The reader
-looks only for the marks, so a mail program may add text, quote it, or break the lines anew. Around
-the marks the file is JSON again, so that release 0.3.0 finds the number and asks for an upgrade.
+The file gives that machine its hadelect.conf, its key and its certificates. The content is a JSON
+object. In formats 1 and 2, the file is that object itself, with lines that are too long for mail.
+Format 3 has the object's SHA-256 and the object in base64, in short lines between two marks. The
+reader looks only for the marks, so a mail program may add text, quote the file, or break its lines
+anew. Around the marks the file is JSON again, so that release 0.3.0 finds the format number and
+asks for an upgrade.
 
-The checksum finds accidents and edits. It does not prove who has written the file.
+The checksum reveals accidents and edits. It does not prove who has written the file.
 """
 
 import base64
@@ -23,30 +25,36 @@ from hadelect.schedulers.recipe import SetupError
 from hadelect.setup.certificates import Identity
 
 FORMAT = 3
-OLD_FORMAT = 1  # Release 0.3.0 reads only this one. It has no place for the pool's name.
+OLD_FORMAT = 1  # Release 0.3.0 reads only this format, which has no place for the pool's name.
 BEGIN, END = "hadelect-begin", "hadelect-end"
-LINE = 64  # Characters of base64.
+LINE = 64  # Each line has so many characters of base64.
 PEMS = ("cert", "key", "ca")
 CHECKSUM_BYTES = 32
 
 
 class Purpose(Enum):
-    FOUNDER = "founder"  # A member or witness of a new pool.
-    MEMBER = "member"  # One of a pool that runs.
-    NEWCOMER = "newcomer"  # One that `hadelect member add` has yet to add.
-    CLIENT = "client"  # It only asks.
+    """A Purpose says what the machine that receives a carried file is to the pool."""
+
+    FOUNDER = "founder"  # The machine is a head node or a witness of a new pool.
+    MEMBER = "member"  # The machine is a member of a pool that runs already.
+    NEWCOMER = "newcomer"  # `hadelect member add` has yet to add the machine to the pool.
+    CLIENT = "client"  # The machine is no member, and only sends commands to the pool.
 
 
 @dataclass(frozen=True, slots=True)
 class CarriedFile:
+    """A CarriedFile has all that `hadelect init --from FILE` needs to set up the machine `host`."""
+
     host: str
     purpose: Purpose
-    conf: str  # The text of hadelect.conf.
+    conf: str  # `conf` is the text of hadelect.conf.
     identity: Identity
     pool_name: str = field(default_factory=chosen)
 
     def packed(self) -> bytes:
-        """Raises SetupError."""
+        """Return the bytes of the file in the newest format. Raises SetupError if it is too
+        large.
+        """
         content = json.dumps(self._body(FORMAT) | {"pool_name": self.pool_name}).encode()
         text = base64.b64encode(hashlib.sha256(content).digest() + content).decode()
         lines = [text[start : start + LINE] for start in range(0, len(text), LINE)]
@@ -54,7 +62,11 @@ class CarriedFile:
         return _as_file({"format": FORMAT, "note": note, "content": [BEGIN, *lines, END]})
 
     def packed_for_old_release(self) -> bytes:
-        """Release 0.3.0 ignores the checksum, and later ones verify it. Raises SetupError."""
+        """Return the bytes of the file in format 1, which release 0.3.0 can read.
+
+        Release 0.3.0 ignores the checksum, and later releases verify it. Raises SetupError if the
+        pool has a name, or if the file is too large.
+        """
         if self.pool_name:
             raise SetupError("release 0.3.0 cannot run a pool with a name; upgrade that machine")
         body = self._body(OLD_FORMAT)
@@ -78,11 +90,14 @@ def _checksum_of(body: dict[str, Any]) -> str:
 
 
 class _Damaged(Exception):
-    """The text is the cause."""
+    """A _Damaged error means that a carried file cannot be understood. Its text gives the cause."""
 
 
 def read_carried_file(path: Path) -> CarriedFile:
-    """Raises SetupError."""
+    """Read and verify the carried file at `path`.
+
+    Raises SetupError if the file cannot be read, is damaged, or is from a newer release.
+    """
     try:
         text = read_file(path)
     except OSError as error:
@@ -103,7 +118,7 @@ def read_carried_file(path: Path) -> CarriedFile:
 
 
 def _body_of(text: str) -> dict[str, Any]:
-    """Return the content, in whichever format it is. Raises _Damaged."""
+    """Return the JSON object in the text of a carried file of any format. Raises _Damaged."""
     if not text.strip():
         raise _Damaged("it is empty")
     body = _object_in(text)
@@ -119,7 +134,9 @@ def _body_of(text: str) -> dict[str, Any]:
 
 
 def _between_marks(text: str) -> str:
-    """Return the content of a file of format 3. Raises _Damaged."""
+    """Decode the base64 between the two marks of format 3, and verify its checksum. Raises
+    _Damaged.
+    """
     if text.count(BEGIN) > 1:
         raise _Damaged("it holds more than one carried file")
     _, begin, rest = text.partition(BEGIN)
@@ -137,7 +154,7 @@ def _between_marks(text: str) -> str:
 
 
 def _object_in(text: str) -> dict[str, Any] | None:
-    """Return None unless the text is a JSON object that has a format number."""
+    """Parse the text as a JSON object that has a format number. Return None if it is not one."""
     try:
         body = json.loads(text)
     except (ValueError, RecursionError):
@@ -146,7 +163,7 @@ def _object_in(text: str) -> dict[str, Any] | None:
 
 
 def _carried_file_of(body: dict[str, Any]) -> CarriedFile:
-    """Raises _Damaged."""
+    """Check each part of this JSON object, and return it as a CarriedFile. Raises _Damaged."""
     checksum = body.pop("sha256", None)
     if not all(isinstance(value, str | int) for value in body.values()):
         raise _Damaged("it has a part that is no text")
@@ -164,7 +181,9 @@ def _carried_file_of(body: dict[str, Any]) -> CarriedFile:
 
 
 def _text_of(body: dict[str, Any], name: str, encoding: str) -> str:
-    """Return a part that can be written to a file in this encoding. Raises _Damaged."""
+    """Return the text `body[name]`. Raises _Damaged if it is missing, or does not fit
+    `encoding`.
+    """
     text = body.get(name)
     if not isinstance(text, str):
         raise _Damaged(f'its part "{name}" is missing')

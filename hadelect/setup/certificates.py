@@ -1,4 +1,7 @@
-"""A pool's certificate authority, and what it issues. Keys are ECDSA on P-256."""
+"""Makes a pool's certificate authority, and issues and inspects certificates.
+
+New keys are ECDSA on P-256.
+"""
 
 import ipaddress
 import re
@@ -22,7 +25,8 @@ from hadelect.setup.files import content_of
 
 DAYS = 5 * 365
 AUTHORITY_DAYS = 30 * 365
-CLOCKS_DIFFER = timedelta(days=1)  # A certificate is valid from so long ago.
+# A new certificate is valid from so long ago, because the machines' clocks may differ.
+CLOCKS_DIFFER = timedelta(days=1)
 LONGEST_COMMON_NAME = 64
 PEM = serialization.Encoding.PEM
 PRIVATE_KEY = re.compile(rb"-----BEGIN ([A-Z ]*PRIVATE KEY)-----.*?-----END \1-----\s*", re.DOTALL)
@@ -33,14 +37,16 @@ Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """The three files of one machine, as PEM."""
+    """An Identity is one machine's certificate, private key and trusted authorities, each as
+    PEM.
+    """
 
     cert: bytes
     key: bytes
     ca: bytes
 
     def is_whole_for(self, host: str) -> bool:
-        """Whether the key, the authority and the host all fit the certificate."""
+        """Return whether the certificate is for `host`, matches the key, and is signed by `ca`."""
         try:
             cert, key = certificates_in(self.cert)[0], _key_in(self.key)
             return (
@@ -52,9 +58,10 @@ class Identity:
             return False
 
     def require_usable(self, hosts: Sequence[str]) -> None:
-        """Refuse it unless a member with these names can start with it now. Raises SetupError.
+        """Raise SetupError unless a member with these host names could start with this identity
+        now.
 
-        A client has no names that anybody expects.
+        `hosts` is empty for a client, whose name nobody checks.
         """
         cert = certificates_in(self.cert)[0]
         begins, ends = cert.not_valid_before_utc, cert.not_valid_after_utc
@@ -78,9 +85,12 @@ class Identity:
 
 @dataclass(frozen=True, slots=True)
 class Authority:
+    """An Authority is the certificate and the private key with which a pool signs certificates."""
+
     cert: x509.Certificate
     key: Key
-    trusted: bytes  # HAD_TLS_CA: this certificate, and perhaps others.
+    # `trusted` is the content for HAD_TLS_CA: this certificate, and perhaps other authorities.
+    trusted: bytes
 
     @classmethod
     def new(cls, pool: str) -> Self:
@@ -96,11 +106,15 @@ class Authority:
 
     @classmethod
     def of(cls, trusted: bytes, key_pem: bytes) -> Self:
-        """Raises SetupError."""
+        """Return the authority among the certificates in `trusted` that has this private key.
+
+        Raises SetupError if there is none.
+        """
         key = _key_in(key_pem)
         for cert in certificates_in(trusted):
             if cert.public_key() == key.public_key():
-                return cls(cert, key, PRIVATE_KEY.sub(b"", trusted))  # Other machines get this.
+                # Other machines get `trusted`, so it must not contain a private key.
+                return cls(cert, key, PRIVATE_KEY.sub(b"", trusted))
         raise SetupError(
             "the key is of no authority in HAD_TLS_CA; it may be left from an earlier pool. Run"
             f" this where the first init ran, or give `{HADELECT} certs` the right key: --ca-key"
@@ -111,7 +125,11 @@ class Authority:
         return _pem_of(self.key)
 
     def issue(self, hosts: Sequence[str], days: int = DAYS, *, is_client: bool = False) -> Identity:
-        """It ends with the authority at the latest. Raises SetupError."""
+        """Return a new key, and a certificate for these hosts that is valid for `days`.
+
+        The certificate expires with the authority at the latest. Raises SetupError if the authority
+        has expired.
+        """
         end = min(_now() + timedelta(days=days), self.cert.not_valid_after_utc)
         if end <= _now():
             raise SetupError("the authority has ended; docs/admin/install.md says how to change it")
@@ -132,7 +150,7 @@ class Authority:
 
 
 def certificates_in(pem: bytes) -> list[x509.Certificate]:
-    """At least one. Raises SetupError."""
+    """Return the certificates in this PEM text. Raises SetupError if there is none."""
     try:
         return x509.load_pem_x509_certificates(pem)
     except (ValueError, x509.InvalidVersion):
@@ -142,7 +160,7 @@ def certificates_in(pem: bytes) -> list[x509.Certificate]:
 
 
 def certificates_at(path: Path) -> list[x509.Certificate]:
-    """Return the certificates in this file, at least one. Raises SetupError."""
+    """Return the certificates in this file. Raises SetupError if it is missing or has none."""
     content = content_of(path)
     if content is None:
         raise SetupError(f"{path} does not exist; `{HADELECT} check config` says more")
@@ -153,7 +171,10 @@ def certificates_at(path: Path) -> list[x509.Certificate]:
 
 
 def certificate_if_any(path: Path) -> x509.Certificate | None:
-    """Return None if the file is missing or damaged: a new certificate must be able to mend it."""
+    """Return the first certificate in this file, or None if the file is missing or damaged.
+
+    No error is raised, because it must be possible to replace a damaged certificate.
+    """
     try:
         return certificates_at(path)[0]
     except SetupError:
@@ -171,12 +192,14 @@ def certificate_of(der: bytes) -> x509.Certificate | None:
 
 
 def keys_in(pem: bytes) -> bytes:
-    """Return the private keys among this PEM text."""
+    """Return only the private keys in this PEM text."""
     return b"".join(found[0] for found in PRIVATE_KEY.finditer(pem))
 
 
 def names_of(cert: x509.Certificate) -> list[str]:
-    """Its hosts; or the name of an authority."""
+    """Return the hosts for which the certificate was issued, or its subject if it lists no
+    hosts.
+    """
     for extension in cert.extensions:
         if isinstance(extension.value, x509.SubjectAlternativeName):
             return [plain_name(str(name.value)) for name in extension.value]
@@ -184,11 +207,13 @@ def names_of(cert: x509.Certificate) -> list[str]:
 
 
 def is_of_client(cert: x509.Certificate) -> bool:
+    """Return whether the certificate is only for a client, so that no daemon can listen with it."""
     uses = [one.value for one in cert.extensions if isinstance(one.value, x509.ExtendedKeyUsage)]
     return any(ExtendedKeyUsageOID.SERVER_AUTH not in one for one in uses)
 
 
 def is_for(cert: x509.Certificate, host: str) -> bool:
+    """Return whether the certificate is valid for this host name or IP address."""
     return admits(set(names_of(cert)), host)
 
 
@@ -236,7 +261,9 @@ def _alternative_name(host: str) -> x509.GeneralName:
 
 
 def plain_name(host: str) -> str:
-    """Return the one spelling that a certificate has for this host."""
+    """Return the host as a certificate spells it: a name in lower case, or a normalised IP
+    address.
+    """
     return str(ipaddress.ip_address(host.partition("%")[0])) if is_literal(host) else host.lower()
 
 

@@ -1,4 +1,4 @@
-"""Chooses how a new pool works, and writes its hadelect.conf."""
+"""Chooses the mode of a new pool and whether it replicates, and makes the text of hadelect.conf."""
 
 import contextlib
 import re
@@ -23,7 +23,7 @@ from hadelect.schedulers.recipe import Recipe, SetupError
 from hadelect.setup.pool import replication_port, settings_in, settings_with_config_d, with_port
 
 SHARED_FILE_SYSTEMS = ("nfs", "nfs4", "cifs", "smb3", "fuse.glusterfs", *CLUSTER)
-# What `init` chooses, or has an option for: no --set may change it behind its back.
+# `init` chooses these variables itself, or has an option for them. So --set must not change them.
 CHOSEN = re.compile(
     r"(HAD\.)?(HAD_(LIST|WITNESS_LIST|ARBITRATION|LOCK_FILE|SERVICE_ADDRESS|USE_REPLICATION|TLS_\w+"
     r"|CONTROLLEE)|STATE_FILE)",
@@ -33,21 +33,26 @@ CHOSEN = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class InitRequest:
-    """What the administrator has asked for."""
+    """An InitRequest has the administrator's options and answers for `hadelect init`."""
 
     scheduler: Recipe
     members: tuple[Address, ...]
     witnesses: tuple[Address, ...]
     address: ServiceAddress | None
     state: tuple[Path, ...]
-    state_is: str  # local, shared, or "" to find it out.
+    state_is: str  # `state_is` is "local" or "shared", or "" if the file system shall decide.
     lock_file: Path | None
-    settings: tuple[str, ...]  # NAME=VALUE.
-    http_port: int | None = None  # Only a pool with a name gets one of its own.
+    settings: tuple[str, ...]  # `settings` has one NAME=VALUE for each --set.
+    # `http_port` is set only for a pool with a name. Other pools use the default port.
+    http_port: int | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Choice:
+    """A Choice is the mode that `init` has chosen, and whether the state is shared, with the
+    reasons.
+    """
+
     mode: str
     mode_because: str
     is_shared: bool
@@ -56,7 +61,11 @@ class Choice:
 
 
 def choose(request: InitRequest) -> Choice:
-    """The safest mode that these machines allow. Raises SetupError."""
+    """Choose the safest mode that the requested machines allow, and whether to replicate the state.
+
+    Raises SetupError for a --set that is not allowed, or if it is unclear whether the state is
+    shared.
+    """
     for name in (setting.partition("=")[0].strip() for setting in request.settings):
         if not NAME.fullmatch(name):
             raise SetupError(f"--set {name}: a name has only letters, digits, _ and .")
@@ -80,7 +89,10 @@ def choose(request: InitRequest) -> Choice:
 
 
 def _sharing(request: InitRequest) -> tuple[bool, str]:
-    """Whether all members see the same state, and what follows from that."""
+    """Return whether all head nodes see the same state files, and a sentence that explains this.
+
+    Raises SetupError if the state's file system is not mounted, or does not settle the question.
+    """
     if not request.state:
         return False, "nothing is replicated; --state PATH would name the scheduler's files"
     for path in request.state:
@@ -111,6 +123,7 @@ def _lock_beside(state: Path) -> Path:
 
 
 def text_of(request: InitRequest, choice: Choice) -> str:
+    """Return the text of the new pool's hadelect.conf."""
     witnesses = ", ".join(entry.name for entry in request.witnesses)
     manual = "See `man hadelect.conf`."
     parts = [
@@ -136,9 +149,10 @@ def text_of(request: InitRequest, choice: Choice) -> str:
 
 
 def require_as_meant(text: str, path: Path) -> None:
-    """Refuse a new hadelect.conf that is wrong, or that reads otherwise than the user has typed it.
+    """Raise SetupError if a new hadelect.conf has a mistake, or would change a value that was
+    typed.
 
-    Raises SetupError.
+    A value would change if it ends with a backslash, or if it refers to an undefined $(NAME).
     """
     for line in text.splitlines():
         if line.endswith("\\"):
@@ -153,7 +167,8 @@ def require_as_meant(text: str, path: Path) -> None:
         raise SetupError("\n".join([head, *settings.errors]))
     macros = settings_with_config_d(text, path).macros
     for one in settings.macros.definitions():
-        with contextlib.suppress(Refused):  # No variable uses this line, or it were an error above.
+        # If a variable used a line that is refused here, the check above would have failed.
+        with contextlib.suppress(Refused):
             for name in macros.undefined_in(one.text):
                 raise SetupError(
                     f"{one.name} = {one.text}: hadelect.conf has no variable {name}, so"
@@ -162,7 +177,7 @@ def require_as_meant(text: str, path: Path) -> None:
 
 
 def _guard(request: InitRequest, choice: Choice) -> str:
-    """Return the command that keeps the scheduler from starting on a share that is missing."""
+    """Return the command that checks before each start that the shared state is mounted, or ""."""
     return (
         guard_command(mounts_to_guard(request.state, choice.lock_file)) if choice.is_shared else ""
     )
@@ -190,4 +205,5 @@ REPLICATION_LIST = {replication_list(request.members)}
 
 
 def replication_list(members: Sequence[Address]) -> str:
+    """Return the value of REPLICATION_LIST for these head nodes."""
     return ", ".join(with_port(one, replication_port(one.port)) for one in members)

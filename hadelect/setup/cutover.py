@@ -1,12 +1,15 @@
 """Decides what `activate` and `deactivate` do on this machine. Nothing here asks, waits or acts.
 
-No order of the commands gives two schedulers, or replaces a state without consent:
+In whatever order the administrator types these commands, they never cause two schedulers, and never
+replace a state without consent:
 
-1. A head node waits unless it has seen an active one. So nobody leads before the cut-over.
-2. The cut-over needs all other head nodes to wait, and none of them to run the scheduler.
-3. The others stop waiting only when the cut-over has succeeded. So its way back starts no second
-   scheduler.
-4. The scheduler's own unit starts again only on a member that all others have stored as the one.
+1. A head node waits, and does not lead, unless it has seen an active head node. So no member leads
+   before the cut-over.
+2. The cut-over is allowed only if all other head nodes wait, and none of them runs the scheduler.
+3. The other head nodes stop waiting only when the cut-over has succeeded. So a failed cut-over can
+   start the old scheduler again without causing a second one.
+4. The scheduler's own unit starts again only on the one head node whose name all other members have
+   stored for that purpose.
 """
 
 import time
@@ -24,30 +27,45 @@ LEADING = (Stage.ACTIVE, Stage.CUTTING_OVER)  # A head node in one of these stag
 
 @dataclass(frozen=True, slots=True)
 class Voter:
-    """A head node or a witness, as it describes itself."""
+    """A Voter is what one head node or witness reports about itself to `activate` or
+    `deactivate`.
+    """
 
     name: str
     is_witness: bool = False
-    stage: Stage | None = None  # None means that its daemon does not answer.
+    # `stage` is None if the member's HAD does not answer. `why_silent` then gives the reason.
+    stage: Stage | None = None
     why_silent: str = ""
-    home: str = ""  # This is the same as in Activation.
-    runs_own_scheduler: bool = False  # The scheduler runs there, and hadelect did not start it.
-    state_changed: int = 0  # When its own files last changed. 0 means that it has none.
+    # If the member is deactivated, `home` is the only head node that may start the scheduler's own
+    # unit. Otherwise `home` is "".
+    home: str = ""
+    # `runs_own_scheduler` means that the scheduler runs there, and hadelect did not start it.
+    runs_own_scheduler: bool = False
+    # `state_changed` is when the member's state last changed, in seconds since 1970, or 0 if the
+    # member has no state. Another member reports this time only while it waits for the cut-over.
+    state_changed: int = 0
     leads: bool = False
     runs_our_scheduler: bool = False
-    version: tuple[int, ...] = ()  # Of its copy of a replicated state.
+    # `version` is the version of the member's copy, or () if it has none.
+    version: tuple[int, ...] = ()
     copy_problem: str = ""
-    is_held: bool = False  # It says that the pool is paused or disabled.
+    is_held: bool = False  # `is_held` means that the member reports a paused or disabled pool.
 
 
 @dataclass(frozen=True, slots=True)
 class Survey:
+    """A Survey is all that `activate` or `deactivate` has learned about the members before it
+    acts.
+    """
+
     me: Voter
     others: tuple[Voter, ...]
-    stored: Stage | None  # This machine's disk says so. None means that hadelect never ran here.
+    # `stored` is the stage on this machine's disk, or None if hadelect has never run here.
+    stored: Stage | None
     replicates: bool
     needs_majority: bool
-    lost: frozenset[str] = frozenset()  # The administrator says that these are off.
+    # `lost` has the members that the administrator has declared to be off, with --lost.
+    lost: frozenset[str] = frozenset()
 
     @property
     def heads(self) -> list[Voter]:
@@ -56,30 +74,42 @@ class Survey:
 
     @property
     def sent_elsewhere(self) -> list[Voter]:
-        """Return the voters that were deactivated in favour of another machine than this one."""
+        """Return the other members which have stored that `deactivate` gave the scheduler away.
+
+        A member is left out if the scheduler was given to this machine.
+        """
         return [one for one in self.others if one.home not in {"", self.me.name}]
 
     @property
     def missing(self) -> list[Voter]:
+        """Return the other members that do not answer, and that were not declared lost."""
         return [one for one in self.others if one.stage is None and one.name not in self.lost]
 
 
 class Act(Enum):
+    """An Act is what `hadelect activate` does on this machine."""
+
     NOTHING = "nothing"  # This member is active already.
-    WAIT = "wait"  # Start hadelect, which does not lead yet.
+    WAIT = "wait"  # Start hadelect, but do not let this head node lead before the cut-over.
     JOIN = "join"  # Start hadelect as an active member.
     CUT_OVER = "cut_over"  # Make this machine's files the state, and run the scheduler here.
 
 
 @dataclass(frozen=True, slots=True)
 class Plan:
+    """A Plan is the decision of `hadelect activate` for this machine, with its explanation."""
+
     act: Act
-    note: str = ""  # If it waits, this says for what.
-    doubt: str = ""  # If this is set, the cut-over needs the administrator's consent.
+    note: str = ""  # If the act is WAIT, `note` may say what the administrator must do next.
+    # If `doubt` is set, it says why the cut-over needs the administrator's consent.
+    doubt: str = ""
 
 
 def plan_activation(survey: Survey, *, as_standby: bool, begins_here: bool) -> Plan:
-    """Raises SetupError."""
+    """Decide what `hadelect activate` does on this machine. Raises SetupError to refuse.
+
+    `as_standby` is the option --standby, and `begins_here` is the option --here.
+    """
     me = survey.me
     _require_lost_to_be_silent(survey)
     if me.runs_own_scheduler and not as_standby:
@@ -102,7 +132,11 @@ def plan_activation(survey: Survey, *, as_standby: bool, begins_here: bool) -> P
 
 
 def _require_no_missed_deactivation(survey: Survey) -> None:
-    """A head node that was lost at `deactivate` returns as active. Nobody may give it a vote."""
+    """Raise SetupError if this member is deactivated, but a head node has missed that deactivation.
+
+    A head node that was off during `deactivate` is still active when it returns. With this member's
+    vote, that head node could start a second scheduler.
+    """
     me, active = survey.me, [one.name for one in survey.heads if one.stage is Stage.ACTIVE]
     if me.home and active and me.home not in {*active, *survey.lost}:
         raise SetupError(
@@ -118,7 +152,11 @@ def _require_prepared(survey: Survey) -> None:
 
 
 def _where_it_runs(survey: Survey) -> Plan:
-    """Raises SetupError."""
+    """Plan the cut-over on the machine where the scheduler runs without hadelect.
+
+    Raises SetupError if this machine is a witness, if a head node is active already, or if the
+    other members are not prepared.
+    """
     me = survey.me
     if me.is_witness:
         raise SetupError(
@@ -138,13 +176,16 @@ def _where_it_runs(survey: Survey) -> Plan:
 
 
 def _where_it_does_not_run(survey: Survey, *, as_standby: bool, begins_here: bool) -> Plan:
-    """Raises SetupError."""
+    """Decide whether a head node without a running scheduler waits, or does the cut-over itself.
+
+    Raises SetupError if the administrator has given --here, but the pool cannot begin here yet.
+    """
     me = survey.me
     holders = [one for one in (me, *survey.heads) if one.state_changed]
     lacking = list(_not_prepared(survey))
     if running := [one.name for one in survey.heads if one.runs_own_scheduler]:
         lacking = [f"the scheduler runs on {running[0]}: run `{HADELECT} activate` there"]
-    elif survey.missing and not begins_here:  # --lost is no advice here.
+    elif survey.missing and not begins_here:  # This message must not suggest --lost.
         names = ", ".join(one.name for one in survey.missing)
         lacking = [f"run `{HADELECT} activate` on the other machines ({names}). {LAST}"]
     elif holders and me not in holders and not lacking:
@@ -165,7 +206,9 @@ def _where_it_does_not_run(survey: Survey, *, as_standby: bool, begins_here: boo
 
 
 def _not_prepared(survey: Survey) -> Iterator[str]:
-    """Yield what the other machines lack for a cut-over on this one."""
+    """Yield a message for each reason why the other members are not prepared for a cut-over
+    here.
+    """
     for one in survey.others:
         if one in survey.missing:
             yield (
@@ -201,17 +244,19 @@ def _require_lost_to_be_silent(survey: Survey) -> None:
             raise SetupError(f"{one.name} is not lost, because it answers; leave that --lost out")
 
 
-# --- The way back ---
+# --- `hadelect deactivate` ---
 
 
 class WayBack(Enum):
+    """A WayBack is what `hadelect deactivate` does on this machine."""
+
     LEAVE = "leave"  # Only stop hadelect on this machine.
     STOP_POOL = "stop_pool"  # Deactivate all members, then start the scheduler's own unit here.
     FINISH = "finish"  # All members are deactivated. Start the scheduler's own unit here.
 
 
 def plan_deactivation(survey: Survey) -> WayBack:
-    """Raises SetupError."""
+    """Decide what `hadelect deactivate` does on this machine. Raises SetupError to refuse."""
     me = survey.me
     _require_lost_to_be_silent(survey)
     active = [one.name for one in survey.heads if one.stage in LEADING]
@@ -245,7 +290,8 @@ def plan_deactivation(survey: Survey) -> WayBack:
             f"{missing[0].name} does not answer ({missing[0].why_silent}), and might start a second"
             f" scheduler. Start hadelect there. If it is dead, add `--lost {missing[0].name}`"
         )
-    if any(one.is_held for one in (me, *survey.others)):  # Its holder would need no votes.
+    # In a paused or disabled pool, one head node may run the scheduler without any votes.
+    if any(one.is_held for one in (me, *survey.others)):
         raise SetupError(
             f"the pool is paused or disabled: first run `{HADELECT} resume` or `{HADELECT} enable`"
         )
@@ -261,6 +307,7 @@ def _require_no_own_scheduler(voters: Sequence[Voter]) -> None:
 
 
 def _require_newest_state(survey: Survey) -> None:
+    """Raise SetupError unless this head node's copy is usable, and is known to be the newest."""
     me = survey.me
     newest = max((me, *survey.heads), key=lambda one: one.version)
     if newest is not me:

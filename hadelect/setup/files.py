@@ -1,18 +1,22 @@
-"""Writes several files: all of them, or none, also if the process is killed or the power fails.
+"""Writes several files as one change: all of them or none, even at a kill or a power cut.
 
-A certificate works only with its key, and no system call replaces two files. So for a moment each
-file is a link that leads through one switch, and a single rename turns that switch:
+A certificate works only with its key, and no system call replaces two files at once. So for a
+moment each file is a symbolic link that leads through one common link, the "switch". A single
+rename changes the switch from the old files to the new ones:
 
     tls/key.pem -> .writing/now/1      .writing/old/1 -> tls/.key.pem.old
     .writing/now -> old, then new      .writing/new/1 -> tls/.key.pem.new
 
+In this file, a "place" is the final path of a file.
+
 1. The new files are written beside their places. Only this step needs room on the disk.
 2. Each place becomes a link. Readers still get the old content.
-3. The switch is turned. Readers get the new content of all files.
+3. The switch is changed. Readers get the new content of all files.
 4. Each place becomes a plain file again, with the content that its link leads to.
 
 Each step is on the disk before the next one begins. After a kill the links stay and work, so no
-reader needs to know about them. The next command does step 4, wherever the switch stands.
+reader needs to know about them. The next command does step 4, whether the switch leads to the old
+files or to the new ones.
 """
 
 import contextlib
@@ -34,6 +38,8 @@ OLD, NEW, LINK = "old", "new", "link"  # The files beside a place have these suf
 
 
 class Change(Enum):
+    """A Change says whether writing a file creates it, replaces it, or leaves it as it is."""
+
     NEW = "new"
     REPLACED = "replaced"
     UNCHANGED = "unchanged"
@@ -41,14 +47,18 @@ class Change(Enum):
 
 @dataclass(frozen=True, slots=True)
 class File:
+    """A File is a path, with the content that `write_all` shall put there."""
+
     path: Path
     content: bytes
-    mode: int = PUBLIC  # Of a new one. One that is replaced keeps its mode and owner.
-    is_disposable: bool = False  # Nobody edits it: it is replaced without --force.
+    # `mode` is for a new file. A file that is replaced keeps its mode and its owner.
+    mode: int = PUBLIC
+    # `is_disposable` means that nobody edits the file, so it is replaced without --force.
+    is_disposable: bool = False
 
     @property
     def change(self) -> Change:
-        """What writing it would mean. Raises SetupError."""
+        """Return whether writing this file would create, replace or keep it. Raises SetupError."""
         found = content_of(self.path)
         if found is None:
             return Change.NEW
@@ -56,7 +66,10 @@ class File:
 
 
 def content_of(path: Path) -> bytes | None:
-    """None = there is no such file. Raises SetupError."""
+    """Return the content of the file, or None if it does not exist.
+
+    Raises SetupError if the file cannot be read or is too large.
+    """
     try:
         with path.open("rb") as file:
             content = file.read(LARGEST_FILE + 1)
@@ -70,9 +83,10 @@ def content_of(path: Path) -> bytes | None:
 
 
 def write_all(files: Sequence[File], home: Path) -> list[str]:
-    """Write the files, with the switch in the directory `home`, and return warnings.
+    """Write all these files or none of them, and return warnings for the administrator.
 
-    Raises SetupError if readers still get the old content.
+    The temporary directory `.writing` is made in `home`. If this raises SetupError, readers still
+    get the old content of all files.
     """
     finish_writing(home)
     _require_different_places(files)
@@ -112,14 +126,20 @@ def finish_writing(home: Path) -> None:
 
 
 class _Switch:
-    """The directory through which the links lead. It also is the list of the places."""
+    """A _Switch is the temporary directory through which all files change with a single rename.
+
+    Its entries also list the files that are being written, so that a later command can clean up.
+    """
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
         self._now, self._next = directory / "now", directory / "next"
 
     def prepare(self, files: Sequence[File]) -> None:
-        """Do steps 1 and 2. Raises SetupError."""
+        """Write each new file beside its final path, and make that path a link through the switch.
+
+        Readers still get the old content. These are steps 1 and 2. Raises SetupError.
+        """
         places = [file.path.resolve() for file in files]
         with _writing(self.directory):
             self._list(places)
@@ -135,7 +155,10 @@ class _Switch:
             _sync(place.parent for place in places)
 
     def _list(self, places: Sequence[Path]) -> None:
-        """The list comes first, so that the next command finds every key that is left over."""
+        """Make the switch's directory, with links to the old and the new file beside each path.
+
+        This comes before any file is written, so that the next command finds every leftover key.
+        """
         self.directory.mkdir()
         for side in (NEW, OLD):
             (self.directory / side).mkdir()
@@ -146,19 +169,24 @@ class _Switch:
         _sync([self.directory / OLD, self.directory / NEW, self.directory, self.directory.parent])
 
     def turn(self) -> None:
-        """Do step 3. Raises SetupError."""
+        """Make all links lead to the new files, with one rename. This is step 3. Raises
+        SetupError.
+        """
         with _writing(self.directory):
             self._next.replace(self._now)
 
     def settle(self) -> None:
-        """Do step 4, and remove the switch. This may be interrupted, too. Raises OSError."""
+        """Replace each link by the file that it leads to, and remove the switch. This is step 4.
+
+        If this is interrupted, it may be called again. Raises OSError.
+        """
         if not _exists(self.directory):
             return
         _sync([self.directory])
         places = {self._now / one.name: _place_of(one) for one in self._entries(NEW)}
         for way, place in places.items():
             if _target_of(place) != way:
-                continue  # It is a plain file already, or somebody has replaced it since.
+                continue  # The place is a plain file already, or somebody has replaced it since.
             if _exists(way):
                 way.readlink().replace(place)
             else:
@@ -180,7 +208,10 @@ class _Switch:
 
 @contextlib.contextmanager
 def _locked(home: Path) -> Iterator[_Switch]:
-    """Keep a second command from taking our switch for an abandoned one. Raises SetupError."""
+    """Lock the directory `home`, and yield its switch. Raises SetupError if it is locked already.
+
+    The lock keeps a second command from taking our switch for an abandoned one.
+    """
     with contextlib.ExitStack() as stack:
         with _writing(home):
             fd = os.open(home, os.O_RDONLY | os.O_DIRECTORY)
@@ -199,7 +230,9 @@ def _require_different_places(files: Sequence[File]) -> None:
 
 
 def _make_directory(path: Path, stack: contextlib.ExitStack) -> None:
-    """A directory that is still empty at the end is removed again."""
+    """Make the directory and its missing parents. `stack` removes those that are empty at its
+    end.
+    """
     for directory in reversed([one for one in (path, *path.parents) if not one.exists()]):
         directory.mkdir(mode=0o755)
         stack.callback(_remove_if_empty, directory)
@@ -212,7 +245,10 @@ def _remove_if_empty(directory: Path) -> None:
 
 
 def _exists(path: Path) -> bool:
-    """Unlike Path.exists, this never takes an error of the disk for a missing file."""
+    """Return whether the path exists. Every error but FileNotFoundError is raised.
+
+    `Path.exists` may take an error of the disk for a missing file.
+    """
     try:
         path.stat()
     except FileNotFoundError:
@@ -221,7 +257,7 @@ def _exists(path: Path) -> bool:
 
 
 def _target_of(path: Path) -> Path | None:
-    """Return None if this is no link."""
+    """Return the target of this symbolic link, or None if the path is missing or is not a link."""
     try:
         return path.readlink()
     except OSError as error:
@@ -235,7 +271,7 @@ def _beside(place: Path, suffix: str) -> Path:
 
 
 def _place_of(entry: Path) -> Path:
-    """Return the place that this entry of the switch is for."""
+    """Return the final path of the file for which this link in the switch's directory stands."""
     beside = entry.readlink()
     return beside.with_name(beside.stem.removeprefix("."))
 
@@ -247,7 +283,9 @@ def _remove_those_beside(place: Path) -> None:
 
 
 def _stage(file: File, place: Path, way: Path) -> None:
-    """Put the new content, the old content and the link beside the place."""
+    """Make three hidden files beside the path `place`: the new content, the old one, a link to
+    `way`.
+    """
     _remove_those_beside(place)
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
     with os.fdopen(os.open(_beside(place, NEW), flags, SECRET), "wb") as out:
@@ -261,7 +299,10 @@ def _stage(file: File, place: Path, way: Path) -> None:
 
 
 def _set_rights(fd: int, path: Path, mode: int) -> None:
-    """A group may have been allowed to read a key; all other users never."""
+    """Give the open file `fd` the owner and mode of the file at `path`, or `mode` if there is none.
+
+    A secret file keeps the rights of its group, but other users never get any.
+    """
     if _exists(path):
         old = path.stat()
         os.fchown(fd, old.st_uid, old.st_gid)

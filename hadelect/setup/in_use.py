@@ -1,8 +1,11 @@
-"""Finds out which certificate a running daemon uses. Its files prove nothing: it may not have
-read them, and a file to carry may never have arrived.
+"""Finds out which certificate a running daemon uses, by connecting to that daemon.
 
-In TLS 1.3 a server shows its certificate before it misses ours, so this needs no key. Nothing is
-verified, because an expired or foreign certificate is just what the administrator must see.
+The daemon's files prove nothing. The daemon may not have read them yet, and a carried file may
+never have arrived.
+
+In TLS 1.3, a server shows its certificate before it notices that the client has none, so this needs
+no key. Nothing is verified, because the administrator must see an expired or foreign certificate,
+too.
 """
 
 import socket
@@ -19,7 +22,10 @@ SECONDS = 3.0  # A machine that is off delays the command by this time.
 
 
 def certificates_in_use(daemons: Iterable[Address]) -> dict[Address, Certificate | None]:
-    """Ask all daemons at once. A daemon that shows no certificate has None."""
+    """Return the certificate that each daemon shows, or None for a daemon that shows none.
+
+    All daemons are asked at the same time.
+    """
     asked = list(dict.fromkeys(daemons))
     addresses = own_entry.resolve_within_limit({daemon.host for daemon in asked})
 

@@ -1,4 +1,7 @@
-"""All files that one machine gets from `hadelect init`."""
+"""Plans all files that `hadelect init` writes on one machine, and the administrator's next steps.
+
+Nothing is written here. files.py does that.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -36,22 +39,33 @@ from hadelect.supervisor import netlink
 
 @dataclass(slots=True)
 class Installation:
-    files: list[File]
+    """An Installation is the plan of `hadelect init` for one machine: its files and the next
+    steps.
+    """
+
+    files: list[File]  # The first of `files` is always hadelect.conf.
     next_steps: list[Step] = field(default_factory=list)
-    member: Address | None = None  # None on a client.
-    tls: TlsSpec | None = None  # This is where a member's certificate files are written.
+    # `member` is this machine's entry. It is None on a client, which is no member, and only asks.
+    member: Address | None = None
+    tls: TlsSpec | None = None  # `tls` says where a member's certificate files are written.
     running: Running = field(default_factory=Running)
     warnings: list[str] = field(default_factory=list)
     backup: Step | None = None  # Only the machine with the authority's key has this step.
 
     @property
     def steps(self) -> list[Step]:
-        """Members that cannot work with the new files stop before anything else is done."""
+        """Return all steps for the administrator, in order.
+
+        If running members cannot work with the new files, the first step stops them.
+        """
         return [*steps.stop(self.running), *self.next_steps, *filter(None, [self.backup])]
 
     @property
     def precautions(self) -> list[Step]:
-        """Return the steps that are due even if the files have a mistake. They start nothing."""
+        """Return the steps that are needed even if the new files have a mistake.
+
+        These steps stop conflicting members and back up the authority's key. They start nothing.
+        """
         return [*steps.stop(self.running), *filter(None, [self.backup])]
 
     @property
@@ -60,7 +74,11 @@ class Installation:
 
 
 def first_machine(conf: str, layout: Layout, units: Path) -> Installation:
-    """It gets the authority, and a file for each other machine. Raises SetupError."""
+    """Plan the files for the head node on which `init` sets up the pool. Raises SetupError.
+
+    `conf` is the text of hadelect.conf. Besides its own files, this machine gets the certificate
+    authority, and a file to carry to each other member.
+    """
     settings = settings_in(conf, layout.conf)
     pool, issuer = Pool.of(settings), Issuer(layout, settings.text("HAD_POOL"))
     me = own_entry_among(pool.members)
@@ -89,9 +107,10 @@ def first_machine(conf: str, layout: Layout, units: Path) -> Installation:
 
 
 def _require_no_other_pool(running: Running) -> None:
-    """Refuse to found a pool beside one that runs. Raises SetupError.
+    """Raise SetupError if a HAD of another pool answers at one of the new pool's members.
 
-    On a running member of a pool without TLS, `init` founds nothing: it adds TLS.
+    The exception is a pool without TLS in which this machine is a running member. There, `init`
+    makes no new pool, but adds TLS to the existing one.
     """
     for daemon in running.conflicting:
         if daemon.found is Found.OTHER_AUTHORITY:
@@ -112,7 +131,10 @@ def _require_no_other_pool(running: Running) -> None:
 
 
 class Issuer:
-    """An authority that exists is never replaced: the other members would refuse this one."""
+    """An Issuer signs certificates for `init`, with this machine's authority or with a new one.
+
+    An existing authority is never replaced, because the other members would refuse this member.
+    """
 
     def __init__(self, layout: Layout, pool: str) -> None:
         self._layout = layout
@@ -127,6 +149,9 @@ class Issuer:
         return self._authority is not None
 
     def has_missed(self, host: str) -> bool:
+        """Return whether this machine has the authority's key, but has issued nothing for `host`
+        yet.
+        """
         return self.has_key and not self._layout.record_of(host).exists()
 
     def key_file(self) -> File:
@@ -134,7 +159,11 @@ class Issuer:
         return File(self._layout.authority_key, self._authority.key_pem, SECRET)
 
     def issue(self, host: str) -> Identity:
-        """Raises SetupError."""
+        """Return a new key and certificate for `host`.
+
+        Raises SetupError if the authority's key is not on this machine, or if the authority has
+        expired.
+        """
         if self._authority is None:
             raise SetupError(
                 "these options differ from this machine's pool, and the key of its authority"
@@ -152,7 +181,7 @@ def _existing_identity(layout: Layout, host: str) -> Identity | None:
 
 
 def own_entry_among(entries: tuple[Address, ...]) -> Address:
-    """Raises SetupError."""
+    """Return the entry that stands for this machine. Raises SetupError if there is none."""
     try:
         return own_entry.find(entries, None, own_entry.this_host())
     except Refused as refused:
@@ -163,7 +192,12 @@ def own_entry_among(entries: tuple[Address, ...]) -> Address:
 
 
 def other_machine(carried: CarriedFile, layout: Layout, units: Path) -> Installation:
-    """Raises SetupError."""
+    """Plan the files and steps for a machine from the file that was carried to it. Raises
+    SetupError.
+
+    The machine may be a head node, a witness or a client. `first_machine` uses this for itself,
+    too.
+    """
     settings = settings_in(carried.conf, layout.conf)
     cert, key, ca = (settings.path(f"HAD_TLS_{name}") for name in ("CERT", "KEY", "CA"))
     tls = TlsSpec(*map(layout.below_root, (cert, key, ca))) if cert and key and ca else layout.tls
@@ -201,9 +235,10 @@ def _voters(settings: Settings) -> tuple[Address, ...]:
 
 
 def _hosts_of_own_certificate(tls: TlsSpec, new: Settings, layout: Layout) -> list[str]:
-    """Return the hosts of the members whose certificate is in this machine's files now.
+    """Return the hosts of those members in `new` for which this machine's certificate is valid.
 
-    A machine that has left the pool may become its client.
+    The list is empty on a machine that is not a member in `new`. So a machine that has left the
+    pool may become a client.
     """
     cert = certificate_if_any(tls.cert) or certificate_if_any(layout.tls.cert)
     if cert is None or is_of_client(cert):
@@ -212,7 +247,7 @@ def _hosts_of_own_certificate(tls: TlsSpec, new: Settings, layout: Layout) -> li
 
 
 def _require_free_address(settings: Settings, me: Address) -> None:
-    """Refuse a service address that a member or a witness has as its own. Raises SetupError."""
+    """Raise SetupError if the service address is the own address of a member."""
     pool = Pool.of(settings)
     if pool.address is None:
         return
@@ -220,7 +255,7 @@ def _require_free_address(settings: Settings, me: Address) -> None:
     found = own_entry.resolve_within_limit({entry.host for entry in pool.voters + daemons})
     machines = {host: ips_of(found[host]) for host in sorted(found)}
     owner = owned_by(pool.address, machines)
-    # Debian resolves a machine's own name to 127.0.1.1, so its addresses must be looked at.
+    # Debian resolves a machine's own name to 127.0.1.1, so the interfaces must be checked, too.
     if not owner and all(ip.is_loopback for ip in machines.get(me.host, ())):
         owner = me.host if _fixed_addresses_in_subnet(pool.address) == [pool.address.packed] else ""
     if owner:
@@ -231,9 +266,9 @@ def _require_free_address(settings: Settings, me: Address) -> None:
 
 
 def _fixed_addresses_in_subnet(address: ServiceAddress) -> Sequence[bytes]:
-    """Return this machine's fixed addresses in that subnet.
+    """Return this machine's permanent IP addresses in the subnet of the service address.
 
-    If there are several, the service address among them may be one that a script moves today.
+    If there are several, one of them may be the service address, which a script has moved so far.
     """
     try:
         fixed = [one.ip for one in netlink.addresses() if one.ip and one.is_fixed]
@@ -243,7 +278,10 @@ def _fixed_addresses_in_subnet(address: ServiceAddress) -> Sequence[bytes]:
 
 
 def _require_own_disk(pool: Pool) -> None:
-    """The first machine may export to this one what it has on its own disk."""
+    """Raise SetupError if a path that is to be replicated is on a shared file system here.
+
+    That file system may be the first machine's own disk, which the first machine exports.
+    """
     for path in pool.state if pool.replicates else ():
         if (kind := file_system_of(path)) in SHARED_FILE_SYSTEMS:
             raise SetupError(
@@ -253,7 +291,7 @@ def _require_own_disk(pool: Pool) -> None:
 
 
 def _require_own_directory(pool: Pool, scheduler: Recipe) -> None:
-    """Refuse to replicate a directory that other programs use, too. Raises SetupError."""
+    """Raise SetupError if a directory that is to be replicated has files of other programs, too."""
     roots = pool.state if pool.replicates else ()
     if text := next(files_of_others(roots, scheduler.neighbours), ""):
         raise SetupError(

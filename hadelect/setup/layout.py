@@ -1,4 +1,4 @@
-"""Where the files of an installation are."""
+"""Says where `hadelect init` and `hadelect certs` put their files, and makes the systemd units."""
 
 import re
 import sys
@@ -13,24 +13,30 @@ from hadelect.setup.carried_file import CarriedFile
 from hadelect.setup.certificates import Identity, keys_in
 from hadelect.setup.files import SECRET, File, content_of
 
-UNITS_COMMAND = "/usr/local/bin/hadelect"  # As deploy/systemd has it.
+UNITS_COMMAND = "/usr/local/bin/hadelect"  # The units in deploy/systemd have this path in them.
 SELINUX_MODE = Path("/sys/fs/selinux/enforce")
 HOMES = ("/root", "/home")
 
 
 @dataclass(frozen=True, slots=True)
 class Layout:
+    """A Layout gives the paths of a pool's certificates and carried files, beside its
+    hadelect.conf.
+    """
+
     conf: Path
-    root: Path = Path("/")  # In a trial with `init --root`, nothing is written outside it.
+    root: Path = Path("/")  # In a trial with `init --root`, nothing is written outside `root`.
 
     def below_root(self, path: Path) -> Path:
-        """Return where a file goes that the configuration names by `path`."""
+        """Return `path` moved below the directory of `init --root`, unless it is there already."""
         is_inside = path.resolve().is_relative_to(self.root.resolve())
         return path if is_inside else self.root / path.resolve().relative_to("/")
 
     @property
     def tls(self) -> TlsSpec:
-        """Where `hadelect init` puts them."""
+        """Return the paths at which `hadelect init` puts the certificate, the key and the
+        authority.
+        """
         directory = self.conf.parent / "tls"
         return TlsSpec(directory / "cert.pem", directory / "key.pem", directory / "ca.pem")
 
@@ -40,35 +46,50 @@ class Layout:
 
     @property
     def issued(self) -> Path:
-        """The directory with the last certificate that was issued for each host."""
+        """Return the directory that has the last certificate that was issued for each host."""
         return self.conf.parent / "tls/issued"
 
     def records(self) -> list[Path]:
+        """Return the paths of the certificates that this machine has issued, one for each host."""
         return sorted(self.issued.glob("[!.]*.pem"))
 
     def record_of(self, host: str) -> Path:
+        """Return the path of the last certificate that this machine has issued for `host`."""
         return self.issued / f"{_file_name(host)}.pem"
 
     def carried_file_of(self, host: str) -> Path:
         return self.conf.parent / "carry" / f"{_file_name(host)}.json"
 
     def record(self, host: str, identity: Identity) -> File:
+        """Return the file in which this machine stores the certificate that it has issued for
+        `host`.
+        """
         return File(self.record_of(host), identity.cert, is_disposable=True)
 
     def to_carry(self, carried: CarriedFile, *, old_format: bool = False) -> list[File]:
-        """Raises SetupError."""
+        """Return the file to carry to another machine, and the record of its certificate that stays
+        here.
+
+        Raises SetupError.
+        """
         content = carried.packed_for_old_release() if old_format else carried.packed()
         packed = File(self.carried_file_of(carried.host), content, SECRET, is_disposable=True)
         return [packed, self.record(carried.host, carried.identity)]
 
 
 def _file_name(host: str) -> str:
-    """For scp, a colon ends the name of a host."""
+    """Return the host in lower case and without colons, because scp takes a colon for a
+    separator.
+    """
     return host.lower().replace(":", "_")
 
 
 def identity_files(tls: TlsSpec, identity: Identity) -> list[File]:
-    """Return the files for this identity. Certificate and key may be in one. Raises SetupError."""
+    """Return the files that put this identity at the paths in `tls`.
+
+    The certificate and the key may share one file. Raises SetupError if the authority shares a file
+    with either of them.
+    """
     if tls.ca.resolve() in {tls.cert.resolve(), tls.key.resolve()}:
         raise SetupError(
             f"HAD_TLS_CA ({tls.ca}) also holds this machine's certificate or key; put the"
@@ -83,9 +104,10 @@ def identity_files(tls: TlsSpec, identity: Identity) -> list[File]:
 
 
 def unit_files(units: Path) -> list[File]:
-    """Only without the package, which has its own. A pool with a name gets the templates.
+    """Return hadelect's systemd units as files for the directory `units`. Raises SetupError.
 
-    Raises SetupError.
+    The list is empty if hadelect was installed as a package, which brings its own units. A pool
+    with a name gets the template units.
     """
     texts = {
         unit.name: unit.read_text().replace(UNITS_COMMAND, _in_a_unit(_command()))
@@ -95,7 +117,7 @@ def unit_files(units: Path) -> list[File]:
 
 
 def unit_warnings() -> list[str]:
-    """Return why systemd may be unable to start the command that `unit_files` names."""
+    """Return a warning if SELinux may keep systemd from starting hadelect from a home directory."""
     command = _command()
     if not (_units() and _selinux_enforces() and any(map(command.resolve().is_relative_to, HOMES))):
         return []
@@ -117,7 +139,7 @@ def _command() -> Path:
 
 
 def _in_a_unit(program: Path) -> str:
-    """Return the path as ExecStart= needs it. Raises SetupError.
+    """Return the program's path, quoted for ExecStart=. Raises SetupError if no quoting works.
 
     systemd refuses a program with a quote or a backslash, however it is written. It takes a $
     literally in the program's path, but not in the first argument, which is the same word.
@@ -140,7 +162,10 @@ def _selinux_enforces() -> bool:
 
 
 def drop_ins(units: Path, example: str, *, replicates: bool) -> list[File]:
-    """What the scheduler of that directory of deploy/ needs of hadelect's unit."""
+    """Return the systemd drop-ins that HAD's unit needs for one scheduler, as files below `units`.
+
+    `example` names the scheduler's directory in deploy/. The list is empty if `example` is "".
+    """
     files = []
     for path in sorted(deploy().glob(f"{example}/{HAD_UNIT.plain}.service.d/*")) if example else ():
         text = path.read_text()

@@ -1,6 +1,6 @@
-"""Keeps a pool away from the ports, paths and addresses of the other pools on its machine.
+"""Keeps a pool from using the ports, paths and addresses of the other pools on its machine.
 
-Only their configurations are read, so a pool counts whether it runs or not.
+Only the configurations of the other pools are read, so it does not matter whether they run.
 """
 
 import itertools
@@ -27,7 +27,7 @@ from hadelect.setup.pool import HAD_PORT, HTTP_PORT, replication_port
 OFFSETS = 39  # The ports of a named pool lie at most this far above the usual ones.
 HTTP = ("HAD_HTTP_ADDRESS", "REPLICATION_HTTP_ADDRESS")
 PATHS = ("HAD_STATE_DIR", "HAD_CONTROL_SOCKET", "HAD_MONITOR_STATE", "HAD_LOG", "REPLICATION_LOG")
-# How `init` is told to use something else, where that is not `--set NAME=VALUE`.
+# These options of `init` change these variables. Any other variable needs `--set NAME=VALUE`.
 OPTIONS = {
     "HAD_LIST": "--members HOST:PORT,…",
     "HAD_WITNESS_LIST": "--witness HOST:PORT",
@@ -40,7 +40,7 @@ OPTIONS = {
 
 @dataclass(frozen=True, slots=True)
 class UsedResource:
-    """A port, a path or an address that a pool's configuration uses on this machine."""
+    """A UsedResource is a port, a path or an address that a pool is configured to use here."""
 
     pool: str
     variable: str
@@ -50,6 +50,7 @@ class UsedResource:
         return f"port {self.what}" if isinstance(self.what, int) else str(self.what)
 
     def overlaps(self, other: "UsedResource") -> bool:
+        """Return whether both are the same port or address, or one path contains the other."""
         ours, theirs = self.what, other.what
         if isinstance(ours, Path) and isinstance(theirs, Path):
             return ours.is_relative_to(theirs) or theirs.is_relative_to(ours)
@@ -57,7 +58,9 @@ class UsedResource:
 
 
 def require_apart(settings: Settings, root: Path) -> None:
-    """Refuse a configuration that uses what another pool has. Raises SetupError."""
+    """Raise SetupError if these settings use a port, path or address of another pool on this
+    machine.
+    """
     others = _resources_of_others(root)
     resources = list(_resources_in(pool_name.chosen(), settings)) if others else []
     met: dict[str, str] = {}
@@ -76,13 +79,16 @@ def require_apart(settings: Settings, root: Path) -> None:
 
 
 def _resources_of_others(root: Path) -> list[UsedResource]:
-    """Raises SetupError."""
+    """Return the ports, paths and addresses of this machine's other pools. Raises SetupError."""
     names = [name for name in ("", *places.pool_names(root)) if name != pool_name.chosen()]
     return [resource for name in names for resource in _resources_of(name, root)]
 
 
 def _resources_of(name: str, root: Path) -> list[UsedResource]:
-    """A faulty value counts as its default. Raises SetupError if a file cannot be read."""
+    """Return the ports, paths and addresses in the installed configuration of the pool `name`.
+
+    A faulty value is replaced by its default. Raises SetupError if a file cannot be read.
+    """
     host, conf = own_entry.this_host(), places.conf_of(name, root)
     known = builtins(host.name, host.addresses, name)
     try:
@@ -95,7 +101,10 @@ def _resources_of(name: str, root: Path) -> list[UsedResource]:
 
 
 def _resources_in(name: str, settings: Settings) -> Iterator[UsedResource]:
-    """A witness has none of the scheduler's files, and a client has no ports."""
+    """Yield the ports, paths and addresses that the pool `name` uses here with these settings.
+
+    A witness uses none of the scheduler's files. A machine that is no member uses no ports.
+    """
     members = _local_entries(settings, settings.members("HAD_LIST"))
     witnesses = _local_entries(settings, settings.members("HAD_WITNESS_LIST"))
     daemons = replication.daemons_of(settings)
@@ -120,7 +129,9 @@ def _resources_in(name: str, settings: Settings) -> Iterator[UsedResource]:
 
 
 def _local_entries(settings: Settings, entries: Sequence[Address]) -> list[Address]:
-    """Return the entries that are this machine's, or that may be as long as a name is unknown."""
+    """Return the entries that are this machine's, and those that may be because they do not
+    resolve.
+    """
     if named := settings.text("HAD_MEMBER").strip("<>").lower():
         return [entry for entry in entries if entry.name.lower() == named]
     host, found = own_entry.this_host(), []
@@ -139,16 +150,18 @@ def _local_entries(settings: Settings, entries: Sequence[Address]) -> list[Addre
 
 @dataclass(frozen=True, slots=True)
 class Ports:
-    had: int  # The replication daemon's port follows from this one.
+    """Ports are the port of HAD and the HTTP port that `init` has chosen for a pool with a name."""
+
+    had: int  # The port of the replication daemon is derived from `had`.
     http: int
 
 
 def ports_for(root: Path, asked: int | None) -> Ports:
-    """Choose the ports of a named pool. `asked` is a member's port, if one was typed.
+    """Choose the ports of a pool with a name. Raises SetupError if no port is free.
 
-    A pool keeps the ports that it has. A new one first tries those that follow from its name. So
-    an `init` on a reinstalled head knocks where its pool runs, and does not found a second one.
-    Raises SetupError.
+    `asked` is HAD's port, if the administrator has typed one. An existing pool keeps its ports. A
+    new pool first tries ports that are derived from its name. So `init` on a reinstalled head node
+    checks the port at which its pool runs, and does not make a second pool.
     """
     name = pool_name.chosen()
     taken = {resource.what for resource in _resources_of_others(root)}
@@ -181,7 +194,7 @@ def _is_unused(port: int) -> bool:
     """Return whether no program of this machine has this port, for TCP or for UDP."""
     for kind in (socket.SOCK_STREAM, socket.SOCK_DGRAM):
         with socket.socket(socket.AF_INET, kind) as trial:
-            # A TCP connection that has just ended does not count.
+            # A TCP connection that has just been closed must not make the port look used.
             trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)
             try:
                 trial.bind(("", port))

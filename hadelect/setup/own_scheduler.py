@@ -1,4 +1,8 @@
-"""The scheduler on this machine as its own service runs it, and hadelect's units beside it."""
+"""Stops and starts the scheduler's own service and hadelect's units on this machine.
+
+`hadelect activate` and `deactivate` act through this file. The "own" scheduler is the one that its
+own service runs, without hadelect.
+"""
 
 import contextlib
 import os
@@ -19,14 +23,23 @@ from hadelect.schedulers.table import recipe_for
 POLL_SECONDS = 0.2
 END_SECONDS = 180.0  # A scheduler with a long queue needs minutes to save it.
 START_SECONDS = 150.0  # condor_had takes up to two minutes to start its negotiator.
-FLUSH = "sync -f /etc"  # What was disabled must stay so after a power cut.
+# This command makes sure that a disabled unit is still disabled after a power cut.
+FLUSH = "sync -f /etc"
 
 
 class OwnScheduler:
-    """Each method that returns commands only describes them. `run` runs them."""
+    """An OwnScheduler switches this machine between the scheduler's own service and hadelect's
+    units.
+
+    A method that returns shell commands does not run them. `run` runs them.
+    """
 
     def __init__(self, config: Config, unit: str, say: Callable[[str], None]) -> None:
-        """`unit` replaces the usual name of the scheduler's own unit. Raises SetupError."""
+        """Find the scheduler's recipe. Raises SetupError.
+
+        `unit` replaces the usual name of the scheduler's own unit, unless it is "". `say` gets each
+        command just before the command runs.
+        """
         self._config, self._say = config, say
         self._spec = scheduler_of(config)
         self.pool = Pool(
@@ -42,12 +55,16 @@ class OwnScheduler:
 
     @property
     def is_unknown(self) -> bool:
-        """Whether nothing is known about how the scheduler starts by itself."""
+        """Return whether this is a head node on which we do not know what else starts the
+        scheduler.
+        """
         return not (self._config.witness or self.recipe.unit or self.recipe.example)
 
     def _recipe(self) -> Recipe:
-        """A witness need not have the scheduler. If it has, its own unit must be off, too, unless
-        that serves another cluster.
+        """Return the scheduler's recipe, or on a witness a recipe that knows at most the unit.
+
+        A witness need not have the scheduler installed. If it has, the scheduler's unit must be off
+        there, too, unless that unit serves another cluster.
         """
         if not self._config.witness:
             return recipe_for(self._spec)
@@ -58,18 +75,20 @@ class OwnScheduler:
             recipe.unit = unit if unit and _systemctl("cat", unit) and not is_other else ""
         return recipe
 
-    # --- Looking ---
+    # --- What runs on this machine ---
 
     def pid(self) -> int:
-        """Return the process of a scheduler that hadelect did not start, or 0."""
+        """Return the pid of this pool's scheduler if it runs here without hadelect, or else 0."""
         return find_foreign(self._spec, self.pool.state, supervisor=0)[1]
 
     def state_changed(self) -> int:
-        """Return when a file of the state last changed, in seconds since 1970. 0 means none."""
+        """Return when a file of the state last changed, in seconds since 1970, or 0 for no
+        state.
+        """
         return int(max(_times_in(self.pool.state), default=0))
 
     def require_means_to_stop(self) -> None:
-        """Raises SetupError."""
+        """Raise SetupError if we have no command that would stop the scheduler that runs here."""
         unit = self.recipe.unit
         if not self.recipe.stop(self.pool) or (unit and not _systemctl("is-active", unit)):
             owner = f"the unit {unit} does not run it" if unit else "its unit is not known"
@@ -79,7 +98,11 @@ class OwnScheduler:
             )
 
     def require_idle_unit(self) -> None:
-        """Refuse to stop a unit whose process is not known as this pool's. Raises SetupError."""
+        """Raise SetupError if the scheduler's own unit is active.
+
+        Call this when no process of this pool's scheduler was found. The unit then runs something
+        else, which `activate` must not stop.
+        """
         if (unit := self.recipe.unit) and _systemctl("is-active", unit):
             raise SetupError(
                 f"the unit {unit} is active, but does not run the program and the configuration"
@@ -93,23 +116,30 @@ class OwnScheduler:
         return [str(HAD_UNIT), *[str(REPLICATION_UNIT)] * self.pool.replicates]
 
     def stop(self) -> list[str]:
+        """Return the commands that stop the scheduler which its own service runs."""
         return self.recipe.stop(self.pool)
 
     def takeover(self) -> list[str]:
+        """Return the commands that keep the scheduler's own service from starting it again."""
         return [*self.recipe.takeover(self.pool), FLUSH]
 
     def disable(self) -> list[str]:
-        """Return nothing unless its own unit would start at the next boot."""
+        """Return the commands that disable the scheduler's own unit, or [] if it is not enabled."""
         unit = self.recipe.unit
         is_enabled = unit and _systemctl("is-enabled", unit)
         return [f"systemctl disable {shlex.quote(unit)}", FLUSH] if is_enabled else []
 
     def handback(self) -> list[str]:
+        """Return the commands that start the scheduler's own service again, or [] if none are
+        known.
+        """
         commands = self.recipe.handback(self.pool)
         return [*commands, FLUSH] if commands else []
 
     def start_hadelect(self) -> list[str]:
-        """Return nothing if the units run and are enabled."""
+        """Return the commands that enable and start hadelect's units, or [] if that is done
+        already.
+        """
         units = self._units
         if all(_systemctl(verb, one) for one in units for verb in ("is-active", "is-enabled")):
             return []
@@ -120,7 +150,11 @@ class OwnScheduler:
         return [f"systemctl stop {unit}"] if _systemctl("is-active", unit) else []
 
     def stop_hadelect(self) -> list[str]:
-        """HAD stops first, because a leader needs its replication daemon for the last copy."""
+        """Return the commands that stop and disable hadelect's units, or [] if that is done
+        already.
+
+        HAD stops first, because a leader needs its replication daemon to copy the last changes.
+        """
         on = (
             one
             for one in self._units
@@ -132,7 +166,10 @@ class OwnScheduler:
     # --- Acting ---
 
     def run(self, commands: Iterable[str]) -> None:
-        """A command has its own session, so the terminal does not end it. Raises SetupError."""
+        """Run these shell commands in order. Raises SetupError at the first one that fails.
+
+        Each command has its own session, so that a signal from the terminal does not reach it.
+        """
         for command in commands:
             self._say(f"+ {command}")
             done = subprocess.run(
@@ -151,12 +188,18 @@ class OwnScheduler:
                 raise SetupError(f"`{command}` has failed:\n{said}")
 
     def wait_for_end(self) -> None:
-        """Raises SetupError."""
+        """Wait until the scheduler that ran without hadelect has exited. Raises SetupError after
+        180 s.
+        """
         if not _within(END_SECONDS, lambda: not self.pid()):
             raise SetupError(f"the scheduler still runs with pid {self.pid()}; see its log")
 
     def wait_for_ports(self) -> None:
-        """The scheduler's own failover may have had our ports. If it keeps them, HAD says so."""
+        """Wait up to 180 s until the scheduler's own failover daemons have released hadelect's
+        ports.
+
+        No error is raised if the ports stay in use, because HAD reports that when it starts.
+        """
         copies = self._config.replication
         ours = {self._config.me.port, *([copies.me.port] if copies else [])}
         _within(
@@ -165,13 +208,13 @@ class OwnScheduler:
         )
 
     def wait_for_start(self) -> None:
-        """Raises SetupError."""
+        """Wait until the scheduler's own service has started it. Raises SetupError after 150 s."""
         if not _within(START_SECONDS, lambda: bool(self.pid())):
             raise SetupError("the scheduler's own service has not started it; see its log")
 
 
 def _systemctl(verb: str, unit: str) -> bool:
-    """Return whether the answer is yes. Raises SetupError."""
+    """Return whether `systemctl VERB UNIT` exits with 0. Raises SetupError if it cannot be run."""
     try:
         return (
             subprocess.run(("systemctl", verb, unit), capture_output=True, check=False).returncode
@@ -182,6 +225,7 @@ def _systemctl(verb: str, unit: str) -> bool:
 
 
 def _within(seconds: float, is_done: Callable[[], bool]) -> bool:
+    """Wait until `is_done` returns True, and return False if that takes longer than `seconds`."""
     until = time.monotonic() + seconds
     while not is_done():
         if time.monotonic() >= until:
@@ -191,7 +235,9 @@ def _within(seconds: float, is_done: Callable[[], bool]) -> bool:
 
 
 def _times_in(roots: Iterable[Path]) -> Iterator[float]:
-    """Yield when each file below these paths was changed. An empty file is no state."""
+    """Yield the modification time of each file at or below these paths. Empty files are left
+    out.
+    """
     for root in roots:
         below = (Path(place, name) for place, _, names in os.walk(root) for name in names)
         for path in below if root.is_dir() else [root]:

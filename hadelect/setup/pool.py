@@ -1,4 +1,4 @@
-"""Reads the text of a hadelect.conf that is not installed yet, and the names of members."""
+"""Parses a hadelect.conf that is not written yet, and the members that `init` gets as options."""
 
 import contextlib
 from pathlib import Path
@@ -16,12 +16,15 @@ HAD_PORT, REPLICATION_PORT, HTTP_PORT = 51450, 41450, 9460
 
 
 def settings_in(text: str, path: Path) -> Settings:
-    """As if the text were in that file."""
+    """Return the settings in `text`, parsed as if it were the content of the file `path`."""
     return Settings(_language_of(text, path))
 
 
 def settings_with_config_d(text: str, path: Path) -> Settings:
-    """Return what a daemon would read if the text were in that file."""
+    """Return the settings in `text`, together with those in the directory config.d beside `path`.
+
+    A daemon would read these settings if `text` were the content of `path`.
+    """
     language = _language_of(text, path)
     for file in sorted(path.parent.glob("config.d/[!.]*.conf")):
         with contextlib.suppress(OSError, ValueError):  # `check config` reports such a file.
@@ -38,7 +41,7 @@ def _language_of(text: str, path: Path) -> Language:
 
 
 def entry_of(text: str, port: int = HAD_PORT) -> Address:
-    """HOST or HOST:PORT. Raises SetupError."""
+    """Parse HOST or HOST:PORT into a member's entry, with `port` as default. Raises SetupError."""
     if values.is_literal(text) and ":" in text:
         text = f"[{text}]"
     try:
@@ -52,10 +55,11 @@ def has_port(text: str) -> bool:
 
 
 def replication_port(port: int) -> int:
-    """Return the port of the replication daemon beside a HAD: 51451 becomes 41451."""
+    """Return the replication daemon's port for a HAD with this port: 51451 gives 41451."""
     below = HAD_PORT - REPLICATION_PORT
     return port - below if port > 2 * below else port + 1
 
 
 def with_port(entry: Address, port: int) -> str:
+    """Return HOST:PORT with the host of this entry and the given port."""
     return f"{entry.name.rpartition(':')[0]}:{port}"

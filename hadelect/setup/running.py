@@ -1,7 +1,7 @@
 """Finds the members that run already, and whether they can work with the files that `init` writes.
 
-The running daemons are asked. Their files prove nothing: an earlier `init` may have replaced them.
-A member that does not answer is not known, and never keeps `init` from writing.
+The running daemons are asked, because an earlier `init` may have replaced their files. A member
+that does not answer is left out, and never keeps `init` from writing.
 """
 
 import os
@@ -32,29 +32,37 @@ ANSWER_SECONDS = 5.0
 
 @dataclass(frozen=True, slots=True)
 class Daemon:
-    """A HAD that runs."""
+    """A Daemon describes a running HAD that `init` has found on one member."""
 
     name: str
-    found: Found  # This is NOBODY if only its control socket answers.
-    conflict: str  # Why it cannot run beside a member with the new files; "" if it can.
-    replicates: bool | None = None  # This is None if it has not said so, or is a witness.
+    # `found` says who answers at the member's port. It is NOBODY if only the control socket does.
+    found: Found
+    # `conflict` says why this HAD cannot run beside a member with the new files, or is "".
+    conflict: str
+    # `replicates` is None if this HAD has not said whether it replicates, or is on a witness.
+    replicates: bool | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Running:
-    """What runs on the machines of a pool."""
+    """Running lists the HADs that `init` has found on the members of a pool."""
 
     daemons: tuple[Daemon, ...] = ()
-    here: Daemon | None = None  # This is the one of `daemons` that runs on this machine.
+    # `here` is the one of `daemons` that runs on this machine, if any does.
+    here: Daemon | None = None
     has_run_here: bool = False
 
     @property
     def conflicting(self) -> list[Daemon]:
+        """Return the running HADs that cannot work beside a member with the new files."""
         return [daemon for daemon in self.daemons if daemon.conflict]
 
 
 def find_running_daemons(conf: str, path: Path, me: Address, identity: Identity) -> Running:
-    """Ask all members at once. `conf` is the text that goes to `path`. Raises SetupError."""
+    """Ask all members at once whether a HAD runs there, and whether it fits the new configuration.
+
+    `conf` is the text that `init` will write to `path`. Raises SetupError.
+    """
     new = settings_with_config_d(conf, path)
     old = settings_with_config_d((content_of(path) or b"").decode(errors="replace"), path)
     sockets = [str(one.path("HAD_CONTROL_SOCKET")) for one in (old, new) if one.is_set("HAD_LIST")]
@@ -73,9 +81,10 @@ def find_running_daemons(conf: str, path: Path, me: Address, identity: Identity)
 
 
 def _new_lock(old: Settings, new: Settings) -> Path | None:
-    """Return HAD_LOCK_FILE if this machine's daemon is not using this lock.
+    """Return the new HAD_LOCK_FILE if this machine's running HAD cannot be using it, or else None.
 
-    No daemon says which lock it uses, but a lock that does not exist is not in use.
+    No HAD says which lock it uses. But the lock is not in use if it does not exist yet, or if the
+    old configuration names another lock.
     """
     lock = new.path("HAD_LOCK_FILE")
     if lock is None or unmounted(lock):
@@ -91,10 +100,14 @@ def _listens(path: str) -> bool:
 
 
 class DaemonFinder:
-    """Calls on a member as one with the new files would."""
+    """A DaemonFinder connects to members as a member with the new files would, and notes
+    conflicts.
+    """
 
     def __init__(self, settings: Settings, identity: Identity, new_lock: Path | None) -> None:
-        """This reads all that it needs of `settings`, because threads will share the finder."""
+        """Copy the needed values out of `settings` now, because several threads will share this
+        object.
+        """
         has_tls = bool(settings.text("HAD_TLS_CA"))
         self._pair = KeyPair(identity.cert, identity.key, identity.ca) if has_tls else None
         self._witnesses = settings.members("HAD_WITNESS_LIST")
@@ -103,7 +116,7 @@ class DaemonFinder:
         self._new_lock = new_lock
 
     def at_port(self, entry: Address, addresses: Sequence[str]) -> Daemon | None:
-        """Return the daemon at the first of these addresses that has one."""
+        """Return the HAD that answers at the entry's port on one of these IP addresses, or None."""
         for endpoint in (Endpoint(ip, entry.port) for ip in addresses):
             found = knock(endpoint, self._pair.ca if self._pair else None, KNOCK_SECONDS)
             if found is Found.WITHOUT_TLS and not self._pair:
@@ -118,7 +131,11 @@ class DaemonFinder:
         return None
 
     def at_socket(self, me: Address, path: str) -> Daemon:
-        """Return this machine's daemon, which is silent at its new port: it hangs, or has moved."""
+        """Describe this machine's HAD, whose control socket is open although its new port is
+        silent.
+
+        Such a HAD hangs, or still listens at its old entry.
+        """
         if says := ask_at(f"unix:{path}", ANSWER_SECONDS):
             with suppress(Refused):
                 entry = values.address(says.member)
@@ -142,7 +159,11 @@ class DaemonFinder:
         )
 
     def _differences(self, says: InForce) -> Iterator[str]:
-        """Yield what must change on all members at the same time."""
+        """Yield each difference between a running HAD and the new files that keeps them from
+        cooperating.
+
+        These settings must change on all members at the same time.
+        """
         for name, old, new in (
             ("HAD_POOL", says.pool, self._pool),
             ("HAD_ARBITRATION", says.arbitration, self._mode),
