@@ -1,7 +1,7 @@
 """Finds the members that run already, and whether they can work with the files that `init` writes.
 
-The running daemons are asked. Their files prove nothing: an earlier `init` may have replaced them.
-A member that does not answer is not known, and never keeps `init` from writing.
+The running daemons are asked, because an earlier `init` may have replaced their files. A member
+that does not answer is left out, and never keeps `init` from writing.
 """
 
 import os
@@ -32,50 +32,59 @@ ANSWER_SECONDS = 5.0
 
 @dataclass(frozen=True, slots=True)
 class Daemon:
-    """A HAD that runs."""
+    """A Daemon describes a running HAD that `init` has found on one member."""
 
     name: str
-    found: Found  # This is NOBODY if only its control socket answers.
-    conflict: str  # Why it cannot run beside a member with the new files; "" if it can.
-    replicates: bool | None = None  # This is None if it has not said so, or is a witness.
+    # `found` says who answers at the member's port. It is NOBODY if only the control socket does.
+    found: Found
+    # `conflict` says why this HAD cannot run beside a member with the new files, or is "".
+    conflict: str
+    # `replicates` is None if this HAD has not said whether it replicates, or is on a witness.
+    replicates: bool | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Running:
-    """What runs on the machines of a pool."""
+    """Running lists the HADs that `init` has found on the members of a pool."""
 
     daemons: tuple[Daemon, ...] = ()
-    here: Daemon | None = None  # This is the one of `daemons` that runs on this machine.
+    # `here` is the one of `daemons` that runs on this machine, if any does.
+    here: Daemon | None = None
     has_run_here: bool = False
 
     @property
     def conflicting(self) -> list[Daemon]:
+        """Return the running HADs that cannot work beside a member with the new files."""
         return [daemon for daemon in self.daemons if daemon.conflict]
 
 
-def look_around(conf: str, path: Path, me: Address, identity: Identity) -> Running:
-    """Ask all members at once. `conf` is the text that goes to `path`. Raises SetupError."""
+def find_running_daemons(conf: str, path: Path, me: Address, identity: Identity) -> Running:
+    """Ask all members at once whether a HAD runs there, and whether it fits the new configuration.
+
+    `conf` is the text that `init` will write to `path`. Raises SetupError.
+    """
     new = settings_with_config_d(conf, path)
     old = settings_with_config_d((content_of(path) or b"").decode(errors="replace"), path)
     sockets = [str(one.path("HAD_CONTROL_SOCKET")) for one in (old, new) if one.is_set("HAD_LIST")]
     control = next(filter(_listens, sockets), "")
     pool = Pool.of(new)
     lock = _new_lock(old, new) if control and me in pool.members else None
-    voters, visitor = pool.voters, Visitor(new, identity, lock)
+    voters, finder = pool.voters, DaemonFinder(new, identity, lock)
     addresses = own_entry.resolve_within_limit({entry.host for entry in voters})
     places = [(entry, sorted(addresses.get(entry.host, ()))) for entry in voters]
     with ThreadPoolExecutor(len(places)) as threads:
-        visited = threads.map(lambda place: visitor.at_port(*place), places)
+        visited = threads.map(lambda place: finder.at_port(*place), places)
         daemons = {daemon.name: daemon for daemon in visited if daemon}
     if control and me.name not in daemons:
-        daemons[me.name] = visitor.at_socket(me, control)
+        daemons[me.name] = finder.at_socket(me, control)
     return Running(tuple(daemons.values()), daemons.get(me.name), old.has_run() or new.has_run())
 
 
 def _new_lock(old: Settings, new: Settings) -> Path | None:
-    """Return HAD_LOCK_FILE if this machine's daemon is not using this lock.
+    """Return the new HAD_LOCK_FILE if this machine's running HAD cannot be using it, or else None.
 
-    No daemon says which lock it uses, but a lock that does not exist is not in use.
+    No HAD says which lock it uses. But the lock is not in use if it does not exist yet, or if the
+    old configuration names another lock.
     """
     lock = new.path("HAD_LOCK_FILE")
     if lock is None or unmounted(lock):
@@ -90,11 +99,15 @@ def _listens(path: str) -> bool:
         return link.connect_ex(path[:LONGEST_SOCKET_PATH]) == 0
 
 
-class Visitor:
-    """Calls on a member as one with the new files would."""
+class DaemonFinder:
+    """A DaemonFinder connects to members as a member with the new files would, and notes
+    conflicts.
+    """
 
     def __init__(self, settings: Settings, identity: Identity, new_lock: Path | None) -> None:
-        """This reads all that it needs of `settings`, because threads will share the visitor."""
+        """Copy the needed values out of `settings` now, because several threads will share this
+        object.
+        """
         has_tls = bool(settings.text("HAD_TLS_CA"))
         self._pair = KeyPair(identity.cert, identity.key, identity.ca) if has_tls else None
         self._witnesses = settings.members("HAD_WITNESS_LIST")
@@ -103,20 +116,26 @@ class Visitor:
         self._new_lock = new_lock
 
     def at_port(self, entry: Address, addresses: Sequence[str]) -> Daemon | None:
-        """Return the daemon at the first of these addresses that has one."""
+        """Return the HAD that answers at the entry's port on one of these IP addresses, or None."""
         for endpoint in (Endpoint(ip, entry.port) for ip in addresses):
             found = knock(endpoint, self._pair.ca if self._pair else None, KNOCK_SECONDS)
             if found is Found.WITHOUT_TLS and not self._pair:
-                return self._judged(entry, found, ask_at(endpoint.target, ANSWER_SECONDS))
+                return self._daemon_from_answer(
+                    entry, found, ask_at(endpoint.target, ANSWER_SECONDS)
+                )
             if found is Found.OUR_AUTHORITY and self._pair:
                 says = ask_with_tls(endpoint, entry.host, self._pair, ANSWER_SECONDS)
-                return self._judged(entry, found, says)
+                return self._daemon_from_answer(entry, found, says)
             if found is not Found.NOBODY:
                 return Daemon(entry.name, found, self._other_tls(found))
         return None
 
     def at_socket(self, me: Address, path: str) -> Daemon:
-        """Return this machine's daemon, which is silent at its new port: it hangs, or has moved."""
+        """Describe this machine's HAD, whose control socket is open although its new port is
+        silent.
+
+        Such a HAD hangs, or still listens at its old entry.
+        """
         if says := ask_at(f"unix:{path}", ANSWER_SECONDS):
             with suppress(Refused):
                 entry = values.address(says.member)
@@ -130,7 +149,7 @@ class Visitor:
             return "runs without TLS"
         return "runs with a certificate of another authority" if self._pair else "runs with TLS"
 
-    def _judged(self, entry: Address, found: Found, says: InForce | None) -> Daemon:
+    def _daemon_from_answer(self, entry: Address, found: Found, says: InForce | None) -> Daemon:
         if says is None:
             return Daemon(entry.name, found, "does not answer a member that has the new files")
         is_witness = entry in self._witnesses
@@ -140,7 +159,11 @@ class Visitor:
         )
 
     def _differences(self, says: InForce) -> Iterator[str]:
-        """Yield what must change on all members at the same time."""
+        """Yield each difference between a running HAD and the new files that keeps them from
+        cooperating.
+
+        These settings must change on all members at the same time.
+        """
         for name, old, new in (
             ("HAD_POOL", says.pool, self._pool),
             ("HAD_ARBITRATION", says.arbitration, self._mode),
