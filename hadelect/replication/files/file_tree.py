@@ -227,13 +227,6 @@ class Tree:
         except (FileNotFoundError, NotADirectoryError):
             return None
 
-    def is_blank(self) -> bool:
-        """Return whether the file tree is missing or is an empty directory."""
-        found = self.stat(b"")
-        if found is None or not stat.S_ISDIR(found.st_mode):
-            return found is None
-        return not os.listdir(self.directory(b""))  # noqa: PTH208 - of a descriptor
-
     def open(self, path: bytes, flags: int) -> int:
         place = self.place(path)
         return os.open(place.name, flags, dir_fd=place.directory)
