@@ -43,7 +43,7 @@ def hear(name: str, data: bytes) -> None:
         pb.ChangesRequest.FromString(data)
     elif name.startswith("ChangesPart"):
         part = parsed(data)
-        words.take_lineage(part.lineage)
+        words.take_line(part.line)
         for entry in part.entries:
             take_entry(entry)
     elif name == "BlocksRequest":

@@ -106,7 +106,7 @@ def test_a_sample_of_a_replication_stream_is_accepted() -> None:
     asked = replication_pb2.ChangesRequest.FromString(said["ChangesRequest"])
     assert ours(0).answerable(asked.asker) == B
     part = replication_pb2.ChangesPart.FromString(said["ChangesPart"])
-    assert compare_digest(part.mac, KEY.of_lineage(wire.take_lineage(part.lineage)))
+    assert compare_digest(part.mac, KEY.of_lineage(wire.take_lineage(part.line)))
 
 
 # --- and back ------------------------------------------------------------------------------------
