@@ -84,3 +84,30 @@ def test_only_the_sentences_of_other_programs_are_read():
 
 def test_a_sentence_is_found_behind_a_constant():
     assert sentences_read("if why == BUSY: pass", {"BUSY": "it is busy"}) == {"it is busy"}
+
+
+# The web page's script may use only these ways to look into a text or a list.
+PAGE_READS = {
+    r"text.split(/(?<![^\s(])`([^\s`][^`]*)`/",  # Backticks mark a command.
+    *(r"entry.replace(/:\d+$/", r"member.replace(/:\d+$/"),  # The port of a name.
+    *(r"/.test(host", '.split("."'),  # The first label of a name that is no address.
+    "found.replaceAll(member",  # Names are shortened.
+    ".replace(/, ([^,]*)$/",  # A list of names gets its "and".
+    'state.replace("_"',
+    *("hears.includes(one.member", "hears.includes(other.member", "there.indexOf(one"),  # Lists.
+}
+SCRIPT_READS = re.compile(
+    r"[\w/]*\.(?:startsWith|endsWith|includes|indexOf|lastIndexOf|search|match|matchAll|test|exec"
+    r"""|split|replace|replaceAll)\((?:/.*?/|"[^"]*"|[\w.]*)"""
+    r"""|(?:[=!]==?|case) "[^"]* [^"]*"|[=!]==? [A-Z_]{2,}"""  # A sentence, or a constant.
+)
+
+
+def test_the_web_page_reads_no_sentences():
+    page = (ROOT / "hadelect/runtime/admin/web_page.html").read_text()
+    assert set(SCRIPT_READS.findall(page)) == PAGE_READS
+
+
+def test_a_sentence_is_found_in_a_script():
+    for code in ('text === "it is busy"', "text === BUSY", "/^busy /.test(text)", "a.includes(b)"):
+        assert SCRIPT_READS.search(code), code

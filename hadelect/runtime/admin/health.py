@@ -6,7 +6,7 @@ status. Nothing here asks, waits or prints.
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from enum import IntEnum
+from enum import IntEnum, StrEnum, auto
 
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.texts.sentences import force_without
@@ -28,20 +28,55 @@ class Verdict(IntEnum):
     NO_ANSWER = 3
 
 
+class FaultKind(StrEnum):
+    """A FaultKind says what a fault is about, so that no code has to read the fault's text."""
+
+    WAY_OUT = auto()  # The text is advice on how the pool gets a leader again.
+    REPORTED = auto()  # A member has sent the text, for example about a twin.
+    SCHEDULER = auto()  # The leader's scheduler does not run.
+    HOLD = auto()  # The pool is paused or disabled.
+    LEADERS_COPY = auto()  # The leader's state is not copied.
+    LINK = auto()  # Two replication daemons cannot talk to each other.
+    UNREACHABLE = auto()
+    STARTING = auto()
+    DRAINED = auto()
+    UNFIT = auto()
+    NOT_READY = auto()
+    NO_VOTE = auto()
+    OTHER_LEADER = auto()  # A member does not follow the leader.
+    ALARM = auto()  # A member warns about its copy of the state.
+
+
+@dataclass(frozen=True, slots=True)
+class Fault:
+    """A Fault is one thing that is wrong with the pool."""
+
+    kind: FaultKind
+    member: str  # `member` is empty if the fault is not about one member.
+    text: str
+    cause: str = ""  # `cause` is the warning that says the same as `text` and also why, or empty.
+    peer: str = ""  # `peer` is the other end of a broken link, or empty.
+
+
 @dataclass(frozen=True, slots=True)
 class Health:
-    """A Health is the verdict on a pool, with its reasons in words."""
+    """A Health is the verdict on a pool, with its reasons."""
 
     code: Verdict
     line: str  # `line` names the leader and its term, or says why there is no single leader.
-    faults: tuple[str, ...]  # `faults` is empty if all is well.
-    ways_out: tuple[str, ...] = ()  # These entries of `faults` say what brings a leader back.
+    details: tuple[Fault, ...]  # `details` is empty if all is well.
+
+    @property
+    def faults(self) -> tuple[str, ...]:
+        """Return the text of each fault."""
+        return tuple(fault.text for fault in self.details)
 
     def fault_lines(self) -> list[str]:
         """Return one line for each fault, with a label before it, to print below `line`."""
         label = "degraded" if self.code is Verdict.DEGRADED else "problem"
         return [
-            f"{'what to do' if fault in self.ways_out else label}: {fault}" for fault in self.faults
+            f"{'what to do' if fault.kind is FaultKind.WAY_OUT else label}: {fault.text}"
+            for fault in self.details
         ]
 
 
@@ -63,8 +98,8 @@ def judge_pool(view: StatusReply) -> Health:
             line += f", and {needed} must be"
         elif reached and not any(map(_could_lead, view.members)):
             line += ", and none of them may lead"
-        ways_out = tuple(_ways_out(view))
-        return Health(Verdict.NO_LEADER, line, (*ways_out, *_faults(view, None)), ways_out)
+        ways_out = [Fault(FaultKind.WAY_OUT, "", text) for text in _ways_out(view)]
+        return Health(Verdict.NO_LEADER, line, (*ways_out, *_faults(view, None)))
     if len(found) > 1:
         named = " and ".join(f"{row.member} (term {row.term or 'unknown'})" for row in found)
         line = f"{len(found)} LEADERS: {named}"
@@ -129,9 +164,23 @@ def other_warnings(view: StatusReply) -> list[str]:
     return [text for text in view.warnings if text not in contained]
 
 
-def _unreachable(view: StatusReply, name: str) -> str:
+def _unreachable(view: StatusReply, name: str) -> Fault:
     why = next((f" ({one.because})" for one in view.tagged if one.member == name), "")
-    return f"{name} is unreachable{why}; see `systemctl status {HAD_UNIT}` there"
+    text = f"{name} is unreachable{why}; see `systemctl status {HAD_UNIT}` there"
+    return Fault(FaultKind.UNREACHABLE, name, text)
+
+
+def leaders_copy_warning(leader: str, problem: str) -> str:
+    """Return the warning that this leader's state is not copied because of `problem`."""
+    return f"{leader} leads, and its state goes nowhere: {problem}"
+
+
+def link_warning(one: str, other: str, why: str) -> str:
+    """Return the warning that the replication daemons of these head nodes cannot talk."""
+    return (
+        f"the replication daemons of {one} and {other} cannot talk, nothing can be handed over"
+        f" between these two: {why}"
+    )
 
 
 def still_unfit(view: StatusReply, member: str) -> list[str]:
@@ -190,25 +239,31 @@ def _controllee_text(leader: MemberStatus) -> str:
     return f"{name} {leader.controllee.state or 'not known'}"
 
 
-def _faults(view: StatusReply, leader: MemberStatus | None) -> list[str]:
-    """Return one sentence for each fault of the pool, the worst first.
+def _faults(view: StatusReply, leader: MemberStatus | None) -> list[Fault]:
+    """Return the faults of the pool, the worst first.
 
     `leader` is None unless exactly one member leads.
     """
     seen = (text for row in view.members if row.reachable for text in row.faults)
-    faults = list(dict.fromkeys(seen))  # Several members see the same twin.
+    # Several members see the same twin.
+    faults = [Fault(FaultKind.REPORTED, "", text) for text in dict.fromkeys(seen)]
     if leader is not None and leader.controllee.state != RUNNING:
-        faults.append(_controllee_text(leader) + _how_it_starts(view, leader))
+        text = _controllee_text(leader) + how_it_starts(view, leader)
+        faults.append(Fault(FaultKind.SCHEDULER, leader.member, text))
     if view.HasField("paused"):
-        faults.append("nobody takes over")
-    if leader is not None and leader.replica.problem:  # A warning says which problem.
-        faults.append(f"the state of {leader.member} goes nowhere")
+        faults.append(Fault(FaultKind.HOLD, "", "nobody takes over", "".join(hold_warning(view))))
+    if leader is not None and leader.replica.problem:
+        name = leader.member
+        cause = leaders_copy_warning(name, leader.replica.problem)
+        text = f"the state of {name} goes nowhere"
+        faults.append(Fault(FaultKind.LEADERS_COPY, name, text, cause))
     faults += _broken_links(view)
     for row in view.members:
         fault = _fault(row, leader) if row.reachable else _unreachable(view, row.member)
         if fault and not (row.reachable and not row.fit and is_held_back(view, row)):
             faults.append(fault)
-    return faults + [f"{member}: {text}" for member, text in state_warnings(view)]
+    alarms = state_warnings(view)
+    return faults + [Fault(FaultKind.ALARM, name, f"{name}: {text}") for name, text in alarms]
 
 
 def state_warnings(view: StatusReply) -> list[tuple[str, str]]:
@@ -219,7 +274,7 @@ def state_warnings(view: StatusReply) -> list[tuple[str, str]]:
     return [(row.member, text) for row in living for text in row.replica.warnings]
 
 
-def _how_it_starts(view: StatusReply, leader: MemberStatus) -> str:
+def how_it_starts(view: StatusReply, leader: MemberStatus) -> str:
     """Return advice on how to start the leader's stopped scheduler, to append to a fault, or "" if
     there is none.
     """
@@ -244,42 +299,66 @@ def is_held_back(view: StatusReply, row: MemberStatus) -> bool:
     return view.HasField("paused") and row.member != view.paused.holder and not row.witness
 
 
-def _broken_links(view: StatusReply) -> list[str]:
+def _broken_links(view: StatusReply) -> list[Fault]:
     """Return one fault for each two reachable head nodes whose replication daemons cannot talk to
     each other.
     """
     there = [row.member for row in view.members if row.reachable]
-    pairs = [
-        sorted((row.member, other), key=there.index)
-        for row in view.members
-        for other in row.replica.unreachable
-        if row.member in there and other in there
-    ]
-    return list(dict.fromkeys(f"no state goes between {one} and {other}" for one, other in pairs))
+    found: dict[tuple[str, str], Fault] = {}
+    for row in view.members:
+        for peer in row.replica.unreachable:
+            if row.member in there and peer in there:
+                one, other = sorted((row.member, peer), key=there.index)
+                text = f"no state goes between {one} and {other}"
+                cause = _link_cause(view, one, other)
+                found[one, other] = Fault(FaultKind.LINK, one, text, cause, other)
+    return list(found.values())
 
 
-def _fault(row: MemberStatus, leader: MemberStatus | None) -> str:
-    """Return why this reachable member could not take over or vote now, or "" if nothing is wrong
+def _link_cause(view: StatusReply, one: str, other: str) -> str:
+    """Return the warning that says why the replication daemons of these head nodes cannot talk, or
+    "" if the status has none.
+    """
+    # The protos carry the reason only inside that warning. The function that has made the warning
+    # also makes this beginning, so the two cannot differ in their wording.
+    beginning = link_warning(one, other, "")
+    return next((text for text in view.warnings if text.startswith(beginning)), "")
+
+
+def _fault(row: MemberStatus, leader: MemberStatus | None) -> Fault | None:
+    """Return why this reachable member could not take over or vote now, or None if nothing is wrong
     with it.
     """
     name = row.member
     if row.role == "PRE":
-        return f"{name} does not take part yet (PRE)" + _reason(row)
-    unfit = not row.fit and not row.witness
-    if row.drained and not row.witness:
+        return Fault(FaultKind.STARTING, name, f"{name} does not take part yet (PRE){_reason(row)}")
+    found = _hindrances(row)
+    if row.drained and not row.witness:  # `undrain` ends none of the hindrances, so all are named.
         why = f": {row.drained_because}" if row.drained_because else ""
-        also = f"; it is not fit{_reason(row)}" if unfit else ""
-        return f"{name} is drained{why}; `{HADELECT} undrain {name}` ends this{also}"
-    if unfit:
-        return f"{name} is not fit" + _reason(row)
-    if row.unready_because:
-        return f"{name} is not ready yet: {row.unready_because}"
+        also = "".join(f"; it {words}" for _, words in found)
+        text = f"{name} is drained{why}; `{HADELECT} undrain {name}` ends this{also}"
+        return Fault(FaultKind.DRAINED, name, text)
+    if found:
+        kind, words = found[0]
+        return Fault(kind, name, f"{name} {words}")
+    if leader is not None and leader.member not in (row.leader, name):
+        return Fault(FaultKind.OTHER_LEADER, name, f"{name} follows {row.leader or 'nobody'}")
+    return None
+
+
+def _hindrances(row: MemberStatus) -> list[tuple[FaultKind, str]]:
+    """Return what keeps this member from leading or voting, apart from a drain, the worst first.
+
+    Each text continues a sentence that begins with the member's name.
+    """
+    found = []
+    if not row.fit and not row.witness:
+        found.append((FaultKind.UNFIT, f"is not fit{_reason(row)}"))
+    elif row.unready_because:
+        found.append((FaultKind.NOT_READY, f"is not ready yet: {row.unready_because}"))
     if row.mute:  # To stop another member now may cost the leader its majority.
-        return f"{name} has just started: its vote does not count yet"
-    follows_other = leader is not None and row.leader != leader.member
-    if follows_other and row.member != (leader.member if leader else ""):
-        return f"{name} follows {row.leader or 'nobody'}"
-    return ""
+        found.append((FaultKind.NO_VOTE, "has just started: its vote does not count yet"))
+    return found
 
 
 def _reason(row: MemberStatus) -> str:

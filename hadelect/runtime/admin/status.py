@@ -6,8 +6,10 @@ of text.
 """
 
 import contextlib
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
+from enum import StrEnum, auto
 from pathlib import Path
 from typing import Any
 
@@ -33,7 +35,7 @@ from hadelect.core.replication.versions import Replica, Version, conflicting
 from hadelect.core.scheduler.start_gate import replicas
 from hadelect.core.state import Check, PeerView, State
 from hadelect.core.texts.explain import explain, explain_peer, misfits, recent_ends, two_leaders
-from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.texts.sentences import Fact as Value
 from hadelect.core.texts.sentences import (
     Reason,
@@ -68,10 +70,18 @@ from hadelect.pb.control_pb2 import (
     TaggedWarning,
 )
 from hadelect.runtime.admin.health import (
+    LEADER,
+    RUNNING,
     UNREACHABLE,
+    Fault,
+    FaultKind,
     add_warnings,
+    hold_warning,
+    how_it_starts,
     is_held_back,
     judge_pool,
+    leaders_copy_warning,
+    link_warning,
     other_warnings,
 )
 from hadelect.runtime.net.wire import put_hold
@@ -455,6 +465,7 @@ def status_dict(reply: StatusReply) -> dict[str, Any]:
         "notes": list(reply.notes),
         "tagged": [_tagged_dict(one) for one in reply.tagged],
         "agreed": _agreed_dict(reply.agreed) if reply.HasField("agreed") else None,
+        "page": _page_dict(reply),
     }
 
 
@@ -532,6 +543,139 @@ def _controllee_dict(controllee: ControlleeStatus) -> dict[str, Any]:
 
 def _check_dict(check: CheckStatus) -> dict[str, Any]:
     return {"state": check.state, "failures": check.failures, "because": check.because}
+
+
+# --- What the web page shows where ---
+#
+# Each fault stands once: in the banner if possible, else among the warnings, else beside its
+# member. That is decided here, so that the page's script does not have to read any text.
+
+
+class Situation(StrEnum):
+    """A Situation selects the headline of the web page."""
+
+    TWO_LEADERS = auto()
+    NO_LEADER = auto()
+    LEADER_OUT_OF_REACH = auto()
+    NO_SCHEDULER = auto()
+    PAUSED = auto()
+    RUNNING = auto()
+
+
+@frozen_struct
+class BannerLine:
+    """A BannerLine is one line below the headline of the web page."""
+
+    text: str
+    fault: Fault | None = None  # The page says since when this fault lasts.
+    command: str = ""  # The page shows `command` after `text`, and shortens no name in it.
+
+
+def _page_dict(reply: StatusReply) -> dict[str, Any]:
+    """Return the headline's situation, the lines of the banner, and what stands below the banner.
+
+    `below_stale` replaces `below` when the member stops answering, because the page then has
+    another banner.
+    """
+    situation, faults = _situation(reply), judge_pool(reply).details
+    banner = _banner(reply, situation, faults)
+    above = [line.text for line in banner]
+    alarms = [fault.text for fault in faults if fault.kind is FaultKind.ALARM]
+    warnings = [*alarms, *reply.warnings, *reply.notes]
+    away = {row.member for row in reply.members if not row.reachable}
+    in_other_words = {
+        one.text
+        for one in reply.tagged
+        if one.kind == TaggedWarning.KIND_NOBODY_FIT
+        or (one.kind == TaggedWarning.KIND_UNREACHABLE and one.member in away)
+        or (one.kind == TaggedWarning.KIND_HOLD and situation is Situation.PAUSED)
+    }
+    rest = [text for text in warnings if text not in in_other_words and not _is_quoted(text, above)]
+    return {
+        "situation": situation.value,
+        "banner": list(_banner_dicts(banner)),
+        "below": {"warnings": rest, "quoted": _quoted_causes(reply, [*above, *rest])},
+        "below_stale": {"warnings": warnings, "quoted": _quoted_causes(reply, warnings)},
+    }
+
+
+def _situation(reply: StatusReply) -> Situation:
+    leader = next((row for row in reply.members if row.member == reply.leader), None)
+    if sum(row.role == LEADER for row in reply.members) > 1:
+        return Situation.TWO_LEADERS
+    if not reply.leader:
+        return Situation.NO_LEADER
+    if leader is None or not leader.reachable:
+        return Situation.LEADER_OUT_OF_REACH
+    if leader.controllee.state != RUNNING:
+        return Situation.NO_SCHEDULER
+    return Situation.PAUSED if reply.HasField("paused") else Situation.RUNNING
+
+
+def _banner(reply: StatusReply, situation: Situation, faults: Iterable[Fault]) -> list[BannerLine]:
+    """Return the lines below the headline, without the faults that the headline itself states."""
+    if situation is Situation.NO_LEADER:
+        return list(_why_nobody_leads(reply))
+    if situation is Situation.TWO_LEADERS:
+        return [BannerLine(text) for text in reply.warnings]
+    lines, in_headline = [], set()
+    if not any(how_it_starts(reply, row) for row in reply.members if row.member == reply.leader):
+        in_headline.add(FaultKind.SCHEDULER)
+    if situation is Situation.PAUSED:
+        in_headline.add(FaultKind.HOLD)
+        end = f"{HADELECT} {'resume' if reply.paused.untouched else 'enable'}"
+        lines.append(BannerLine("To end this, on any member:", command=end))
+    shown = (fault for fault in faults if fault.kind not in in_headline)
+    return lines + [BannerLine(fault.cause or fault.text, fault) for fault in shown]
+
+
+def _why_nobody_leads(reply: StatusReply) -> Iterator[BannerLine]:
+    """Yield what keeps the members from electing a leader, and what to do."""
+    if gone := [row.member for row in reply.members if not row.reachable]:
+        *others, last = gone
+        who = f"{', '.join(others)} and {last} do" if others else f"{last} does"
+        text = f"{who} not answer. Switch on what is off, then there:"
+        yield BannerLine(text, command=f"systemctl start {HAD_UNIT}")
+    yield from map(BannerLine, hold_warning(reply))
+    for row in (row for row in reply.members if row.reachable):
+        name = row.member
+        if row.drained:
+            drain = Fault(FaultKind.DRAINED, name, f"{name} is drained:")
+            yield BannerLine(drain.text, drain, f"{HADELECT} undrain {name}")
+        if not row.fit and not row.witness and not is_held_back(reply, row):
+            yield BannerLine(f"{name} cannot lead: {row.unfit_because}")
+
+
+def _banner_dicts(banner: Iterable[BannerLine]) -> Iterator[dict[str, str | None]]:
+    """Yield the lines of the banner as JSON.
+
+    The `id` of a fault stays the same while a count or an age in its text changes. Faults that
+    differ only in their texts, such as two alarms of one member, are numbered in their order.
+    """
+    seen = Counter[str]()
+    for line in banner:
+        about: dict[str, str | None] = {"kind": None, "member": None, "id": None}
+        if fault := line.fault:
+            name = f"{fault.kind}/{fault.member}/{fault.peer}"
+            seen[name] += 1
+            about = {
+                "kind": fault.kind.value,
+                "member": fault.member or None,
+                "id": f"{name}/{seen[name]}",
+            }
+        yield {**about, "text": line.text, "command": line.command or None}
+
+
+def _quoted_causes(reply: StatusReply, above: list[str]) -> list[str]:
+    """Return the causes that the members' rows leave out, because a text in `above` quotes them."""
+    causes = [one.because for one in reply.tagged]
+    causes += [text for row in reply.members for text in (row.unfit_because, row.replica.problem)]
+    return [cause for cause in causes if cause and _is_quoted(cause, above)]
+
+
+def _is_quoted(text: str, above: Iterable[str]) -> bool:
+    """Return whether one of the texts in `above` contains the whole of `text`."""
+    return any(text in other for other in above)
 
 
 # --- The status as text, for people ---
@@ -741,7 +885,7 @@ def replica_warnings(rules: Rules, state: State) -> Iterator[str]:
         leading += [rules.me] if state.role is Role.LEADER else []
     for name, replica in copies:
         if name in leading and replica.problem:
-            yield f"{name} leads, and its state goes nowhere: {replica.problem}"
+            yield leaders_copy_warning(name, replica.problem)
         if replica.lag_ms > rules.max_lag_ms:
             yield _too_old(rules, name, replica)
     yield from _no_links(rules, state, copies)
@@ -770,10 +914,7 @@ def _no_links(rules: Rules, state: State, copies: list[tuple[Name, Replica]]) ->
             if other in there:
                 found.setdefault(tuple(sorted((name, other), key=rules.position)), cause)
     for (one, other), cause in found.items():
-        yield (
-            f"the replication daemons of {one} and {other} cannot talk, nothing can be handed over"
-            f" between these two: {cause}"
-        )
+        yield link_warning(one, other, cause)
 
 
 def _conflicts(held: list[tuple[Name, Version | None]]) -> Iterator[str]:

@@ -118,7 +118,7 @@ def timeline_dict(
             if span is not None
         ][-MOST:],
         "changes": [
-            {"time": stamp_at(at), "member": source.member}
+            {"time": stamp_at(at), "member": source.member, "kind": _kind_of(entry)}
             | _reason_dict(entry["because"], str(entry.get("operator") or ""))
             for at, entry, source in changes[-MOST:]
         ],
@@ -150,6 +150,12 @@ def _is_shown(entry: Entry) -> bool:
     """
     is_notable = entry.get("operator") or entry["role"] == Role.LEADER.value
     return entry.get("was") is None and bool(is_notable) and event_of(entry)[0] not in ROUTINE
+
+
+def _kind_of(entry: Entry) -> str | None:
+    """Return the kind of this entry's event, such as "drained", or None if it is not known."""
+    kind, _ = event_of(entry)
+    return kind.name.lower() if kind else None
 
 
 def _leader_dict(span: Span, before: Span | None, *, leads: bool) -> dict[str, Any]:

@@ -265,6 +265,31 @@ def test_replication_daemons_that_cannot_talk() -> None:
     assert not [fault for fault in judge_pool(view).faults if "no state" in fault]
 
 
+def test_the_banner_has_kinds_and_causes() -> None:
+    """A warning that gives the cause of a fault stands in the banner, and not below it."""
+    own = replace(OWN, unreachable=((A, "cut"),))
+    view = status_of(FACTS, {}, replicating(own, replace(THEIRS, problem="no answer")), NOW)
+    told = status_dict(view)["page"]
+    first = told["banner"][:2]
+    assert [(line["kind"], line["member"]) for line in first] == [("leaders_copy", A), ("link", A)]
+    for line in first:
+        assert line["text"] in view.warnings
+        assert line["text"] not in told["below"]["warnings"]
+        assert line["text"] in told["below_stale"]["warnings"]
+    assert "no answer" in told["below"]["quoted"]
+
+
+def test_a_drain_hides_no_other_fault() -> None:
+    """`undrain` does not make a head node ready, and does not give it its vote."""
+    view = status_of(FACTS, {}, follower(), NOW)
+    own = view.members[1]
+    own.drained, own.fit, own.mute, own.unready_because = True, True, True, "no address"
+    assert (
+        f"{B} is drained; `hadelect undrain {B}` ends this; it is not ready yet: no address;"
+        " it has just started: its vote does not count yet"
+    ) in judge_pool(view).faults
+
+
 def test_another_configuration_is_said_once() -> None:
     """The member that differs names itself, as the others do."""
     state = follower()

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from google.protobuf.json_format import ParseDict
 
 from hadelect.core.effects import Emit
 from hadelect.core.frozen import replace
@@ -116,18 +117,18 @@ def copy(version: str, lag: float, problem: str = "") -> dict[str, Any]:
 
 
 def status(*rows: dict[str, Any], **more: Any) -> dict[str, Any]:
+    """Return /status.json as a member makes it from these rows."""
     leads = next((one["member"] for one in rows if one["role"] == "LEADER"), None)
-    return {
+    says = {
         "pool": "physics",
         "leader": leads,
         "term": 7,
         "promise": "never two; a majority of 2 of 3 must be up: survives 1 failure now",
         "answered_by": C,
-        "members": list(rows),
-        "faults": [],
-        "warnings": [],
+        "members": [{"leader": more.get("leader", leads), **one} for one in rows],
         **more,
     }
+    return status_dict(ParseDict(says, StatusReply()))
 
 
 def period(name: str, since: str | None, until: str | None = None, **why: str) -> dict[str, Any]:
@@ -266,15 +267,15 @@ def test_a_warning_about_a_copy(look: Open, serve: Serve) -> None:
     """The page is not green, and names the member. An unknown lag is not shown as a year."""
     warned = row(A)
     warned["replica"] = {"version": "7.4", "lag_seconds": 366 * 86_400, "warnings": ["mend it"]}
-    page = look(serve(status(warned, leader(B), row(C), faults=[f"{A}: mend it"])))
+    page = look(serve(status(warned, leader(B), row(C))))
     has(page, "#todo", "cm1: mend it")
     has(page, "#members", "7.4, lag unknown")
     assert page.locator("html").get_attribute("data-state") == "warn"
 
 
 def test_a_degraded_pool_is_amber(look: Open, serve: Serve) -> None:
-    faults = [f"{A} is drained"]
-    page = look(serve(status(row(A, drained=True), leader(B), row(C), faults=faults)))
+    page = look(serve(status(row(A, drained=True, mute=True), leader(B), row(C))))
+    has(page, "#members", "drained · no vote")
     has(page, "header", "cm2 leads, but the pool is degraded", "cm1 is drained")
     assert page.locator("html").get_attribute("data-state") == "warn"
 
@@ -326,8 +327,12 @@ def test_a_pause_is_shown_once_and_hides_no_other_fault(look: Open, serve: Serve
 def test_since_when_the_pool_is_degraded(look: Open, serve: Serve) -> None:
     """Each fault has its own time, or the page says that it does not know the beginning."""
     away = row(A, role="UNREACHABLE", reachable=False, last_heard_seconds=754.0)
-    faults = [f"{A} is unreachable", f"{C} is drained", f"{B}: an alarm of 3 s"]
-    says, drained_at = status(away, leader(B), row(C, drained=True), faults=faults), ago(hours=2)
+
+    def with_alarms(*alarms: str) -> dict[str, Any]:
+        replica = {**copy("7.4", 0.0), "warnings": list(alarms)}
+        return status(away, leader(B, replica=replica), row(C, drained=True))
+
+    says, drained_at = with_alarms("an alarm of 3 s"), ago(hours=2)
     order = entry_for(Emit(Role.PASSIVE, 7, logged(Kind.DRAINED, because="a disk")), drained_at, C)
     history = ReadHistory((json.dumps({**order, "operator": "ann"}),))
     changes = timeline_dict({C: history}, None, datetime.now(UTC).timestamp())["changes"]
@@ -336,7 +341,7 @@ def test_since_when_the_pool_is_degraded(look: Open, serve: Serve) -> None:
     has(page, "#todo li:nth-child(2)", f"since {at(page, drained_at)} (2 h")
     has(page, "#todo li:nth-child(3)", "beginning not known")
     assert "since" not in page.locator("#more").inner_text(), "that is the leader's time"
-    faults[2:] = [f"{B}: an alarm of 4 s", f"{B}: a new fault"]
+    says.update(with_alarms("an alarm of 4 s", "a new fault"))
     has(page, "#todo li:nth-child(4)", "a new fault", "since ")
     has(page, "#todo li:nth-child(3)", "4 s", "beginning not known")
 
@@ -360,7 +365,7 @@ def test_since_when_nobody_leads(look: Open, serve: Serve) -> None:
 def test_a_leader_that_only_others_reach(look: Open, serve: Serve) -> None:
     """This member knows nothing of the scheduler, so it does not say that none runs."""
     away = row(B, role="UNREACHABLE", reachable=False)
-    page = look(serve(status(row(A), away, row(C), leader=B, faults=[f"{B} is unreachable"])))
+    page = look(serve(status(row(A), away, row(C), leader=B)))
     has(page, "h1", "cm2 leads, say the other members")
     assert page.locator("html").get_attribute("data-state") == "warn"
 
@@ -413,16 +418,18 @@ def test_a_member_that_answers_no_more(look: Open, serve: Serve) -> None:
 def test_text_stays_text(look: Open, serve: Serve) -> None:
     """What users, members and programs wrote is shown as it is."""
     name, evil = "<script>alert(1)</script>", "<img src=x onerror=alert(1)>"
-    rows = (row(name, unfit_because=f"{evil} `{evil}`", fit=False), leader(B, hears=[name]))
+    broken = copy("7.4", 0.0, f"{evil} `{evil}`")
+    unfit = row(name, unfit_because=f"unfit {evil}", fit=False, replica=broken)
+    rows = (unfit, leader(B, hears=[name]))
     told = past(
         period(name, ago(hours=2), ago(hours=1), cause=evil, because=evil, operator=evil),
         period(B, ago(hours=1)),
         changes=[{"time": ago(hours=1), "member": name, "because": evil, "operator": evil}],
         missing=[{"member": name, "because": evil}],
     )
-    says = status(*rows, pool=evil, warnings=[evil], promise=evil, answered_by=name)
+    says = status(*rows, pool=evil, warnings=[f"warned {evil}"], promise=evil, answered_by=name)
     page = look(serve(says, told, page=lambda: f"</pre></noscript>{evil}\n"))
-    for where in ("#pool", "#members", "#warnings", "#changes", "#source"):
+    for where in ("#pool", "#todo", "#members", "#warnings", "#changes", "#source"):
         has(page, where, evil)
     for where in ("#members", "#changes", "#source"):
         has(page, where, name)
