@@ -41,7 +41,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: pool, severity: critical}
             exp_annotations:
-              summary: "pool: no member leads, no scheduler runs"
+              summary: "pool: no head node leads, no scheduler runs"
               description: "`hadelect explain` on any member says what holds the election back."
 
   - name: a scheduler that somebody started by hand
@@ -220,7 +220,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: pool, holder: cm1, because: switch (alice)}
             exp_annotations:
-              summary: "pool: automation has been off for an hour"
+              summary: "pool: the pool has been paused or disabled for an hour"
               description: "cm1 keeps the scheduler until 1970-01-01 02:00:00 +0000 UTC: switch (alice). `hadelect resume` or `enable` ends it."
 
   - name: only saved copies that may hold lost changes alarm

@@ -10,7 +10,7 @@ groups:
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.job }}: no member leads, no scheduler runs"
+          summary: "{{ $labels.job }}: no head node leads, no scheduler runs"
           description: "`hadelect explain` on any member says what holds the election back."
 
       - alert: HadelectTwoLeaders
@@ -23,7 +23,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} members say that they lead"
-          description: "In arbitration none a split network does this; `hadelect status` names them."
+          description: "In mode none, a split network does this; `hadelect status` names them."
 
       - alert: HadelectBlind
         # A metric that only HAD has: a replication daemon may live on beside a dead HAD.
@@ -147,7 +147,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }}: automation has been off for an hour"
+          summary: "{{ $labels.job }}: the pool has been paused or disabled for an hour"
           description: >-
             {{ $labels.holder }} keeps the scheduler{{ if lt $value 1e12 }} until {{ $value | humanizeTimestamp }}{{ end }}:
             {{ $labels.because }}. `hadelect resume` or `enable` ends it.
@@ -167,7 +167,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: no scheduler should be started on the state of {{ or $labels.peer $labels.instance }}"
-          description: "`hadelect status` says why: most often its `hadelect replication` does not run."
+          description: "`hadelect status` says why: most often, hadelect-replication does not run there."
 
       - alert: HadelectReplicaBehind
         expr: >-

@@ -75,6 +75,11 @@ def may_still_be_done() -> str:
 
 
 def order(command: Callable[..., Coroutine[Any, Any, CommandReply | OrderReply]]) -> Command:
+    """Do what `local_order` does, and append the usual exit codes to the help text."""
+    return with_exit_codes(local_order(command))
+
+
+def local_order(command: Callable[..., Coroutine[Any, Any, CommandReply | OrderReply]]) -> Command:
     """Turn a coroutine that returns a reply into a command with --format, --config and --set.
 
     The command prints the reply, and exits with 0 if the reply is ok, and otherwise with 1.
@@ -86,7 +91,7 @@ def order(command: Callable[..., Coroutine[Any, Any, CommandReply | OrderReply]]
     def run(*, form: str, **given: object) -> NoReturn:
         sys.exit(print_reply(asyncio.run(command(**given)), form))
 
-    return with_exit_codes(run)
+    return run
 
 
 def with_exit_codes(command: Command) -> Command:

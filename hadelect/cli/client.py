@@ -37,7 +37,7 @@ from hadelect.cli.targets import (
 from hadelect.config.errors import printable
 from hadelect.config.model import Address, PoolView, TlsSpec
 from hadelect.config.values import address
-from hadelect.core.texts.pool_name import HAD_UNIT
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.texts.sentences import not_known, stranger
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply, StatusRequest, TaggedWarning
 from hadelect.pb.control_pb2_grpc import ControlStub
@@ -352,6 +352,8 @@ def _warnings(
     here = [f"HAD on this machine has refused to start: {text}" for text in refusals]
     if here or not answers.replies:
         here.append(f"to start HAD on a member: `systemctl start {HAD_UNIT}`")
+    if not refusals and not answers.replies:
+        here.append(f"after `{HADELECT} deactivate`, HAD is off on purpose: do not start it then")
     yield from dict.fromkeys([*here, *map(stranger, strangers)])
     tags = {one.text: one for reply in order for one in tags_of(reply)}
     is_led = any(row.role == LEADER for row in rows)

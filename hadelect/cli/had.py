@@ -151,9 +151,9 @@ def reset(source: ConfigSource, port: int | None) -> None:
         print_line(f"warning: {warning}")
     old, new = (" ".join((*one.members, *one.witnesses)) for one in (before, now))
     if before == now:
-        print_line(f"{config.me.name}: the voters' list in force is {new} already")
+        print_line(f"{config.me.name}: the list of members in force is {new} already")
     else:
-        text = f"the voters' list in force is now {new}, before {old}"
+        text = f"the list of members in force is now {new}, before {old}"
         print_line(f"{config.me.name}: {text}")
 
 

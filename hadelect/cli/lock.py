@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from hadelect.cli.admin import operator, order
+from hadelect.cli.admin import local_order, operator
 from hadelect.cli.client import ask, require_no_other_pool
 from hadelect.cli.options import ConfigSource, reason_option
 from hadelect.cli.targets import pool_to_change
@@ -29,13 +29,15 @@ def lock() -> None:
     help="Allow a lock on a local disk, because the other head nodes mount this disk.",
 )
 @reason_option()
-@order
+@local_order
 async def create(source: ConfigSource, exported: bool, reason: str) -> CommandReply:
     """Create the lock, or use the one that exists.
 
     The lock is at HAD_LOCK_FILE. You need this command if the pool starts for the first time while
     another head node is off, or if the lock is gone for good. First make sure that the shared file
     system is mounted here, and that no other head node runs a scheduler.
+
+    The exit code is 0 if the command is done, and 1 if it was refused or has failed.
     """
     pool = pool_to_change(source)
     await require_no_other_pool(pool)

@@ -51,7 +51,7 @@ from hadelect.config.errors import Refused, printable
 from hadelect.config.load import load_lease
 from hadelect.config.model import Address, PoolView
 from hadelect.core.frozen import replace as changed
-from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.texts.sentences import stranger
 from hadelect.pb.control_pb2 import (
     Agreement,
@@ -423,7 +423,7 @@ def _newcomer_refusal(
     if isinstance(answer, NoAnswer):
         if request.force:
             return ""
-        return f"no answer from {name} ({answer.why}); has `{HADELECT} had` been started there?"
+        return f"no answer from {name} ({answer.why}); has {HAD_UNIT} been started there?"
     own = next((row for row in answer.members if row.member == name), MemberStatus())
     if own.version == FIRST_RELEASE:
         return f"{name} runs hadelect {own.version}: upgrade it first"
@@ -466,7 +466,7 @@ async def _hand_over_and_change(
     leader = status.leader
     successor = _successor(status, request, alive)
     if not successor:
-        text = f"{leader} leads, and no member that stays can take its place now"
+        text = f"{leader} leads, and no head node that stays can take its place now"
         return CommandReply(ok=False, text=text)
     with_leader = ChangeMembersRequest()
     with_leader.CopyFrom(request)
@@ -640,7 +640,8 @@ def _end(reply: CommandReply, result: Result, form: str) -> NoReturn:
     if result.survives is not None:
         print_line(f"failures that the pool survives: {_survives_in_words(result)}")
     if result.stop_on:
-        print_line(f"no member any more, stop `{HADELECT} had` there: {' '.join(result.stop_on)}")
+        stop = f"systemctl disable --now {HAD_UNIT}"
+        print_line(f"no member any more, run `{stop}` there: {' '.join(result.stop_on)}")
     if result.write_on:
         print_line(
             f"write this on {' '.join(result.write_on)}, then type `{HADELECT} reload` there:"

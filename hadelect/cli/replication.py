@@ -41,7 +41,7 @@ from hadelect.cli.targets import check_socket, pool_of, pool_to_change, require_
 from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
 from hadelect.core.queries import lag_in_words
-from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.pool_name import REPLICATION_UNIT
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.control_pb2 import CommandReply, RestoreStateRequest
 from hadelect.pb.replication_pb2_grpc import StateStub
@@ -196,7 +196,7 @@ async def _restore_here(source: ConfigSource, request: RestoreStateRequest) -> p
     if check_socket(pool.state_dir / SOCKET) and not check_socket(pool.control_socket):
         raise Failure(
             "no leader has taken this command, and no replication daemon runs here: type it on a"
-            f" head node where `{HADELECT} replication` runs",
+            f" head node where {REPLICATION_UNIT} runs",
             Exit.NO_ANSWER,
         )
     wanted = pb.FetchCopyRequest(name=name, member=request.member, prefer_own=True)
@@ -312,8 +312,9 @@ async def daemon_of(source: ConfigSource) -> AsyncIterator[StateStub]:
         text = f"{problem.text}; {problem.remedy}"
         if problem.exit_code is Exit.NO_ANSWER:
             text = (
-                f"no replication daemon answers on {socket}: start `{HADELECT} replication` on this"
-                " machine, or name its configuration with --config"
+                f"no replication daemon answers on {socket}: run"
+                f" `systemctl start {REPLICATION_UNIT}` on this machine, or name"
+                " its configuration with --config"
             )
         raise Failure(text, problem.exit_code)
     async with channel_here(socket, "the replication daemon") as channel:

@@ -18,7 +18,7 @@ from hadelect.config.errors import ConfigError, Refused, printable
 from hadelect.config.load import load_in_spite_of_errors, load_pool
 from hadelect.config.model import Address, PoolView
 from hadelect.config.own_entry import find, this_host
-from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -240,7 +240,7 @@ def _problem(path: Path, error: OSError) -> SocketProblem:
     }
     return SocketProblem(
         f"no member runs here: {reasons.get(error.errno, f'{path}: {error.strerror}')}",
-        f"commands are given on a member: start `{HADELECT} had` there, or name its"
+        f"commands are given on a member: run `systemctl start {HAD_UNIT}` there, or name its"
         " configuration with --config or --set HAD_STATE_DIR=…",
         Exit.NO_ANSWER,
     )

@@ -66,11 +66,11 @@ def _check_voters(settings: Settings, config: Config) -> None:
             settings.error(name, f"{host}:{port} is listed {count} times", "list it once")
     if len(config.voters) > MOST_VOTERS:
         settings.error(
-            "HAD_LIST", f"must be at most {MOST_VOTERS} members and witnesses", "list fewer"
+            "HAD_LIST", f"must be at most {MOST_VOTERS} head nodes and witnesses", "list fewer"
         )
     if config.arbitration == "majority" and len(config.members) > 1 and survives(config) == 0:
-        text = "with two voters majority survives no failure"
-        settings.warn("HAD_ARBITRATION", text, "add a third member, or a HAD_WITNESS_LIST")
+        text = "with two members, mode majority survives no failure"
+        settings.warn("HAD_ARBITRATION", text, "add a third head node, or a HAD_WITNESS_LIST")
     if config.arbitration == "none" and config.witnesses:
         settings.warn(
             "HAD_WITNESS_LIST",
@@ -88,7 +88,7 @@ def has_members(settings: Settings) -> bool:
     """Return whether HAD_LIST has an entry. If it has none, also add an error to `settings`."""
     if values.entries(settings.text("HAD_LIST")):
         return True
-    settings.error("HAD_LIST", "required", "list the members: HAD_LIST = cm1:51450, cm2:51450")
+    settings.error("HAD_LIST", "required", "list the head nodes: HAD_LIST = cm1:51450, cm2:51450")
     return False
 
 
@@ -389,7 +389,7 @@ def _check_lock_file(settings: Settings, config: Config) -> None:
             settings.warn("HAD_LOCK_FILE", text, "set HAD_ARBITRATION = lock, or remove it")
         return
     if config.lock_file is None:
-        remedy = "name a file on the file system that all members share"
+        remedy = "name a file on the file system that all head nodes share"
         settings.error("HAD_LOCK_FILE", "required in mode lock", remedy)
     if config.witnesses:
         text = "in mode lock a witness decides nothing"

@@ -126,7 +126,7 @@ def _check_security(settings: Settings, config: Config) -> None:
         settings.warn(
             KEY,
             "whoever reaches a replication daemon's port can pass for a member",
-            f"set {KEY} (openssl rand -hex 32) on all members, or HAD_TLS_*",
+            f"set {KEY} (openssl rand -hex 32) on all head nodes, or HAD_TLS_*",
         )
 
 

@@ -28,7 +28,9 @@ def parse(text: str) -> ServiceAddress:
     ip, network = interface.ip, interface.network
     ends = (network.network_address, network.broadcast_address) if network.num_addresses > 2 else ()
     if ip.is_multicast or ip.is_loopback or ip.is_unspecified or ip in ends:
-        raise Refused("is no address of a machine", "choose a free address in the members' subnet")
+        raise Refused(
+            "is no address of a machine", "choose a free address in the head nodes' subnet"
+        )
     return ServiceAddress(interface, (found and found[2]) or "")
 
 

@@ -61,7 +61,7 @@ def place_warnings(config: Config) -> Iterator[str]:
     elif kind := is_private(path, config.members):
         yield (
             f"HAD_LOCK_FILE = {path}: this is a file system of this machine ({kind}), which the"
-            " others do not see; name a file that all members share"
+            " others do not see; name a file that all head nodes share"
         )
     elif (kind := file_system_of(path.parent)) in NO_ATOMIC_RENAME:
         yield (

@@ -465,7 +465,7 @@ class Settings:
             self._refuse(name, Refused("has a comment", COMMENT_REMEDY))
         texts = entries(listed)
         if len(texts) > MOST_VOTERS:
-            allowed = f"must be at most {MOST_VOTERS} members and witnesses"
+            allowed = f"must be at most {MOST_VOTERS} head nodes and witnesses"
             self._refuse(name, Refused(allowed, "list fewer"))
             return ()
         is_shared = self._names_shared_port(texts)

@@ -628,7 +628,7 @@ def obstacles(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
     """Yield all reasons why this member may not become a candidate now, the gravest first."""
     unfit = unfit_because(rules, state)
     if state.fitness.until is not None and best_successor(rules, state, now) is None:
-        # A cooldown does not hold this member back if no other member could lead.
+        # A cooldown does not hold this member back if no other head node could lead.
         unfit = barred_because(rules, state) or waits_because(rules, state)
     if unfit:
         yield hindrance(Topic.UNFIT, because=unfit, **cooldown_left(state, now))

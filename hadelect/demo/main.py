@@ -49,7 +49,11 @@ ANSWER_SECONDS = 0.3  # This is short, so that a frozen member does not delay th
 
 @click.command()
 @click.option(
-    "--members", type=click.IntRange(2, 9), default=3, show_default=True, help="How many members."
+    "--members",
+    type=click.IntRange(2, 9),
+    default=3,
+    show_default=True,
+    help="Start this many members.",
 )
 @click.option(
     "--kill-every",
@@ -57,7 +61,7 @@ ANSWER_SECONDS = 0.3  # This is short, so that a frozen member does not delay th
     metavar="SECONDS",
     default=3.0,
     show_default=True,
-    help="From one fault to the next, if all members are back by then.",
+    help="Wait this long between two faults, or longer if a member is not back yet.",
 )
 @click.option(
     "--for",
@@ -66,21 +70,27 @@ ANSWER_SECONDS = 0.3  # This is short, so that a frozen member does not delay th
     metavar="SECONDS",
     default=30.0,
     show_default=True,
-    help="How long.",
+    help="Run the demo for this long.",
 )
 @click.option(
     "--arbitration",
     type=click.Choice(["majority", "none", "lock"]),
     default="majority",
     show_default=True,
-    help="What gives the right to lead.",
+    help="Use this mode, which decides who may lead.",
 )
-@click.option("--set", "settings", multiple=True, type=Setting(), help="One more variable.")
+@click.option(
+    "--set",
+    "settings",
+    multiple=True,
+    type=Setting(),
+    help="Set one more variable for all members.",
+)
 @click.option(
     "--config",
     type=click.Path(path_type=Path),
     metavar="FILE",
-    help="As fast as that pool is (nothing else is taken of it).  [default: HAD_PRESET = fast]",
+    help="Take only the timing from this configuration file.  [default: HAD_PRESET = fast]",
 )
 @format_option
 def demo(  # noqa: PLR0913, PLR0917 - One parameter per option.
@@ -92,11 +102,14 @@ def demo(  # noqa: PLR0913, PLR0917 - One parameter per option.
     config: Path | None,
     form: str,
 ) -> None:
-    """See failovers on this machine, with a toy scheduler, and have them measured.
+    """Show and measure failovers on this machine, with a toy scheduler.
 
-    Starts members on loopback, hits the leader by turns (SIGKILL to its daemon, SIGKILL to its
-    supervisor, SIGSTOP to its daemon, SIGTERM), and counts from the schedulers' own journal.
-    Exit code: 0 if every blow was answered by a failover and never two schedulers ran, else 1.
+    The command starts some members on the loopback address, and makes the leader fail again and
+    again. It uses these faults in turn: SIGKILL to the leader's daemon, SIGKILL to its supervisor,
+    SIGSTOP to its daemon, and SIGTERM. The times come from a journal that the schedulers write.
+
+    The exit code is 0 if a failover followed every fault and two schedulers never ran at once.
+    Otherwise it is 1.
     """
     if arbitration == "majority" and members == 2:
         raise click.UsageError(

@@ -44,11 +44,19 @@ class Metrics:
         def counter(name: str, help_: str, *labels: str) -> Counter:
             return Counter(f"hadelect_{name}", help_, labels, registry=self.registry)
 
-        self._bytes = counter("replica_bytes", "Sent and got in transfers.", "direction")
-        self._conflicts = counter("replica_conflicts", "Lines kept aside here.")
-        self._transfers = counter("replica_transfers", "Of versions.", "direction", "result")
-        self._refused = counter("replica_refused", "Words and blocks that are none.", "what")
-        self._work = counter("replica_work", "Work on files.", "work", "result")
+        self._bytes = counter(
+            "replica_bytes", "Bytes that this daemon has sent and received.", "direction"
+        )
+        self._conflicts = counter("replica_conflicts", "Saved copies that this member has made.")
+        self._transfers = counter(
+            "replica_transfers", "Transfers of versions.", "direction", "result"
+        )
+        self._refused = counter(
+            "replica_refused", "Data and connections that this daemon has refused.", "what"
+        )
+        self._work = counter(
+            "replica_work", "Operations on the files of the state.", "work", "result"
+        )
         for direction in ("in", "out"):
             # This shows the counter as 0. An alert needs a first value.
             self._bytes.labels(direction)
@@ -56,7 +64,7 @@ class Metrics:
             self._refused.labels(what)
         self._seconds = Histogram(
             "hadelect_replica_work_seconds",
-            "How long a piece of work on files took.",
+            "How long an operation on the files of the state took.",
             ("work",),
             buckets=WORK_BUCKETS,
             registry=self.registry,
@@ -72,26 +80,35 @@ class Metrics:
         def gauge(name: str, help_: str, *labels: str) -> Gauge:
             return Gauge(f"hadelect_{name}", help_, labels, registry=self.registry)
 
-        self._term = gauge("replica_term", "Of the version that our copy of the state holds.")
-        self._sequence = gauge("replica_sequence", "Of that version, within its term.")
-        self._lag = gauge("replica_lag_seconds", "What a promotion of this member could lose.")
-        self._ready = gauge("replica_ready", "1: a scheduler could start on our copy now.")
-        self._problem = gauge("replica_problem", "1: no scheduler should be started on our copy.")
-        self.asides = gauge("replica_asides", "Lines that lost and are kept aside here.")
-        self._alarming_asides = gauge(
-            "replica_asides_alarming", "Saved copies here that may hold lost changes."
+        self._term = gauge("replica_term", "The term of this copy's version: 64 for 64.42.")
+        self._sequence = gauge(
+            "replica_sequence", "The number of this copy's version: 42 for 64.42."
         )
-        self._warnings = gauge("replica_warnings", "What an operator must look at in our copy.")
+        self._lag = gauge(
+            "replica_lag_seconds", "Seconds of changes that a failover to this member could lose."
+        )
+        self._ready = gauge("replica_ready", "1 if a scheduler could start on this copy now.")
+        self._problem = gauge("replica_problem", "1 if no scheduler should start on this copy.")
+        self.asides = gauge("replica_asides", "Saved copies on this member.")
+        self._alarming_asides = gauge(
+            "replica_asides_alarming", "Saved copies on this member that have an alarm."
+        )
+        self._warnings = gauge("replica_warnings", "Warnings about this member's copy.")
         self.had_up = gauge("replica_had_up", "1 while the HAD beside this daemon is connected.")
-        self.peer_up = gauge("replica_peer_up", "1 while its daemon is connected.", "peer")
+        self.peer_up = gauge(
+            "replica_peer_up", "1 while the peer's replication daemon is connected.", "peer"
+        )
         self.memory = gauge("replica_memory_bytes", "Resident memory of this daemon, at its peak.")
         self.reload_failed = gauge("config_reload_failed", "1: the last reload was refused.")
         self.certificate = gauge(
-            "certificate_expiry_timestamp_seconds", "Of HAD_TLS_CERT; +Inf without TLS."
+            "certificate_expiry_timestamp_seconds",
+            "When the certificate expires; +Inf without TLS.",
         )
         self.certificate.set(NEVER)
-        self.lines_dropped = gauge("lines_dropped", "What a slow disk cost.", "of")
-        gauge("build_info", "Always 1.", "version").labels(__version__).set(1)
+        self.lines_dropped = gauge("lines_dropped", "Lines that this daemon could not write.", "of")
+        gauge("build_info", "Always 1. The label has the release of hadelect.", "version").labels(
+            __version__
+        ).set(1)
 
     # --- Counted where it happens ---
 

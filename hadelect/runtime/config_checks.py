@@ -47,8 +47,8 @@ class Refusal(Enum):
 
     HAD_START = "hadelect had would not start"
     REPLICATION_START = "hadelect had would start, but hadelect replication would not"
-    SECOND_VOTE = "the daemons would start, but would not count one machine as two voters"
-    SERVICE_ADDRESS = "the daemons would start, but no other member would take that address"
+    SECOND_VOTE = "the daemons would start, but would not count one machine as two members"
+    SERVICE_ADDRESS = "the daemons would start, but no other head node would take that address"
     REPLICATION = "the daemons would start, but replication would fail"
     PLANNED_MOVE = "the daemons would start, but this member would take no part in a planned move"
 
@@ -74,7 +74,7 @@ class Subject:
         self._store = store
         # key_pairs maps a host name to its certificate and key, if these have passed their check.
         self.key_pairs: dict[str, tls.KeyPair] = {}
-        # `membership` is None while the voters' list in force is unknown.
+        # `membership` is None while the list of members in force is unknown.
         self.membership: Membership | None = None
 
     @cached_property
@@ -85,7 +85,7 @@ class Subject:
         return resolve_within_limit(host for host in hosts if not is_literal(host))
 
     def read_membership(self) -> None:
-        """Read the voters' list in force from the disk into `membership`.
+        """Read the list of members in force from the disk into `membership`.
 
         Raises StoreError if the record is damaged, or if this member must not start with that list.
         """
@@ -271,7 +271,7 @@ def unknown_names(subject: Subject) -> Iterator[str]:
     """Yield a warning for each other member whose host name does not resolve on this machine.
 
     A starting member takes such a peer to be down. But the cause is more often a typing error,
-    which would then stay in the voters' list in force.
+    which would then stay in the list of members in force.
     """
     config = subject.config
     names = {entry.host for entry in config.voters if not is_literal(entry.host)}

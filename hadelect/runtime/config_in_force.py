@@ -102,7 +102,7 @@ class ConfigInForce:
         )
 
     def warning_about_list(self) -> str:
-        """Return a warning if this machine is not on the voters' list in force, or else "".
+        """Return a warning if this machine is not on the list of members in force, or else "".
 
         Until the pool has agreed on a list, also warn if the file has another list than the disk.
         """

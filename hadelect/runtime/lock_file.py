@@ -316,7 +316,7 @@ class LockFiles:
         share = ", this machine exports the directory" if exported else ""
         first = f"remove {self.directory}, then " if remove else ""
         return (
-            f"Only if {case}{share}, and no other member runs a scheduler:"
+            f"Only if {case}{share}, and no other head node runs a scheduler:"
             f" {first}`{HADELECT} lock create{exported}`"
         )
 
@@ -347,7 +347,7 @@ class LockFiles:
         if others := self._roll_call.waits_for():
             raise LockError(
                 f"there is no {self.directory} yet; it is made when {' '.join(others)} sees that"
-                " place, too: mount its file system on all members, and start them."
+                " place, too: mount its file system on all head nodes, and start them."
                 f" {self._remedy('this is a new pool')}"
             )
         self._lock.make(f"made by {self._config.me.name}")

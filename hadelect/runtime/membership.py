@@ -1,4 +1,4 @@
-"""Builds the core's Rules from a member's configuration and from the voters' list in force.
+"""Builds the core's Rules from a member's configuration and from the list of members in force.
 
 The voters' list names the head nodes and the witnesses. The list in force is on the member's disk.
 The configuration file only proposes a list.
@@ -35,7 +35,7 @@ from hadelect.supervisor.spec import ConfigurationError
 
 @frozen_struct
 class Membership:
-    """A Membership holds the voters' list in force, and the addresses of the other members."""
+    """A Membership holds the list of members in force, and the addresses of the other members."""
 
     voters: Voters
     addresses: tuple[Address, ...]  # `addresses` has every voter except this member.
@@ -97,9 +97,9 @@ def in_force(config: Config, store: Store | Preview) -> Membership:
         )
     if config.me.name not in names and not is_agreed:
         raise StoreError(
-            f"HAD_LIST: {config.me.name} is not in the voters' list in force ({' '.join(names)}),"
-            f" which {config.state_dir} remembers; write it as it is there, or to take the list of"
-            f" the file: {_how_to_take_the_list()}"
+            f"HAD_LIST: {config.me.name} is not in the list of members in force"
+            f" ({' '.join(names)}), which {config.state_dir} remembers; write it as it is there, or"
+            f" to take the list of the file: {_how_to_take_the_list()}"
         )
     known = {address.name: address for address in config.voters}
     others = (name for name in names if name != config.me.name)
@@ -125,7 +125,7 @@ def _address(name: str) -> Address:
         return values.address(name)
     except Refused as refused:
         raise StoreError(
-            f"the voters' list in force holds {name}: {refused}; to take the list of the file:"
+            f"the list of members in force holds {name}: {refused}; to take the list of the file:"
             f" {_how_to_take_the_list()}"
         ) from None
 
@@ -147,7 +147,7 @@ def warning_if_lists_differ(wanted: Voters, voters: Voters) -> str:
     if wanted == voters:
         return ""
     return (
-        "the voters' list in force is"
+        "the list of members in force is"
         f" {' '.join((*voters.members, *voters.witnesses))}, the configuration proposes"
         f" {' '.join((*wanted.members, *wanted.witnesses))}; to take it: {_how_to_take_the_list()}"
     )
@@ -235,7 +235,7 @@ def check_digest(config: Config) -> str:
 
 
 def _how_to_take_the_list() -> str:
-    """Return the advice on how to replace the voters' list in force by the list in the file."""
+    """Return the advice on how to replace the list of members in force by the list in the file."""
     return (
         f"if all other members run with that list already, stop this one, type `{HADELECT} had"
         " --reset-membership` and start it; else stop all members, type it on each, then start them"

@@ -220,11 +220,11 @@ def _settings(
     term_offsets, lease_ms = body["seats"], body["lease_ms"]
     if not isinstance(lease_ms, int) or len(set(term_offsets)) != len(members + witnesses):
         raise ValueError(
-            f"the agreed configuration has the lease {lease_ms!r} and seats {term_offsets!r}"
+            f"the agreed configuration has the lease {lease_ms!r} and term offsets {term_offsets!r}"
         )
     hold = None if body["hold"] is None else _hold(body["hold"])
     if hold is not None and hold.holder not in members:
-        raise ValueError(f"the pool is held by {hold.holder}, which is no member")
+        raise ValueError(f"the pool is paused or disabled on {hold.holder}, which is no member")
     voters = dict(enumerate(members + witnesses))
     machines = tuple([(voters[place], str(one)) for place, one in body.get("machines", ())])
     return PoolSettings(

@@ -41,7 +41,7 @@ from hadelect.core.replication.versions import Replica
 from hadelect.core.scheduler import planned_stop
 from hadelect.core.scheduler.start_gate import UNKNOWN_YET, leader_update, prepare
 from hadelect.core.state import State
-from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.pool_name import REPLICATION_UNIT
 from hadelect.core.vocabulary import ActionKind, Millis, Name, Outcome, Rules
 from hadelect.pb import replication_pb2 as pb
 from hadelect.runtime.driver import Driver, Observer
@@ -380,7 +380,7 @@ class ReplicationClient(Observer):
     def _no_answer_text(self) -> str:
         return (
             f"the replication daemon does not answer on {self._deps.socket}:"
-            f" start `{HADELECT} replication`, or look at its log"
+            f" run `systemctl start {REPLICATION_UNIT}`, or look at its log"
         )
 
 

@@ -1,4 +1,4 @@
-"""Stores a member's record and the voters' list in force, in a file on the member's own disk.
+"""Stores a member's record and the list of members in force, in a file on the member's own disk.
 
 The record is what a member must remember over a restart, such as its term,
 its vote and its promise.
@@ -181,7 +181,7 @@ class Store:
         self._thread.start()
 
     def _begin(self, proposed: Voters, voters: Voters | None) -> None:
-        """Read the record's file, and choose the voters' list in force. Write a changed list back.
+        """Read the record's file, choose the list of members in force, and store it if it changed.
 
         `voters`, if it is given, replaces the stored list. Raises OSError or StoreError.
         """
@@ -288,7 +288,7 @@ class Store:
         content = encode(memory)
         if len(content) > double_slot_file.ROOM:
             raise StoreError(
-                f"HAD_LIST: the voters' list and the record take {len(content)} bytes, "
+                f"HAD_LIST: the list of members and the record take {len(content)} bytes, "
                 f"{double_slot_file.ROOM} are allowed; use shorter names or fewer members"
             )
         return content

@@ -195,7 +195,7 @@ class CommandRunner:
         os.close(running.pidfd)
         self._children.status(running.pid)
         if not running.is_reported and not running.is_orphan:
-            because = "its attendant was killed"
+            because = "the process that watched over it was killed"
             self._report(running.id, end="unable", number=0, because=because, output="")
         self._notices.hold(held=not self.is_idle)
 

@@ -282,7 +282,7 @@ class ControlleeManager:
         if because := self._terms.refusal(term):
             return because
         if tree is None:
-            return "there is no guard process to start it"
+            return "the supervisor has no child process to start it"
         return "its deadline has passed" if deadline <= boottime_ms() else ""
 
     def _watch_deadline(self, tree: Tree) -> None:
@@ -298,7 +298,7 @@ class ControlleeManager:
             if boottime_ms() < tree.deadline + _GUARD_MS:
                 self._watch_deadline(tree)
                 return
-            tree.end_reason = "its deadline passed and its guard process did not act"
+            tree.end_reason = "its deadline passed and the supervisor's child did not act"
             self._kill(tree)
 
         self._loop.at(tree.deadline + _GUARD_MS, check)

@@ -169,9 +169,9 @@ class Tree:
         None.
         """
         ended = (
-            f"its guard process was ended by {describe_exit(status)}"
+            f"the supervisor's child process was ended by {describe_exit(status)}"
             if status
-            else "its guard process ended"
+            else "the supervisor's child process ended"
         )
         return self.end_reason or ended
 
@@ -259,7 +259,9 @@ def spawn_tree(spec: Spec, fence_factory: FenceFactory | None) -> Tree:
     reasons = []
     for kind in kinds:
         if kind == "subreaper" and not spec.may_be_unfenced:
-            reasons.append("subreaper: cannot be sure of all processes, which majority needs")
+            reasons.append(
+                "subreaper: cannot be sure of all processes, which modes majority and lock need"
+            )
             continue
         try:
             return _spawn_one(spec, kind, fence_factory)
@@ -339,10 +341,12 @@ def _await_prepared(tree: Tree) -> None:
     poll = select.poll()
     poll.register(tree.channel.fileno(), select.POLLIN)
     if not poll.poll(_PREPARE_LIMIT_S * 1000):
-        raise ShortageError(f"the guard process was not prepared within {_PREPARE_LIMIT_S:g} s")
+        raise ShortageError(
+            f"the supervisor's child process was not prepared within {_PREPARE_LIMIT_S:g} s"
+        )
     packet = packets.receive(tree.channel)
     if packet is None:
-        raise NoFenceError("the guard process ended")
+        raise NoFenceError("the supervisor's child process ended")
     if packet.do != "prepared":
         because = packets.prose(packet.body, "because")
         raise _error_of(packets.number(packet.body, "errno"), because)

@@ -260,7 +260,7 @@ def test_orders_need_a_member_here(pool: Pool, hadelect: Terminal, words: list[s
     assert answer.code == 3
     (line,) = answer.err.splitlines()
     assert line.startswith(f"hadelect: no member runs here: {pool.socket} does not exist; ")
-    assert "start `hadelect had` there" in line
+    assert "`systemctl start hadelect-had` there" in line
 
 
 def test_a_socket_that_was_left_behind(pool: Pool, hadelect: Terminal) -> None:

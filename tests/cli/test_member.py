@@ -257,7 +257,7 @@ def test_the_last_witness_leaves(agreed: Agreed, hadelect: Terminal) -> None:
     answer = hadelect("member remove", three)
     assert answer.code == 0, answer.err
     assert answer.out.splitlines()[2:] == [
-        f"no member any more, stop `hadelect had` there: {three}",
+        f"no member any more, run `systemctl disable --now hadelect-had` there: {three}",
         f"write this on {one} {two}, then type `hadelect reload` there:",
         f"  HAD_LIST = {one}, {two}",
         "  HAD_WITNESS_LIST =",
@@ -358,7 +358,7 @@ def test_a_leader_that_cannot_hand_over_stays(agreed: Agreed, hadelect: Terminal
     agreed.up()
     answer = hadelect("member replace", one, two)
     assert answer.code == 1
-    assert f"{one} leads, and no member that stays can take its place" in answer.err
+    assert f"{one} leads, and no head node that stays can take its place" in answer.err
     assert not changes(agreed)
 
 
@@ -539,7 +539,7 @@ def test_nobody_here(hadelect: Terminal, words: str) -> None:
     answer = hadelect(f"member {words}")
     assert answer.code == 3
     assert "no member runs here" in answer.err
-    assert "start `hadelect had` there" in answer.err
+    assert "`systemctl start hadelect-had` there" in answer.err
 
 
 @pytest.mark.parametrize("words", ALL)

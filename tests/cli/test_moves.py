@@ -32,7 +32,7 @@ def test_a_power_cut(without: str) -> None:
     """The gap counts from the last time that the others heard the leader."""
     move = moves("table02_passive_to_election_on_silence", without)[-1]
     assert move_line(move).endswith(
-        "cm1 -> cm2  3.0 s without a scheduler  no Alive from cm1 for 3.0 s"
+        "cm1 -> cm2  3.0 s without a scheduler  no heartbeat from cm1 for 3.0 s"
     )
 
 

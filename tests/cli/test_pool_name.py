@@ -76,7 +76,7 @@ def test_which_pool_is_meant(line: str, environ: dict[str, str], meant: str) -> 
     """The order goes to that pool's socket, and the advice names that pool."""
     said = typed(line, **environ).stderr
     assert f"/{meant}.sock does not exist" in said
-    assert f"start `hadelect{meant and ' --pool-name '}{meant} had`" in said
+    assert f"`systemctl start hadelect-had{meant and '@'}{meant}`" in said
     assert (pool_name.chosen(), os.environ.get(NAME)) == ("", None)
 
 

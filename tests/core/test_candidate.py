@@ -125,7 +125,7 @@ def test_a_silent_leader_is_asked_while_its_lease_runs_out() -> None:
     assert not sent(member.wait(30), PreVote)
     told = member.wait(1)
     assert sent(told, PreVote)[0].silent is not None
-    assert "no Alive from cm1:51450 for 3.0 s" in reasons(told)
+    assert "no heartbeat from cm1:51450 for 3.0 s" in reasons(told)
 
 
 def test_a_leader_that_answers_a_probe_is_left_alone() -> None:

@@ -39,7 +39,7 @@ def test_it_refuses_when_the_leader_is_being_drained_too():
     member = asking()
     (answer,) = reply(member, A, **LEADS, drained=True)
     assert not answer.ok
-    assert f"no other member could lead (drained, stopping or in trouble: {A})" in answer.text
+    assert f"no other head node could lead (drained, stopping or in trouble: {A})" in answer.text
     assert not peer_state_of(member.rules, member.state, member.now).drained
 
 

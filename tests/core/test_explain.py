@@ -108,7 +108,7 @@ def test_a_healthy_follower() -> None:
         "cm2:51450 does not lead: cm1:51450 leads term 64, heard 0.4 s ago",
         "! cm1:51450 counts as alive; after 3 s of silence it is suspected (2.6 s left)",
         "! votes for no other member while cm1:51450 leads (term 64) (2.6 s left)",
-        "hears 3 of 3 voters, itself included; 2 must agree",
+        "hears 3 of 3 members, itself included; 2 must agree",
         "it would lead after cm1:51450 fell silent, died or resigned; now: " + MOVE,
         "priority 1: entry 2 of 3 in HAD_LIST",
     ]
@@ -141,7 +141,7 @@ def test_a_leader_whose_failover_is_held_back() -> None:
     said = lines(member)
     assert said[1:3] == [
         "! if it fails, nobody could take over",
-        "! without it, 1 of 3 voters would be left: too few, 2 must agree",
+        "! without it, 1 of 3 members would be left: too few, 2 must agree",
     ]
     assert "NEGOTIATOR is starting; restarts here: 0" in said
     assert "cm2:51450 could not lead: the state directory does not take writes" in said
@@ -206,7 +206,7 @@ def test_a_member_without_memory_in_mode_none() -> None:
         " that it has forgotten may still count on it (3.0 s left)" in said
     )
     assert "! it has just started and not heard cm1:51450, cm3:51450 yet (3.0 s left)" in said
-    assert "arbitration none: all that it hears must agree: nobody" in said
+    assert "mode none: all that it hears must agree: nobody" in said
     assert "cm1:51450 is unreachable: not heard since this member started" in said
     blank = Member(rules_of(B), found=None)
     assert "! it lost its memory and has not yet learned the others' terms" in lines(blank)
@@ -259,7 +259,7 @@ def test_silence_the_turn_and_the_questions() -> None:
     while member.state.role is Role.PASSIVE:
         assert member.state.stand_at is None or Topic.STANDS_AT in topics(member)
         member.wait(10)
-    assert lines(member)[0].startswith("cm3:51450 stands for leader: no Alive from cm1:51450")
+    assert lines(member)[0].startswith("cm3:51450 stands for leader: no heartbeat from cm1:51450")
     assert "asks all whether they would vote for it" in lines(member)
     assert "! has 1 of 2 votes: cm3:51450" in lines(member)
     assert "! cm2:51450 follows cm1:51450 (term 64) and votes for nobody else" in lines(member)
@@ -314,7 +314,7 @@ def test_no_majority() -> None:
     """A minority says that it is one, how many it hears and how many must agree."""
     member = Member(rules_of(B))
     member.wait(5000)
-    assert "! hears 1 of 3 voters, itself included: too few, 2 must agree" in lines(member)
+    assert "! hears 1 of 3 members, itself included: too few, 2 must agree" in lines(member)
 
 
 def test_a_leader_that_only_others_hear() -> None:

@@ -74,7 +74,7 @@ def test_a_hindered_member_stands_last_and_says_so() -> None:
     assert seniors_ahead(member.rules, member.state, B, member.now) == 0
     member.feed(ReplicaChanged(HINDERED))
     assert seniors_ahead(member.rules, member.state, B, member.now) == 1
-    assert "a warning about its state; it leads only if no other member can" in explained(member)
+    assert "a warning about its state; it leads only if no other head node can" in explained(member)
 
 
 def test_a_hindered_member_leads_if_nobody_else_can() -> None:

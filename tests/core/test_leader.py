@@ -390,7 +390,7 @@ def test_the_last_fit_member_goes_on_trying() -> None:
         leader.hear(peer, Report(peer_state(fit=False)))
     for pause in (2000, 2000):
         told = leader.feed(ended(64, exec_failed=True))
-        assert "no other member could lead" in reasons(told)
+        assert "no other head node could lead" in reasons(told)
         assert leader.state.restart_at == leader.now + pause
         leader.now += pause
         for peer in (B, C):
@@ -576,9 +576,9 @@ def test_a_handover_to_an_unfit_member_is_refused() -> None:
     ack(member, C, drained=True)
     assert "restart limit" in of(member.feed(Handover(1, B, "")), Answer)[0].text
     assert "undrain" in of(member.feed(Handover(1, C, "")), Answer)[0].text
-    assert "no other member" in of(member.feed(Handover(1, None, "")), Answer)[0].text
+    assert "no other head node" in of(member.feed(Handover(1, None, "")), Answer)[0].text
     ack(member, B, hears=())
-    assert "too few voters" in of(member.feed(Handover(1, B, "")), Answer)[0].text
+    assert "too few members" in of(member.feed(Handover(1, B, "")), Answer)[0].text
     ack(member, B, role=Role.PRE)
     assert "starting" in of(member.feed(Handover(1, B, "")), Answer)[0].text
 

@@ -20,7 +20,7 @@ SOURCES = [ast.parse(path.read_text()) for path in WRITERS]
 
 def test_a_sentence_and_its_fields() -> None:
     event = logged(Kind.LEADER_SILENT, leader="cm1", silence_ms=3049)
-    assert str(event) == "no Alive from cm1 for 3.0 s"
+    assert str(event) == "no heartbeat from cm1 for 3.0 s"
     assert event.as_dict() == {"kind": "leader_silent", "leader": "cm1", "silence_ms": 3049}
 
 

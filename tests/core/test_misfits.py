@@ -74,7 +74,7 @@ def test_mode_none_misfits_that_are_a_majority_could_lead() -> None:
     member = Member(rules_of(A, NONE))
     one, other = (misfit(name, MAJORITY, Role.PASSIVE, "NEGOTIATOR") for name in (B, C))
     assert "can take over" not in reasons(member.feed(one))
-    assert f"no other member can take over while {C} is there" in reasons(member.feed(other))
+    assert f"no other head node can take over while {C} is there" in reasons(member.feed(other))
     member.wait(LISTEN)
     assert member.role() is Role.PASSIVE
 

@@ -67,7 +67,7 @@ def test_explain_says_that_it_is_not_ready():
     member = unready(use_primary=True)
     member.follow(B, 65)
     said = [because(line) for line in explain(member.rules, member.state, member.now)]
-    assert f"not ready yet: {EMPTY}; it leads only if no other member can" in said
+    assert f"not ready yet: {EMPTY}; it leads only if no other head node can" in said
     assert f"it is the primary: once it is ready, it asks {B} for its place" in said
     leader = leader_of(rules_of(), B, C)
     leader.hear(B, Report(peer_state(unready_because=EMPTY)))

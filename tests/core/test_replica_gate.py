@@ -801,7 +801,7 @@ def test_nobody_in_particular_takes_the_last_copy() -> None:
     member.hear(B, Report(peer_state(replica=copy_of(5), drained=True)))
     member.feed(Drain(1, True, "maintenance", force=True))
     assert asked(member.feed(dead(member))).new is None
-    assert "is at another member" in reasons(ended(member, DONE, ""))
+    assert "is at another head node" in reasons(ended(member, DONE, ""))
 
 
 def test_a_planned_end_drops_the_preparation() -> None:

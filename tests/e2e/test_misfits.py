@@ -43,7 +43,7 @@ OTHER_CONTROLLEE: dict[str, object] = {
     "COLLECTOR_ARGS": "60",
 }
 MISFITS = pytest.mark.parametrize("setting", ["HAD_ARBITRATION", "HAD_CONTROLLEE"])
-HELD_BACK = "no other member can take over while"
+HELD_BACK = "no other head node can take over while"
 
 
 def misfit_by(setting: str, mode: str) -> dict[str, object]:
@@ -135,7 +135,7 @@ def took_the_list(host: Host) -> None:
     """As the manual says: one command, which ends."""
     done = host.cli("had", "-p", str(host.port), "--reset-membership")
     assert done.returncode == 0, done.stderr
-    assert "the voters' list in force is now" in done.stdout
+    assert "the list of members in force is now" in done.stdout
 
 
 def test_reset_membership_takes_the_new_list(build: Build) -> None:

@@ -394,7 +394,7 @@ def test_the_address_of_another_member_is_not_taken(build: Build) -> None:
     lab = build(Pool("none", hosts=2, more=more))
     first, names = lab[0], "10.77.0.2 cm2"
     first.configure(lab.settings(first))
-    assert "would start, but no other member would take" in check_config(first, names).stdout
+    assert "would start, but no other head node would take" in check_config(first, names).stdout
     first.had = first.service(*with_names(first, names, "had"))
     until(first.controllees, STARTS, first.tail)
     says(first, "it is the address of cm2:51450")

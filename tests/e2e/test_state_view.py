@@ -45,7 +45,7 @@ def test_a_standby_with_a_bind_mount_is_passed_over(keyed: Replicated, tmp_path:
     mount = f"mount --bind {pool.state(standby)} {tmp_path}/jail && read _"
     with subprocess.Popen(["unshare", "--mount", "sh", "-c", mount], stdin=subprocess.PIPE):
         not_ok(leader, standby.name, "jail is a bind mount")
-        assert "only if no other member can" in one_line(standby.cli("explain").stdout)
+        assert "only if no other head node can" in one_line(standby.cli("explain").stdout)
         done = leader.cli("handover", "--to", standby.name)
         assert "jail is a bind mount" in one_line(done.stderr)
         typed(leader, "handover")

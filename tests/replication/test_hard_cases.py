@@ -136,7 +136,9 @@ def test_another_state_file(pair: tuple[Member, Member], more: bool) -> None:
     leader.store.close()
     roots = [leader.path / "elsewhere", leader.spool, *([leader.queue] if more else [])]
     way = (
-        "stop the pool.*and .*replication.note on all" if more else "on one member after the other"
+        "stop the pool.*and .*replication.note on all"
+        if more
+        else "on one head node after the other"
     )
     with pytest.raises(StoreError, match=way):
         Store.open(leader.path / "replication", roots, Options(leader.lock))

@@ -48,7 +48,7 @@ async def test_shared_files_are_left_alone(tmp_path: Path, ours: str, theirs: st
         for one, other in ((leader, Name(second.me.name)), (standby, Name(first.me.name))):
             assert one.state.setup[:2] == (SharesFiles((other,)), PeerUp(other))
             assert f"has files that {other} uses, too" in warnings(one)
-        assert "give each member a directory of its own" in standby.state.failures[0].because
+        assert "give each head node a directory of its own" in standby.state.failures[0].because
         assert standby.store.held is None
         assert not leader.daemon.setup.obstacle(replaces=True)
 

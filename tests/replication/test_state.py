@@ -49,7 +49,7 @@ async def test_list_shows_versions_and_who_has_which(tmp_path: Path) -> None:
         assert "holds version 7.1" in table.stdout
         assert "2.0 KiB" in table.stdout
         assert "holds version 7.1" in (await typed(backup)).stdout
-        assert "is `hadelect had` running?" in table.stdout
+        assert "is hadelect-had running?" in table.stdout
         said: Any = json.loads((await typed(leader, "list", "--format", "json")).stdout)
         assert said["versions"][0]["version"]["term"] == 7
         assert said["peers"][0]["reachable"] is True
@@ -118,7 +118,7 @@ def test_no_daemon(tmp_path: Path) -> None:
     sets = ("--set", "HAD_LIST=localhost:1", "--set", f"HAD_STATE_DIR={tmp_path}")
     answer = CliRunner().invoke(cli, ["state", "list", "--config", "/dev/null", *sets])
     assert answer.exit_code == 3
-    assert "start `hadelect replication`" in answer.stderr
+    assert "`systemctl start hadelect-replication`" in answer.stderr
 
 
 @pytest.mark.parametrize(

@@ -96,7 +96,7 @@ class ReplicationByScript(Replication):
             and self._replica.unreachable
             and not self._others()
         ):
-            words = "the replication daemon of any other member cannot be reached"
+            words = "the replication daemon of any other head node cannot be reached"
             daemon.later(SILENT_MS, self._answer, daemon, run, (Outcome.FAILED, words))
         elif run.action is ActionKind.FLUSH_STATE:
             daemon.later(FLUSH_MS, self._flush, daemon, run)

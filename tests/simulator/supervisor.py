@@ -133,7 +133,7 @@ class Supervisor(Process):
             self._tell_over(term, "this term is over")
             return
         if self.machine.treeless:
-            self._tell_ended(term, "there is no guard process to start it")
+            self._tell_ended(term, "the supervisor has no child process to start it")
             return
         self.term = term
         self._stopping = False

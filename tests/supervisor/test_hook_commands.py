@@ -186,7 +186,7 @@ def test_attendant_killed(had: Had, tmp_path: Path) -> None:
     run(had, f"echo $PPID > {pids}; exec sleep 60")
     (attendant,) = pids_in(pids, 1)
     os.kill(attendant, signal.SIGKILL)
-    assert had.expect("CommandFinished")["because"] == "its attendant was killed"
+    assert had.expect("CommandFinished")["because"] == "the process that watched over it was killed"
 
 
 def test_attendant_frozen(had: Had, tmp_path: Path) -> None:

@@ -106,7 +106,7 @@ def test_cannot_be_made(had: Had) -> None:
     had.kill(had.init)
     assert FILE in had.expect("OrphanStillRunning")["because"]
     had.order("start", term=1, for_ms=30_000)
-    assert "no guard process" in had.expect("ControlleeChanged", state="stopped")["because"]
+    assert "no child process" in had.expect("ControlleeChanged", state="stopped")["because"]
     (had.state_dir / FILE).rmdir()
     had.expect("SupervisorReady")
     had.order("start", term=1, for_ms=30_000)
@@ -209,4 +209,4 @@ def test_witness(had: Had) -> None:
     ready = had.ready(witness=True)
     assert (ready["fence"], ready["init"]) == ("none", 0)
     had.order("start", term=1, for_ms=30_000)
-    assert "no guard process" in had.expect("ControlleeChanged", state="stopped")["because"]
+    assert "no child process" in had.expect("ControlleeChanged", state="stopped")["because"]

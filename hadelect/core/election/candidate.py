@@ -371,7 +371,7 @@ def recount_after_goodbye(rules: Rules, state: Draft) -> None:
 
 
 def give_up(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
-    """End a round in which too few voters have agreed.
+    """End a round in which too few members have agreed.
 
     After a pre-vote, the candidate simply asks again, because nobody was bound. After a vote, it
     frees its voters and tries again later.

@@ -296,7 +296,7 @@ def handover_refusal(rules: Rules, state: State, asked: Handover) -> str:
     if asked.to and not is_candidate_peer(rules, state.peer(asked.to), state.now):
         return why_cannot_lead(rules, state, asked.to)
     if not asked.to and not asked.force and best_successor(rules, state, state.now) is None:
-        return f"no other member is reachable, fit and not drained; `{HADELECT} status` says why"
+        return f"no other head node is reachable, fit and not drained; `{HADELECT} status` says why"
     return handover_harm(rules, state, asked)
 
 
@@ -365,7 +365,7 @@ def why_cannot_lead(rules: Rules, state: State, name: Name) -> str:
     if view.peer_state.drained:
         return f"{name} is drained; undrain it first"
     if view.peer_state.fit and not is_backed(rules, name, view.peer_state):
-        return f"{name} hears too few voters to be elected"
+        return f"{name} hears too few members to be elected"
     return f"{name} is not fit: {view.peer_state.unfit_because or 'it is starting'}"
 
 

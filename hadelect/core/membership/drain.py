@@ -85,7 +85,7 @@ def refusal_of_leader(rules: Rules, state: State) -> str:
     if rules.hold:
         return f"{held(rules.hold)}; first: `{end_of(rules.hold)}`"
     return (
-        f"it leads, and no other member is reachable, fit and not drained: `{HADELECT} status`"
+        f"it leads, and no other head node is reachable, fit and not drained: `{HADELECT} status`"
         f" says why; {FORCE}"
     )
 
@@ -150,7 +150,7 @@ def refusal_of_standby(rules: Rules, state: State) -> str:
         return ""
     names = ", ".join([peer.name for peer in leaving])
     return (
-        f"no other member could lead (drained, stopping or in trouble: {names});"
+        f"no other head node could lead (drained, stopping or in trouble: {names});"
         f" `{HADELECT} status` shows which; {FORCE}"
     )
 

@@ -181,7 +181,7 @@ def refusal_for_silent(rules: Rules, silent: list[Name]) -> str:
         remedy = "start it, or bring the file server back"
     elif rules.counts_votes:
         remedy = f"start it, or add {' '.join([f'--lost {name}' for name in silent])}"
-    return f"all voters must know of it, and {' '.join(silent)} does not answer: {remedy}"
+    return f"all members must know of it, and {' '.join(silent)} does not answer: {remedy}"
 
 
 def refusal_to_end(rules: Rules, state: State) -> str:

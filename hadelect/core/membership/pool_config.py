@@ -48,7 +48,7 @@ from hadelect.core.state import (
     State,
 )
 from hadelect.core.texts.log_events import Kind, logged
-from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.texts.sentences import difference, held
 from hadelect.core.vocabulary import (
     FORCE_LEAP,
@@ -557,7 +557,7 @@ def change_refusal(rules: Rules, state: State, asked: ChangePool) -> str:
         return "a member is named twice"
     if raised := [name for name in asked.members if name in config.now.witnesses]:
         names = " ".join(raised)
-        return f"{names}: a witness has no state and no program: remove it, then add it as a member"
+        return f"{names}: a witness has no state: remove it, then add it again as a head node"
     if len({*wanted, *config.now.voters}) > TERM_STRIDE:
         return f"at most {TERM_STRIDE} members are allowed, old and new ones together"
     there = reached(rules, state, state.now)
@@ -879,7 +879,7 @@ def withdraw(own: Rules, state: Draft, offer: Offer, silent: str) -> None:
     assert leading.change is not None
     why = f"not changed: no answer from {silent}" if silent else "not changed: too few votes count"
     if still_required(own, leading, offer):
-        why += f"; has `{HADELECT} had` been started there?"
+        why += f"; has {HAD_UNIT} been started there?"
     state.warn(Kind.CHANGE_FAILED, failure=why)
     back = replace(leading.change, settings=config.now, failure=why)
     state.leading = replace(leading, change=back)

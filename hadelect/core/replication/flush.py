@@ -55,7 +55,7 @@ def continue_flush(rules: ReplicationRules, state: Draft) -> None:
     if outcome.status is FlushStatus.FAILED:
         state.warn(Matter.FLUSHED, f"{version} is not known to be elsewhere: {because}", version)
     else:
-        where = flushing.successor or "another member"
+        where = flushing.successor or "another head node"
         state.tell(Matter.FLUSHED, f"{version} is at {where}", version)
     state.had = replace(state.had, flushing=None)
     state.do(ActionDone(flushing.id, ok=outcome.status is FlushStatus.DONE, because=because))
@@ -80,7 +80,9 @@ def flush_outcome(rules: ReplicationRules, state: State, flushing: Flushing) -> 
     if lasted >= rules.flush_ms:
         return failed(f"{wanted or 'nobody'} has not confirmed {state.version} in time")
     if not may_be_reached(rules, state, flushing):
-        return failed(f"the replication daemon of {wanted or 'any other member'} cannot be reached")
+        return failed(
+            f"the replication daemon of {wanted or 'any other head node'} cannot be reached"
+        )
     return FlushOutcome(FlushStatus.WAITING)
 
 

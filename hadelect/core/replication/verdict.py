@@ -173,7 +173,7 @@ def too_old_remedy(state: State) -> str:
     if state.writer.exists:
         return ""
     return (
-        f"; start the member that has it, or give it up: `{HADELECT} state accept --accept-loss"
+        f"; start the head node that has it, or give it up: `{HADELECT} state accept --accept-loss"
         " --reason WHY`"
     )
 
@@ -192,7 +192,7 @@ def how_to_go_on(state: State) -> str:
         return f"; bring it back, or `{HADELECT} state accept --accept-empty-state --reason WHY`"
     if state.held_is_damaged and must_repair(state):
         return (
-            f"; start a member that has {state.version}, or take the files here: `{HADELECT} state"
-            " adopt --reason WHY`"
+            f"; start a head node that has {state.version}, or take the files here:"
+            f" `{HADELECT} state adopt --reason WHY`"
         )
     return ""

@@ -70,7 +70,7 @@ from hadelect.core.vocabulary import (
 # The first restart comes at once, and the second one after RESTART_SECOND_MS.
 RESTART_SECOND_MS = 250
 RESTART_LONGEST_MS = 30_000
-# If no other member could lead, the leader waits at least as long as before this restart (2 s).
+# If no other head node could lead, the leader waits at least as long as before this restart (2 s).
 RESTARTS_ALONE = 5
 STORE_RETRY_MS = 1_000
 NO_PROGRAM = "it was started as a witness: put it into HAD_LIST in its file, and restart it"
@@ -412,22 +412,22 @@ def restart(rules: Rules, state: Draft) -> None:
 
 
 def make_way_for_newer_state(rules: Rules, state: Draft, leading: LeaderState) -> None:
-    """Resign, because our scheduler has never run and another member has a newer state.
+    """Resign, because our scheduler has never run and another head node has a newer state.
 
     Every exec has failed so far, and only a new leadership fetches another member's state. Example
     in mode none: cm2 is cut off and cannot start. Meanwhile cm3 leads and writes. The network
     heals, and cm2 stays the leader. Its next start must not replace what cm3 wrote.
     """
     state.leading = replace(leading, started=False)  # So no last writes are copied.
-    why = "its scheduler has not run, and another member has a newer state"
+    why = "its scheduler has not run, and another head node has a newer state"
     begin_resign(rules, state, ResignState(start_gate.successor(rules, state), Cause.UNFIT, why))
 
 
 def resign_unfit(rules: Rules, state: Draft, because: str) -> None:
     """Hand over to a fit head node and begin a cooldown, because the scheduler has failed here.
 
-    If no other member could lead, try the scheduler here again, because a cooldown would only leave
-    the pool without a scheduler. In a pause, leave the scheduler stopped.
+    If no other head node could lead, try the scheduler here again, because a cooldown would only
+    leave the pool without a scheduler. In a pause, leave the scheduler stopped.
     """
     if rules.paused:
         wait_for_resume(rules, state)
@@ -439,7 +439,7 @@ def resign_unfit(rules: Rules, state: Draft, because: str) -> None:
 
 
 def try_again(rules: Rules, state: Draft) -> None:
-    """Plan to start a failing scheduler again after a backoff, as no other member could lead."""
+    """Plan to start a failing scheduler again after a backoff, as no other head node could lead."""
     name = rules.identity.controllee
     state.exits = (*[at for at in state.exits if at < state.now], state.now)
     state.controllee = Controllee(name, restarts=state.controllee.restarts + 1)
@@ -784,7 +784,7 @@ def on_flush_finished(rules: Rules, state: Draft, run: Run, ran: ActionFinished)
     state.gate = Gate(flushed=True)
     if ran.outcome is Outcome.DONE:
         version = state.replica.version if state.replica else None
-        successor = run.new or "another member"
+        successor = run.new or "another head node"
         state.log(Kind.STATE_HANDED_OVER, version=str(version), successor=successor)
     else:
         assert state.leaving is not None

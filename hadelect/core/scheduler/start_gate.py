@@ -207,7 +207,7 @@ def cancel(state: Draft) -> None:
 def waits_for(rules: Rules, state: State, mine: Replica) -> str:
     """Return a sentence that says why the scheduler's start has to wait."""
     if state.gate.awaits_mark:
-        return "the voters have not stored its start yet: see whether their disks take writes"
+        return "the members have not stored its start yet: see whether their disks take writes"
     wanted = missing_version(rules, state, mine)
     if wanted is None:
         return mine.problem or "its replication daemon checks the state files first"
@@ -299,7 +299,7 @@ def is_stopped(rules: Rules, state: State, leading: LeaderState) -> bool:
 def may_lead_on(rules: Rules, state: State) -> bool:
     """Return whether a leader that we do not hear may still be leading, because we are cut off.
 
-    That is so in mode majority if we reach too few voters, and the other voters are a majority
+    That is so in mode majority if we reach too few members, and the other voters are a majority
     without us.
     """
     others = [name for name in rules.electorates[0] if name != rules.me]

@@ -489,7 +489,7 @@ def leader_state_lines(rules: Rules, state: State, mine: Replica) -> Iterator[Re
     """
     run = state.gate.run
     if run is not None and run.action is ActionKind.FLUSH_STATE:
-        yield hindrance(Topic.STATE_FLUSHED, to=run.new or "another member")
+        yield hindrance(Topic.STATE_FLUSHED, to=run.new or "another head node")
     elif run is not None or state.gate.awaits_mark:
         why = state.gate.because or start_gate.waits_for(rules, state, mine)
         yield hindrance(Topic.STATE_AWAITED, name=rules.identity.controllee, because=why)

@@ -44,7 +44,7 @@ class Kind(Enum):
 
     # These events say why the member becomes a candidate.
     NO_LEADER = "no leader is known"
-    LEADER_SILENT = "no Alive from {leader} for {silence_ms} s"
+    LEADER_SILENT = "no heartbeat from {leader} for {silence_ms} s"
     LEADER_UNHEARD = "no more word of {leader}, which only others heard"
     LEADER_RESIGNED = "{leader} resigned from term {term}: {because}"
     LEADER_DIED = "death notice of {leader}, term {term}"
@@ -74,7 +74,7 @@ class Kind(Enum):
         " waits {wait_ms} s; once it is repaired: `{hadelect} handover --to {primary}`"
     )
     RESIGNED = "{because}"  # Its field `ended_ms` says how long ago the scheduler ended.
-    LEASE_RAN_OUT = "its authority ran out: not enough members acked an Alive in time"
+    LEASE_RAN_OUT = "its authority ran out: not enough members answered a heartbeat in time"
     LOCK_RAN_OUT = "its authority ran out: it could not renew the lock in time"
     REMOVED = "it was removed from the pool: its scheduler is killed"
     LIST_OUTDATED = "it has an outdated list: its scheduler is killed"
@@ -115,7 +115,7 @@ class Kind(Enum):
     ENDED_FOR_RESTART = "{scheduler} ended for its restart: {because}"
     RESTART_ORDERED = "restarts {scheduler}: {because}"
     STOP_ORDERED = "stops {scheduler}: {because}"
-    TRIED_AGAIN = "{scheduler} is tried again here: no other member could lead"
+    TRIED_AGAIN = "{scheduler} is tried again here: no other head node could lead"
     LEFT_STOPPED = "{scheduler} is not started again while paused; `{hadelect} restart` starts it"
     STOP_FAILED = "stop_failed: {because}; nobody starts before it is dead"
     LEFTOVER_RUNS = "stop_failed: {because}"

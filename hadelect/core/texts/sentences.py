@@ -417,18 +417,18 @@ def promise_in_words(rules: Rules, left: int | None = None) -> str:
         return (
             "never two within one partition; each side of a partition leads"
             f"{'' if left is None else f'; {survives(left)} now'}"
-            f" (arbitration none, {voters} member{'' if voters == 1 else 's'})"
+            f" (mode none, {voters} member{'' if voters == 1 else 's'})"
         )
     if rules.uses_lock:
         most = len(rules.identity.members) - 1
         return (
             "never two; the leader must reach the lock file:"
-            f" {survives(most) if left is None else f'{survives(left)} now'} (arbitration lock)"
+            f" {survives(most) if left is None else f'{survives(left)} now'} (mode lock)"
         )
     most = min(voters - rules.majority, len(rules.identity.members) - 1)
     return (
         f"never two; a majority of {rules.majority} of {voters} must be up:"
-        f" {survives(most) if left is None else f'{survives(left)} now'} (arbitration majority)"
+        f" {survives(most) if left is None else f'{survives(left)} now'} (mode majority)"
     )
 
 
@@ -582,7 +582,7 @@ REASONS: dict[Topic, str] = {
     Topic.TERMS_SPENT: "no term above {term} is left; stop all members, remove election.record from"
     " each HAD_STATE_DIR, and start them",
     Topic.JUST_STARTED: "it has just started and not heard {unheard} yet",
-    Topic.NOT_READY: "not ready yet: {because}; it leads only if no other member can",
+    Topic.NOT_READY: "not ready yet: {because}; it leads only if no other head node can",
     Topic.LEADER_LIVES: "{leader} counts as alive; after {lease_seconds:g} s of silence it is"
     " suspected",
     Topic.PATIENCE_EXTENDED: "it was not scheduled for {stall_seconds:.1f} s and waits so much"
@@ -597,18 +597,18 @@ REASONS: dict[Topic, str] = {
     Topic.OWN_VOTE_UNWRITTEN: "its own vote is not on its disk yet",
     Topic.GRANTS: "has {count} of {needed} votes: {members}",
     Topic.REFUSAL: "{peer} refuses: {refusal}",
-    Topic.MAJORITY_MISSING: "hears {count} of {voters} voters, itself included: too few, {needed}"
+    Topic.MAJORITY_MISSING: "hears {count} of {voters} members, itself included: too few, {needed}"
     " must agree",
-    Topic.SURVIVORS_MISSING: "without it, {count} of {voters} voters would be left: too few,"
+    Topic.SURVIVORS_MISSING: "without it, {count} of {voters} members would be left: too few,"
     " {needed} must agree",
-    Topic.MAJORITY: "hears {count} of {voters} voters, itself included; {needed} must agree",
-    Topic.ALL_REACHED: "arbitration none: all that it hears must agree: {members}",
+    Topic.MAJORITY: "hears {count} of {voters} members, itself included; {needed} must agree",
+    Topic.ALL_REACHED: "mode none: all that it hears must agree: {members}",
     Topic.PEER_SILENT: "{peer} is unreachable: no word for {silence_seconds:.1f} s",
     Topic.PEER_NEVER_HEARD: "{peer} is unreachable: not heard since this member started",
     Topic.PEER_GONE: "{peer} is gone: it left on purpose, or its supervisor said that it is dead",
     Topic.PEER_REFUSED: "refuses {peer}: {because}",
     Topic.LOCK_FAILS: "cannot use the lock: {because}",
-    Topic.MISFIT: "no other member can take over while {peer} is there and refused",
+    Topic.MISFIT: "no other head node can take over while {peer} is there and refused",
     Topic.PEER_HEARS_LEADER: "{peer} follows {leader} (term {term}) and votes for nobody else",
     Topic.PEER_COULD_NOT_LEAD: "{peer} could not lead: {because}",
     Topic.PEER_NOT_READY: "{peer} is not ready yet: {because}; others go first",
@@ -619,7 +619,7 @@ REASONS: dict[Topic, str] = {
     Topic.HAS_LOCK: "has the lock on the shared file system",
     Topic.CONTROLLEE: "{name} is {state}; restarts here: {restarts}",
     Topic.CONTROLLEE_ENDS: "ends of {name} within {window_seconds:g} s: {count}; at {limit} this"
-    " member hands over; if no other member could lead, it stays fit and tries again",
+    " member hands over; if no other head node could lead, it stays fit and tries again",
     Topic.LEFT_ALONE: "{name} has ended, and is not started again while the pool is paused:"
     " `{hadelect} restart` starts it",
     Topic.RESTARTS_AT: "{name} is started again here",

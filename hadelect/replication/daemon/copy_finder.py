@@ -109,7 +109,7 @@ class CopyFinder:
         if not copies:
             raise NoCopy("; ".join(answer for answer in answers if isinstance(answer, str)))
         if len({copy.content.digest for copy in copies}) > 1:
-            why = f"members have different copies named {printable(name)}; choose one"
+            why = f"head nodes have different copies named {printable(name)}; choose one"
             raise NoCopy(f"{why}: {_choices(name, copies)}")
         if any(copy.altered for copy in copies) and not is_chosen:
             why = f"{printable(name)} is damaged or was edited; you may restore it all the same"

@@ -392,7 +392,7 @@ class CatchUpTask:
         fails, log a warning.
         """
         try:
-            with store_errors("the shadow of STATE_FILE"):
+            with store_errors("the second copy of STATE_FILE"):
                 while await self._worker.do(piece):
                     pass
         except StoreError as error:

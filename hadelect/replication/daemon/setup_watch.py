@@ -148,8 +148,8 @@ class SetupWatch:
             return ()
         text = (
             f"STATE_FILE ({', '.join(map(str, self._roots))}) has files that {', '.join(sharing)}"
-            " uses, too, so this member keeps no copy; give each member a directory of its own and"
-            " restart its replication daemon, or turn HAD_USE_REPLICATION off"
+            " uses, too, so this member keeps no copy; give each head node a directory of its own"
+            " and restart its replication daemon, or turn HAD_USE_REPLICATION off"
         )
         return (text,)
 

@@ -15,7 +15,7 @@ from hadelect.config.errors import printable
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Accept, Advert, AskRestore
 from hadelect.core.replication.versions import BreakCause, Replica, Version
-from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.vocabulary import Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateServicer
@@ -224,7 +224,7 @@ class StateView:
         return reply
 
     def _warnings(self) -> list[str]:
-        absent = f"the HAD of this member is not connected: is `{HADELECT} had` running?"
+        absent = f"the HAD of this member is not connected: is {HAD_UNIT} running?"
         return [*self.warnings, *([] if self._sources.local.connected else [absent])]
 
 
@@ -403,14 +403,14 @@ class StateService(StateServicer):
         if answer.ok and newer_state and self._driver.replica.unreachable:
             loss = (
                 f"{newer_state}. That state is given up, as with --accept-loss, and becomes a"
-                " saved copy when its member returns"
+                " saved copy when its head node returns"
             )
             self._log(loss)
             text += f"; warning: {loss}"
         if answer.ok and any(copy.alarms for copy in self._view.asides):
             text += (
                 f"; when the state is right, type the `{HADELECT} state forget` that"
-                f" `{HADELECT} status` names for each member"
+                f" `{HADELECT} status` names for each head node"
             )
         return pb.OrderReply(ok=answer.ok, text=text)
 

@@ -163,7 +163,7 @@ def check_entry(change: EntryChange, roots: int) -> None:
 
 def _entry_error(change: EntryChange, roots: int) -> str:
     if not 0 <= change.root < roots:
-        return f"there are {roots} roots here: is STATE_FILE the same on all members?"
+        return f"there are {roots} roots here: is STATE_FILE the same on all head nodes?"
     if why := _path_error(change.path):
         return why
     if change.kind is Kind.SYMLINK:

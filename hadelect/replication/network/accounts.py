@@ -49,8 +49,8 @@ def account_faults(peer: Name, theirs: Iterable[Account]) -> Iterator[str]:
             yield (
                 f"{kind} {account.name} has {unit} {here} on this member and {account.number} on"
                 f" {peer}; copies keep the number, so the scheduler may be unable to use its state"
-                f" after a move; give it one {unit} on all members (`{command}`, then `chown` its"
-                " files)"
+                f" after a move; give it one {unit} on all head nodes (`{command}`, then `chown`"
+                " its files)"
             )
 
 

@@ -215,11 +215,13 @@ def _greeting_error(ours: LocalMember, opened: Envelope, greeting: Greeting, whe
     )
     if mine != theirs:
         listed = ", ".join(greeting.members)
-        return f"{sender} has another order in HAD_LIST ({listed}); make it the same on all members"
+        return (
+            f"{sender} has another order in HAD_LIST ({listed}); make it the same on all head nodes"
+        )
     if greeting.roots != ours.roots:
         return (
             f"{sender} has {greeting.roots} entries in STATE_FILE, we have {ours.roots}; it must"
-            " name the same files in the same order on all members"
+            " name the same files in the same order on all head nodes"
         )
     return ""
 
@@ -694,7 +696,7 @@ class Peers:
         if not self._sealer.sealed(opened, b"", 0):
             raise HandshakeRefused(
                 f"{opened.sender} at {where} has another key; make REPLICATION_KEY_FILE the same on"
-                " all members"
+                " all head nodes"
             )
         return greeting
 

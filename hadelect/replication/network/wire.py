@@ -134,10 +134,12 @@ def put_lineage(lineage: Lineage | None) -> pb.Line | None:
 
 def take_lineage(message: pb.Line) -> Lineage:
     if not message.HasField("version"):
-        raise ProtocolError("a line without a version")
+        raise ProtocolError("a lineage without a version")
     version = take_version(message.version)
     if len(message.ends) > ENDS_KEPT:
-        raise ProtocolError(f"a line of {len(message.ends)} ends, at most {ENDS_KEPT} are allowed")
+        raise ProtocolError(
+            f"a lineage of {len(message.ends)} ends, at most {ENDS_KEPT} are allowed"
+        )
     ends = tuple(
         TermEnd(
             Term(bounded(end.term, "term", MAX_NUMBER)),
@@ -148,10 +150,10 @@ def take_lineage(message: pb.Line) -> Lineage:
     )
     places = [(end.term, end.sequence) for end in ends] + [version.place]
     if any(later <= earlier for earlier, later in itertools.pairwise(places)):
-        raise ProtocolError("the ends of a line are not in their order")
+        raise ProtocolError("the ends of a lineage are not in their order")
     last = take_break(message.last_break) if message.HasField("last_break") else None
     if last is not None and last.place > version.place:
-        raise ProtocolError("the last break of a line comes after its version")
+        raise ProtocolError("the last break of a lineage comes after its version")
     origin = take_origin(message.origin) if message.origin.state_id else None
     return Lineage(version, ends, bounded(message.store, "store", MAX_NUMBER), last, origin)
 
@@ -187,7 +189,7 @@ def take_daemons(message: pb.Daemons) -> Members:
     if len(set(term_offsets)) < len(term_offsets) or len({one.name for one in daemons}) < len(
         term_offsets
     ):
-        raise ProtocolError("two members with one name or seat")
+        raise ProtocolError("two members with one name or term offset")
     return Members(daemons, term_offsets)
 
 

@@ -238,7 +238,7 @@ class IncomingVersion:
             try:
                 self._plan()
             except OSError as error:
-                raise store_error("the shadow of STATE_FILE", error) from error
+                raise store_error("the second copy of STATE_FILE", error) from error
         after: tuple[int, bytes, int] = (-1, b"", 0)
         while True:
             page = self._db.execute(
@@ -357,7 +357,7 @@ class IncomingVersion:
                 self._write(ref, data)
         except OSError as error:
             error.filename = self._parts.roots[ref.root].shadow.full_path(ref.path)
-            raise store_error("the shadow of STATE_FILE", error) from error
+            raise store_error("the second copy of STATE_FILE", error) from error
         query = "UPDATE wanted SET here = 1 WHERE root = ? AND path = ? AND first = ?"
         self._db.execute(query, (ref.root, ref.path, ref.index))
         self.bytes_missing -= length
@@ -395,7 +395,7 @@ class IncomingVersion:
                 self._shadow.finish()
                 self._parts.catalog.finish(self._pending.number, (self._shadow.side,))
         except OSError as error:
-            raise store_error("the shadow of STATE_FILE", error) from error
+            raise store_error("the second copy of STATE_FILE", error) from error
         self._closed = True
         self._on_complete()
 

@@ -170,7 +170,7 @@ def receive(store: Store, roots: Sequence[Path], wanted: Delivery, items: Iterat
             copy = incoming.save(source, Save(wanted.because, Concern.KEPT))
         except OSError as error:
             if error.errno in {errno.EEXIST, errno.ENOENT, errno.ENOTDIR, errno.ELOOP}:
-                raise Refused("its entries do not form a tree") from error
+                raise Refused("its entries do not form a file tree") from error
             raise
         copy.path.rename(store.copies.path / copy.name)
 

@@ -103,7 +103,7 @@ def _exchange(root: Root) -> None:
 
 
 def _gone(root: Root) -> GoneError:
-    return GoneError(f"the shadow of {root.path} is gone: fetched again")
+    return GoneError(f"the second copy of {root.path} is gone: fetched again")
 
 
 class Switch:

@@ -459,7 +459,10 @@ class Store:
         """
         self._refuse_obstacle(replaces=False)
         self._end_unfinished_work()
-        with store_errors("STATE_FILE or its shadow"), self._saver.piece_of_work(waived=unsaved):
+        with (
+            store_errors("STATE_FILE or its second copy"),
+            self._saver.piece_of_work(waived=unsaved),
+        ):
             if gap is BreakCause.POWER_CUT:
                 with contextlib.suppress(LockedError), exclusive_lock(self._options.lock):
                     damage.refill_emptied(self._parts)
@@ -561,7 +564,7 @@ class Store:
             return False
         more = False
         try:
-            with store_errors("the shadow of STATE_FILE"):
+            with store_errors("the second copy of STATE_FILE"):
                 self._catch_up = self._catch_up or CatchUp(self._parts)
                 more = self._catch_up.advance(seconds)
         # A scheduler overwrote a block. The next snapshot updates the shadow copy.
@@ -690,7 +693,7 @@ class Store:
         """
         parts = self._parts
         if self.received is not None and parts.rot_check.has_added(1 - parts.catalog.live):
-            with store_errors("the shadow of STATE_FILE"), parts.catalog.transaction():
+            with store_errors("the second copy of STATE_FILE"), parts.catalog.transaction():
                 parts.survey(parts.catalog.shadow_number)
             parts.watches.surveyed()
             self._read_held()
@@ -754,7 +757,7 @@ class Store:
         def name(digest: str) -> Lineage:
             return as_break(lineage_of(digest), BreakCause.RESTORED)
 
-        with self._replacing("STATE_FILE or its shadow", unsaved=unsaved):
+        with self._replacing("STATE_FILE or its second copy", unsaved=unsaved):
             self._saver.before_restore(wanted, dirty=self.look(exact=True).dirty)
             if isinstance(wanted, SavedCopy):
                 with self._copies.trees_of(wanted.path) as trees:
@@ -772,7 +775,7 @@ class Store:
         self._refuse_obstacle(replaces=False)
         self._end_unfinished_work()
         with (
-            store_errors("STATE_FILE or its shadow"),
+            store_errors("STATE_FILE or its second copy"),
             exclusive_lock(self._options.lock),
             self._saver.piece_of_work(waived=unsaved),
         ):
@@ -805,7 +808,7 @@ class Store:
 
         Raises StoreError.
         """
-        with store_errors("the shadow of STATE_FILE"):
+        with store_errors("the second copy of STATE_FILE"):
             return late_writes.has_late_write(self._parts, frozenset())
 
     def save_other_files(self, source: Source, how: Save) -> SavedCopy:

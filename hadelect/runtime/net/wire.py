@@ -719,7 +719,7 @@ def take_short(envelope: pb.Envelope) -> core.Message:
 def take_hello(message: pb.Hello) -> core.Hello:
     count = len(message.identity.members) + len(message.identity.witnesses)
     if count > TERM_STRIDE:
-        raise ProtocolError(f"identity: {count} voters, at most {TERM_STRIDE} are allowed")
+        raise ProtocolError(f"identity: {count} members, at most {TERM_STRIDE} are allowed")
     identity = Identity(
         pool=text(message.identity.pool, "pool"),
         members=tuple(Name(text(name, "members")) for name in message.identity.members),
@@ -778,9 +778,11 @@ def take_pool_settings(message: pb.PoolSettings) -> PoolSettings:
     witnesses = tuple(Name(text(name, "witnesses")) for name in message.witnesses)
     voters, term_offsets = members + witnesses, tuple(message.seats)
     if not members or len(set(voters)) < len(voters) or len(set(term_offsets)) != len(voters):
-        raise ProtocolError("config: no list of members, each with a seat of its own")
+        raise ProtocolError("config: no list of members, each with its own term offset")
     if len(term_offsets) > len(voters) or max(term_offsets) >= TERM_STRIDE:
-        raise ProtocolError(f"config: seats {term_offsets}, at most {TERM_STRIDE - 1} can be")
+        raise ProtocolError(
+            f"config: term offsets {term_offsets}, at most {TERM_STRIDE - 1} can be"
+        )
     held = take_hold(message.hold) if message.HasField("hold") else None
     if held and held.holder not in members:
         raise ProtocolError(f"config: held by {held.holder}, which is no member")
@@ -793,8 +795,8 @@ def take_pool_settings(message: pb.PoolSettings) -> PoolSettings:
 
 def take_hold(message: Held) -> Hold:
     times = (message.since, message.until, message.asked_at)
-    since, until, asked_at = (bounded(at, "time of the hold", MAX_NUMBER) for at in times)
-    because = words(message.because, "reason of the hold")
+    since, until, asked_at = (bounded(at, "time of the pause", MAX_NUMBER) for at in times)
+    because = words(message.because, "reason of the pause")
     return Hold(
         Name(text(message.holder, "holder")),
         message.untouched,

@@ -291,8 +291,8 @@ class ServiceActions:
             self.unrepaired = ""
             return plan
         warning = (
-            f"the repair before the last start has failed ({plan}), so job ids may be given twice;"
-            f" mend that, then run `{HADELECT} restart`"
+            f"the repair before the last start has failed ({plan}); if the scheduler has job ids,"
+            f" it may give some twice; mend the cause, then run `{HADELECT} restart`"
         )
         self.unrepaired = warning if self.follows_crash else ""
         return StartPlan(given, warning=warning)

@@ -62,16 +62,22 @@ class Metrics:
         def counter(name: str, help_: str, *labels: str) -> Counter:
             return Counter(f"hadelect_{name}", help_, labels, registry=self.registry)
 
-        self.elections = counter("elections", "Candidacies of this member.", "cause")
+        self.elections = counter(
+            "elections", "How often this member has tried to become the leader.", "cause"
+        )
         self.transitions = counter(
             "role_transitions", "Role changes of this member.", "from", "to", "cause"
         )
-        self.split_brain = counter("split_brain", "Two leaders seen by this member as a leader.")
+        self.split_brain = counter(
+            "split_brain", "How often this leader has found a second leader."
+        )
         self.messages = counter(
-            "messages", "Messages and datagrams.", "kind", "direction", "result"
+            "messages", "Messages between this member and its peers.", "kind", "direction", "result"
         )
         self._messages = cache(self.messages.labels)
-        self.restarts = counter("controllee_restarts", "Local restarts.", "cause")
+        self.restarts = counter(
+            "controllee_restarts", "Restarts of the scheduler on this member.", "cause"
+        )
         self.check_failures = counter("controllee_check_failures", "Failed health probes.")
         self.hook_failures = counter("hook_failures", "Hooks that failed.", "hook")
         # Create these series with the value 0, because Prometheus sees an increase only from a
@@ -85,13 +91,13 @@ class Metrics:
             self.transitions.labels(Role.ELECTION.value, Role.LEADER.value, cause.value)
         self.loop_lag = Histogram(
             "hadelect_loop_lag_seconds",
-            "How late the loop that supervises was woken.",
+            "How late HAD's main loop woke up.",
             buckets=LAG_BUCKETS,
             registry=self.registry,
         )
         self.failover = Histogram(
             "hadelect_failover_seconds",
-            "From the last sign of the old leader to our scheduler running.",
+            "Time from the old leader's last message until the scheduler ran here.",
             buckets=FAILOVER_BUCKETS,
             registry=self.registry,
         )
@@ -104,37 +110,53 @@ class Metrics:
         self.term = gauge("term", "The term that this member leads or follows.")
         self.role = gauge("role", "1 for the present role.", "role")
         self.leaders_seen = gauge("leaders_seen", "Members that say they lead, as heard here.")
-        self.peer_up = gauge("peer_up", "1 if heard within one lease.", "peer")
-        self.peer_heard = gauge("peer_last_heard_seconds", "Silence of a peer.", "peer")
-        self.members_fit = gauge("members_fit", "Members that could lead, this one included.")
+        self.peer_up = gauge(
+            "peer_up", "1 if the peer has sent a message within one lease.", "peer"
+        )
+        self.peer_heard = gauge(
+            "peer_last_heard_seconds", "Time since the peer's last message.", "peer"
+        )
+        self.members_fit = gauge(
+            "members_fit", "Head nodes that could lead, including this member."
+        )
         self.pool_status = gauge("pool_status", f"The exit code of `{HADELECT} status` here.")
         self.redundancy = gauge("redundancy", "How many more members may fail.")
-        self.lease_remaining = gauge("lease_remaining_seconds", "Authority left; 0 if not leading.")
-        self.controllee_up = gauge("controllee_up", "1 while our scheduler runs.")
-        self.stop_failed = gauge("stop_failed", "1 while our scheduler cannot be killed.")
+        self.lease_remaining = gauge(
+            "lease_remaining_seconds", "Time until the leader's lease ends; 0 on other members."
+        )
+        self.controllee_up = gauge("controllee_up", "1 while the scheduler runs on this member.")
+        self.stop_failed = gauge("stop_failed", "1 while the scheduler here cannot be killed.")
         self.foreign = gauge(
             "foreign_controllee", "1 while a scheduler runs here that hadelect did not start."
         )
         self._peer_gauges(gauge)
         self.replicas = ReplicaMetrics(self.registry)
         self.drained = gauge("drained", "1 while drained.")
-        self.paused = gauge("paused", "1 while automation is off in the pool.")
+        self.paused = gauge("paused", "1 while the pool is paused or disabled.")
         self.paused_until = gauge(
-            "paused_until_timestamp_seconds", "When it ends; +Inf: never.", "holder", "because"
+            "paused_until_timestamp_seconds",
+            "When the pause ends; +Inf if it has no time limit.",
+            "holder",
+            "because",
         )
         self.mismatch = gauge("config_mismatch", "1: this peer's configuration differs.", "peer")
         self.reload_failed = gauge("config_reload_failed", "1: the last reload was refused.")
         self.certificate = gauge(
-            "certificate_expiry_timestamp_seconds", "Of HAD_TLS_CERT; +Inf without TLS."
+            "certificate_expiry_timestamp_seconds",
+            "When the certificate expires; +Inf without TLS.",
         )
         self.certificate.set(NEVER)
         self.proved = gauge(
-            "drill_passed_timestamp_seconds", "When it last passed a drill; 0: never.", "member"
+            "drill_passed_timestamp_seconds",
+            "When the head node last passed a drill; 0 if it never did.",
+            "member",
         )
         self.lines_dropped = gauge(
-            "lines_dropped", "What a slow disk cost: log and history lines, flight blocks.", "of"
+            "lines_dropped",
+            "Lines of the log or history, or blocks of the flight record, that were not written.",
+            "of",
         )
-        info = gauge("build_info", "Always 1.", "version")
+        info = gauge("build_info", "Always 1. The label has the release of hadelect.", "version")
         info.labels(__version__).set(1)
 
     def _peer_gauges(self, gauge: Callable[..., Gauge]) -> None:
@@ -146,8 +168,12 @@ class Metrics:
         self.peer_term = gauge("peer_term", "The term that the peer leads or follows.", "peer")
         self.peer_fit = gauge("peer_fit", "1 if the peer could lead.", "peer")
         self.peer_drained = gauge("peer_drained", "1 if the peer is drained.", "peer")
-        self.peer_controllee_up = gauge("peer_controllee_up", "1 if its scheduler runs.", "peer")
-        self.peer_stop_failed = gauge("peer_stop_failed", "1 if it cannot be killed there.", "peer")
+        self.peer_controllee_up = gauge(
+            "peer_controllee_up", "1 if the scheduler runs on the peer.", "peer"
+        )
+        self.peer_stop_failed = gauge(
+            "peer_stop_failed", "1 if the scheduler on the peer cannot be killed.", "peer"
+        )
 
     # --- counted when it happens ---
 
@@ -269,20 +295,26 @@ class ReplicaMetrics:
         def gauge(name: str, help_: str, *labels: str) -> Gauge:
             return Gauge(f"hadelect_{name}", help_, labels, registry=registry)
 
-        self._term = gauge("replica_term", "Of the version that our copy of the state holds.")
-        self._sequence = gauge("replica_sequence", "Of that version, within its term.")
-        self._lag = gauge("replica_lag_seconds", "What a promotion of this member could lose.")
-        self._problem = gauge("replica_problem", "1: no scheduler should be started on our copy.")
-        self._asides = gauge("replica_asides", "Copies that lost a conflict and are kept here.")
-        self._alarming_asides = gauge(
-            "replica_asides_alarming", "Saved copies here that may hold lost changes."
+        self._term = gauge("replica_term", "The term of this copy's version: 64 for 64.42.")
+        self._sequence = gauge(
+            "replica_sequence", "The number of this copy's version: 42 for 64.42."
         )
-        self._warnings = gauge("replica_warnings", "What an operator must look at in our copy.")
+        self._lag = gauge(
+            "replica_lag_seconds", "Seconds of changes that a failover to this member could lose."
+        )
+        self._problem = gauge("replica_problem", "1 if no scheduler should start on this copy.")
+        self._asides = gauge("replica_asides", "Saved copies on this member.")
+        self._alarming_asides = gauge(
+            "replica_asides_alarming", "Saved copies on this member that have an alarm."
+        )
+        self._warnings = gauge("replica_warnings", "Warnings about this member's copy.")
         self._peer_warnings = gauge(
-            "peer_replica_warnings", "What an operator must look at in this peer's copy.", "peer"
+            "peer_replica_warnings", "Warnings about the peer's copy.", "peer"
         )
         self._peer_lag = gauge(
-            "peer_replica_lag_seconds", "Seconds of changes that it lacks.", "peer"
+            "peer_replica_lag_seconds",
+            "Seconds of changes that a failover to the peer could lose.",
+            "peer",
         )
         self._peer_problem = gauge(
             "peer_replica_problem", "1: no scheduler should start on this peer's copy.", "peer"
@@ -292,18 +324,18 @@ class ReplicaMetrics:
         )
         self._bytes = Counter(
             "hadelect_replica_bytes",
-            "What the replication daemon sent and received.",
+            "Bytes that the replication daemon has sent and received.",
             ("direction",),
             registry=registry,
         )
         self._conflicts = Counter(
             "hadelect_replica_conflicts",
-            "Copies that lost a conflict, since the start.",
+            "Saved copies that this member has made.",
             registry=registry,
         )
         self._refused = Counter(
             "hadelect_replica_refused",
-            "Damaged or unwelcome data that was refused.",
+            "Data and connections that the replication daemon has refused.",
             ("what",),
             registry=registry,
         )

@@ -205,7 +205,7 @@ def judge_machines(hosts: list[str], machines: Iterable[Machine], known: Address
         if refusing:
             warnings.append(
                 f"ALLOW_NEGOTIATOR on {names_of(refusing)} lacks {host}: no job there is matched"
-                " while that member leads"
+                " while that head node leads"
             )
     asked = f"HTCondor: {len(answered)} of {len(machines)} machines answered condor_config_val"
     return Findings(tuple(critical), tuple(warnings), (asked,))

@@ -163,7 +163,7 @@ NEGOTIATOR_ARGS = -f
     def hindrances(self, pool: Pool) -> list[Step]:
         text = (
             "On every machine of the pool, write this line into a file of HTCondor's config.d."
-            " Leave CONDOR_HOST as it is. Run condor_reconfig on all but the members:"
+            " Leave CONDOR_HOST as it is. Run condor_reconfig on all but the head nodes:"
         )
         collectors = [Step(text, (line,)) for line in self._collector_line(pool)]
         return [*self._central_manager(pool), *collectors]
@@ -191,7 +191,7 @@ NEGOTIATOR_ARGS = -f
     def preparations(self, pool: Pool) -> list[Step]:
         write = (
             "On every machine of the pool, write these lines into a file of HTCondor's config.d."
-            " Leave CONDOR_HOST as it is. Run condor_reconfig on all but the members:"
+            " Leave CONDOR_HOST as it is. Run condor_reconfig on all but the head nodes:"
         )
         restart = (
             "On every machine with a schedd, now or later. Running jobs go on, but DAGMan, jobs of"

@@ -702,7 +702,7 @@ def test_a_flush_to_anybody() -> None:
     answer = pool.flush(A, FIRST, None)
     assert answer
     assert answer.ok
-    assert said(pool.daemons[A], Matter.FLUSHED) == [f"{FIRST}.3 is at another member"]
+    assert said(pool.daemons[A], Matter.FLUSHED) == [f"{FIRST}.3 is at another head node"]
     assert pool.live(C) == [1, 2]
     pool.begun.clear()
     pool.wait(1_000)
@@ -719,7 +719,7 @@ def test_a_flush_to_nobody_ends_soon() -> None:
     pool.wait(3_000)
     answer = pool.answer(A)
     assert answer
-    assert answer.because == "the replication daemon of any other member cannot be reached"
+    assert answer.because == "the replication daemon of any other head node cannot be reached"
 
 
 def test_a_flush_of_nothing() -> None:

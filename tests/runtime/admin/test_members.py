@@ -62,12 +62,12 @@ async def test_an_outdated_file_of_two_voters(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 3, written) as pool:
         leader, _ = await settled(pool)
         two = leader.config.members[:2]
-        warning = PublicLine("with two voters", "")
+        warning = PublicLine("with two members", "")
         warning.variable = "HAD_ARBITRATION"
         leader.file = lambda: replace(leader.config, members=two, warnings=(warning,))
         assert not (await asked(leader)).warnings
         assert any(f"lacks {pool[2].name}" in text for text in warnings(leader))
-        assert "with two voters" not in warnings(leader)
+        assert "with two members" not in warnings(leader)
 
 
 async def test_a_reload_tells_the_lease_of_the_pool(

@@ -157,7 +157,7 @@ def day() -> dict[str, Any]:
             ago(hours=9, seconds=-210),
             ago(hours=3, seconds=0.02),
             cause="silence",
-            because=f"no Alive from {B} for 3.1 s",
+            because=f"no heartbeat from {B} for 3.1 s",
         ),
         period(B, ago(hours=3), cause="notice", because=f"death notice of {A}, term 66"),
         changes=[

@@ -229,7 +229,7 @@ def changed(**fields: typing.Any) -> pb.Standing:
         ({"offers_config": pb.PoolConfig()}, "config: without a term"),
         ({"offers_config": configured(members=["a:1", "a:1"])}, "config: no list of members"),
         ({"offers_config": configured(seats=[1, 1, 2])}, "config: no list of members"),
-        ({"offers_config": configured(seats=[0, 1, 64])}, "config: seats"),
+        ({"offers_config": configured(seats=[0, 1, 64])}, "config: term offsets"),
         ({"offers_config": configured(machines=[{"member": "x:1"}])}, "belongs to no member"),
         ({"offers_config": configured(machines=[{"machine": "?"}])}, "machine: at most 16"),
         ({"offers_config": configured(lease_ms=0)}, "lease_ms: missing"),

@@ -101,7 +101,7 @@ async def test_a_repair_that_fails_is_no_veto_and_is_tried_again(leader):
     jobs.unlink()
     jobs.mkdir()
     assert not await leader.has_skipped()
-    assert "job ids may be given twice" in leader.actions.unrepaired
+    assert "it may give some twice" in leader.actions.unrepaired
     jobs.rmdir()
     await leader.hook(ActionKind.PRE_STOP)
     leader.saves("job_state")
