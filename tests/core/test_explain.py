@@ -451,7 +451,7 @@ def test_a_machine_that_is_no_member() -> None:
     member = Member(rules_of(B))
     told = explain(replace(member.rules, me=D), member.state, member.now)
     assert [explained(line) for line in told if line.holds_back] == [stranger(D)]
-    assert not any("voters" in explained(line) for line in told)
+    assert not any("must agree" in explained(line) for line in told)
 
 
 def test_a_paused_leader_misses_no_voters() -> None:
