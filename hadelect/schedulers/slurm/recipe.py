@@ -199,7 +199,7 @@ SLURMCTLD_START_GRACE  = 120
             return []
         text = (
             "This pool has no service address, so slurmctld needs a file that names only its own"
-            f' machine: see "One address for all head nodes" in docs/admin/slurm.md. That file has'
+            f' machine: see "Head nodes in different networks" in docs/admin/slurm.md. That file has'
             f" this line{in_place_of(self._conf, *HOST_SETTINGS)}:"
         )
         return [Step(text, (str(controllers.own_controller(pool.members)),))]
