@@ -1,0 +1,131 @@
+"""Types each walk-through of the manual, and compares what the machines print with the page.
+
+With HADELECT_RECORD=1, the real output is written into the page instead.
+"""
+
+import os
+import shlex
+import shutil
+import subprocess
+import time
+from pathlib import Path
+from subprocess import PIPE, STDOUT
+
+import pytest
+
+from tests.real import get_htcondor, slurm, torque
+from tests.real.machines import Machine, Site, journals_shown, on_all
+from tests.real.packages import CHECKOUT
+from tests.real.walkthrough import Block, Command, Power, agrees, on_screen, recorded, steps_of
+from tests.real.watch import LOOK_SECONDS, Schedulers, repeated
+
+RECORDS = bool(os.environ.get("HADELECT_RECORD"))
+PATIENCE_SECONDS, PAUSE_SECONDS = 120, 4  # For a block that the reader repeats.
+
+
+def give_root_ssh(machines: list[Machine]) -> None:
+    """Let root on the first machine log in to all machines."""
+    first = machines[0]
+    hosts = " ".join(f"{machine} {machine.full_name}" for machine in machines)
+    on_all(machines, "mkdir -p -m 700 /root/.ssh; systemctl enable --now ssh")
+    first.sh(f"cd /root/.ssh; ssh-keygen -qN '' -f id_ed25519; ssh-keyscan {hosts} > known_hosts")
+    for machine in machines:
+        machine.write("/root/.ssh/authorized_keys", first.sh("cat /root/.ssh/id_ed25519.pub"))
+
+
+class Reader:
+    """A Reader follows one page. It goes on after a fault, so that one run shows all faults."""
+
+    def __init__(self, site: Site) -> None:
+        self._machines = {machine.name: machine for machine in site.machines}
+        self.outputs: list[tuple[Command, list[str]]] = []
+        self.faults: list[str] = []
+
+    def do(self, step: Block | Power) -> None:
+        if isinstance(step, Block):
+            self._type_block(step)
+        elif step.is_on:
+            self._machines[step.machine].boot()
+        else:
+            self._machines[step.machine].power_off()
+
+    def _type_block(self, block: Block) -> None:
+        deadline = time.monotonic() + PATIENCE_SECONDS
+        while True:
+            faults: list[str] = []
+            outputs = [(command, self._type(command, faults)) for command in block.commands]
+            last, real = outputs[-1]
+            if block.until and block.until not in "\n".join(real):
+                faults.append(f"line {last.line}: `{last.text}` does not show {block.until}")
+            if not (faults and block.until) or time.monotonic() > deadline:
+                break
+            time.sleep(PAUSE_SECONDS)
+        self.outputs += outputs
+        self.faults += faults
+
+    def _type(self, command: Command, faults: list[str]) -> list[str]:
+        """Return what the command shows on a terminal, and append what is wrong to `faults`."""
+        typed = shlex.quote(f"cd {command.directory}; {command.text}")
+        terminal = f"env SHELL=/bin/bash COLUMNS=100 NO_COLOR=1 script -qec {typed} /dev/null"
+        words = self._machines[command.machine].command(f"runuser -u {command.user} -- {terminal}")
+        done = subprocess.run(
+            words, input=b"", stdout=PIPE, stderr=STDOUT, timeout=300, check=False
+        )
+        real = on_screen(done.stdout.decode())
+        print(f"{time.strftime('%X')} {command.machine}# {command.text}", *real, sep="\n")
+        where = f"line {command.line}: `{command.text}`"
+        if done.returncode != command.code:
+            faults.append("\n".join([f"{where} exits with {done.returncode}:", *real]))
+        elif not RECORDS and not agrees(command.shown, real):
+            faults.append("\n".join([f"{where} prints something else:", *real]))
+        return real
+
+
+def follow(name: str, site: Site, package: Path, scheduler: str) -> None:
+    """The page's long job is the only `sleep` on the last machine. It must start only once."""
+    page = CHECKOUT / f"docs/admin/walkthrough-{name}.md"
+    text, reader = page.read_text(), Reader(site)
+    *heads, login = site.machines
+    give_root_ssh(site.machines)
+    shutil.copy(package, heads[0].path("/root"))
+    schedulers, long_jobs = Schedulers(heads, scheduler), set[int]()
+
+    def look() -> None:
+        schedulers.look()
+        long_jobs.update(login.pids_of("sleep"))
+
+    with journals_shown(site.machines):
+        try:
+            with repeated(look, LOOK_SECONDS * 5):
+                for step in steps_of(text):
+                    reader.do(step)
+        finally:
+            if RECORDS:
+                page.write_text(recorded(text, reader.outputs))
+        schedulers.never_two()
+        assert not reader.faults, "\n\n".join([page.name, *reader.faults])
+        assert len(long_jobs) == 1
+        assert long_jobs == set(login.pids_of("sleep"))
+
+
+def test_slurm(root, package, tmp_path):
+    site = Site(tmp_path, root, slurm.NAMES)
+    with site.running():
+        on_all(site.machines, "useradd --create-home --uid 2000 alice")
+        slurm.Cluster(site).start(slurm.ONE_CONTROLLER, controllers=1)
+        follow("slurm", site, package, "slurmctld")
+
+
+def test_htcondor(root, package, tmp_path):
+    site = Site(tmp_path, root, get_htcondor.NAMES)
+    with site.running():
+        get_htcondor.start(site.machines)
+        follow("htcondor", site, package, "condor_negotiator")
+
+
+@pytest.mark.skipif(not torque.INSTALLATION, reason=torque.NOT_INSTALLED)
+def test_torque(root, package, tmp_path):
+    site = Site(tmp_path, root, torque.NAMES)
+    with site.running():
+        torque.Cluster(site).start(shares_state=False)
+        follow("torque", site, package, "pbs_server")
