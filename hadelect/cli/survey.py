@@ -1,4 +1,4 @@
-"""Asks all machines of a pool what `activate` and `deactivate` must know before they act."""
+"""This file asks all members what `activate` and `deactivate` must know before they act."""
 
 import asyncio
 from collections.abc import Sequence
@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from hadelect.cli.client import NoAnswer, ask_here, ask_member, credentials_of
 from hadelect.cli.output import Exit, Failure
-from hadelect.cli.targets import check_socket, meant
+from hadelect.cli.targets import check_socket, entry_named
 from hadelect.config.model import RECORD_FILE, Address, Config, PoolView
 from hadelect.config.values import address
 from hadelect.core.vocabulary import Arbitration
@@ -21,7 +21,12 @@ ANSWER_SECONDS = 5.0
 
 
 def take_survey(pool: PoolView, config: Config, own: OwnScheduler, lost: Sequence[str]) -> Survey:
-    """Raises Failure."""
+    """Ask all members whether they are activated, run a scheduler and have a state, and return the
+    answers.
+
+    `lost` names the members that the user has declared to be off. Raises Failure if such a name is
+    unknown, or if HAD runs here but cannot be asked.
+    """
     here, entries, answers = asyncio.run(_ask_all(pool, config.me))
     stored = activation.read(config.state_dir)
     me = replace(
@@ -41,16 +46,18 @@ def take_survey(pool: PoolView, config: Config, own: OwnScheduler, lost: Sequenc
         stored.stage if has_run else None,
         replicates=own.pool.replicates,
         needs_majority=config.arbitration == Arbitration.MAJORITY.value,
-        lost=frozenset(meant((config.me, *entries), name) for name in lost),
+        lost=frozenset(entry_named((config.me, *entries), name) for name in lost),
     )
 
 
 async def _ask_all(
     pool: PoolView, me: Address
 ) -> tuple[StatusReply | NoAnswer, dict[Address, bool], list[StatusReply | NoAnswer]]:
-    """Return this member's answer, whether each other voter is a witness, and their answers.
+    """Ask all members for their status.
 
-    The lists that the pool has agreed on count, if this member knows them.
+    Return the answer of this member, whether each other member is a witness, and the answers of
+    these other members. If this member answers, its list of members is used instead of the list in
+    the file.
     """
     here = await ask_here(pool, StatusRequest(), ANSWER_SECONDS)
     problem = check_socket(pool.control_socket)
