@@ -108,7 +108,7 @@ def follow(name: str, site: Site, package: Path, scheduler: str) -> None:
         assert long_jobs == set(login.pids_of("sleep"))
 
 
-def test_slurm(root, package, tmp_path):
+def test_slurm(root: Path, package: Path, tmp_path: Path) -> None:
     site = Site(tmp_path, root, slurm.NAMES)
     with site.running():
         on_all(site.machines, "useradd --create-home --uid 2000 alice")
@@ -116,7 +116,7 @@ def test_slurm(root, package, tmp_path):
         follow("slurm", site, package, "slurmctld")
 
 
-def test_htcondor(root, package, tmp_path):
+def test_htcondor(root: Path, package: Path, tmp_path: Path) -> None:
     site = Site(tmp_path, root, get_htcondor.NAMES)
     with site.running():
         get_htcondor.start(site.machines)
@@ -124,7 +124,7 @@ def test_htcondor(root, package, tmp_path):
 
 
 @pytest.mark.skipif(not torque.INSTALLATION, reason=torque.NOT_INSTALLED)
-def test_torque(root, package, tmp_path):
+def test_torque(root: Path, package: Path, tmp_path: Path) -> None:
     site = Site(tmp_path, root, torque.NAMES)
     with site.running():
         torque.Cluster(site).start(shares_state=False)
