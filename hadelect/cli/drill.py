@@ -314,7 +314,7 @@ class Drill:
             reply.text += f" (the handover: {moved.text})"
         if reply.ok:
             trial.seconds_without_scheduler = round(boottime() - began, 2)
-            _progress(f"{name}: runs after {trial.seconds_without_scheduler:g} s; is it well?")
+            _progress(f"{name}: runs after {trial.seconds_without_scheduler:g} s; checking it")
             reply = await self._step(name, DrillRequest.IS_WELL, self._wait)
         if reply.ok:
             reply = await self._step(name, DrillRequest.STAYS, self._stay)

@@ -76,7 +76,7 @@ def choose(request: InitRequest) -> Choice:
     is_shared, state_because = _sharing(request)
     voters = len(request.members + request.witnesses)
     if voters >= 3 and request.lock_file is None:
-        because = f"{voters} machines vote, so never two schedulers, also if the network splits"
+        because = f"{voters} machines vote, so a split network cannot cause two schedulers"
         return Choice("majority", because, is_shared, state_because)
     if lock_file := request.lock_file or (_lock_beside(request.state[0]) if is_shared else None):
         because = "a lock on the shared file system decides, so never two schedulers"

@@ -31,7 +31,7 @@ def _start_witness() -> Step:
 
 
 def drill() -> Step:
-    text = "Once, on any member, prove the pool (in a script, add --yes):"
+    text = "Test the pool once, from any member (in a script, add --yes):"
     return Step(text, (f"{HADELECT} drill",))
 
 
@@ -133,7 +133,7 @@ def of_member(me: Address, purpose: Purpose, pool: Pool, scheduler: Recipe) -> l
 
 
 def _activation(purpose: Purpose) -> Step:
-    where = "On every machine of the pool, last where the scheduler runs. Jobs run on:"
+    where = "Run this on every member, last where the scheduler runs. Running jobs go on:"
     return Step(
         where if purpose is Purpose.FOUNDER else "On this machine:", (f"{HADELECT} activate",)
     )

@@ -184,7 +184,7 @@ def during_a_trial(lab: Lab, disturb: Callable[[], object], stay: int = 20) -> d
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
     with subprocess.Popen(command, text=True, env=environment(), **pipes) as running:
         try:
-            assert any("is it well?" in line for line in running.stderr)
+            assert any("checking it" in line for line in running.stderr)
             disturb()
             report = json.loads(running.communicate(timeout=4 * STARTS)[0])
         finally:

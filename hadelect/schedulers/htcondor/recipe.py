@@ -162,7 +162,7 @@ NEGOTIATOR_ARGS = -f
 
     def hindrances(self, pool: Pool) -> list[Step]:
         text = (
-            "On every machine of the pool, write this line into a file of HTCondor's config.d."
+            "On every machine of HTCondor's pool, write this line into a file in config.d."
             " Leave CONDOR_HOST as it is. Run condor_reconfig on all but the head nodes:"
         )
         collectors = [Step(text, (line,)) for line in self._collector_line(pool)]
@@ -190,7 +190,7 @@ NEGOTIATOR_ARGS = -f
 
     def preparations(self, pool: Pool) -> list[Step]:
         write = (
-            "On every machine of the pool, write these lines into a file of HTCondor's config.d."
+            "On every machine of HTCondor's pool, write these lines into a file in config.d."
             " Leave CONDOR_HOST as it is. Run condor_reconfig on all but the head nodes:"
         )
         restart = (

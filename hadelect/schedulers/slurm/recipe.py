@@ -148,7 +148,7 @@ SLURMCTLD_START_GRACE  = 120
             moving = controllers.moving_controller(conf, pool.members, ip)
             lines = [str(moving), *conflicts.timeout_lines(conf)]
         text = (
-            "When hadelect runs the scheduler, make the same changes to slurm.conf on every other"
+            "After the cut-over, make the same changes to slurm.conf on every other"
             " machine, also on a witness, and restart slurmd. It then has these lines:"
         )
         return [*self._configless(str(ip)), Step(text, tuple(lines))]
@@ -199,8 +199,8 @@ SLURMCTLD_START_GRACE  = 120
             return []
         text = (
             "This pool has no service address, so slurmctld needs a file that names only its own"
-            f' machine: see "Head nodes in different networks" in docs/admin/slurm.md. That file has'
-            f" this line{in_place_of(self._conf, *HOST_SETTINGS)}:"
+            f' machine: see "Head nodes in different networks" in docs/admin/slurm.md. That file'
+            f" has this line{in_place_of(self._conf, *HOST_SETTINGS)}:"
         )
         return [Step(text, (str(controllers.own_controller(pool.members)),))]
 
