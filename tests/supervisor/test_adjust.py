@@ -102,9 +102,9 @@ def test_a_running_hook_ends_by_its_old_limit(had: Had) -> None:
     had.ready(actions={"HAD_PRE_START": (["/bin/sh", "-c", "exec sleep 60"], 0.5)})
     had.order("run", id=1, action="HAD_PRE_START")
     commands(had, 30.0)
-    assert "not ended after 0.5 s" in had.expect("CommandFinished", id=1)["because"]
+    assert "not ended after 0.5 s" in had.expect("ActionFinished", id=1)["because"]
     had.order("run", id=2, action="HAD_PRE_START")
-    assert had.expect("CommandFinished", id=2)["outcome"] == "done"
+    assert had.expect("ActionFinished", id=2)["outcome"] == "done"
 
 
 def test_a_hook_that_went_while_it_waited_vetoes_nothing(had: Had) -> None:
@@ -112,7 +112,7 @@ def test_a_hook_that_went_while_it_waited_vetoes_nothing(had: Had) -> None:
     had.ready(actions={"HAD_PRE_START": (["/bin/false"], 1.0)})
     commands(had, None)
     had.order("run", id=1, action="HAD_PRE_START")
-    told = had.expect("CommandFinished", id=1)
+    told = had.expect("ActionFinished", id=1)
     assert (told["outcome"], told["because"]) == ("done", "no command is configured")
 
 

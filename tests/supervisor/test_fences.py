@@ -238,7 +238,7 @@ def test_a_subreaper_spares_what_is_not_the_controllees(tmp_path: Path, *, asked
         actions = {"HAD_PRE_START": hook}
         pid = had.running("forks", fence="subreaper", arbitration="none", actions=actions)["pid"]
         had.order("run", id=1, action="HAD_PRE_START", term=1)
-        had.expect("CommandFinished", outcome="done")
+        had.expect("ActionFinished", outcome="done")
         if asked:
             had.order("stop", term=1, kill=False)
         else:

@@ -29,7 +29,7 @@ def run(had: Had, script: str, limit: float = 30.0, number: int = 1) -> None:
 def ran(had: Had, script: str, limit: float = 30.0) -> Said:
     had.expect("born")
     run(had, script, limit)
-    return had.expect("CommandFinished", id=1)
+    return had.expect("ActionFinished", id=1)
 
 
 def pids_in(path: Path, count: int) -> list[int]:
@@ -52,7 +52,7 @@ def test_outcome(had: Had) -> None:
         (9, "unknown", "signal 9 (Killed)"),
     ):
         had.order("run", id=term, action=HOOK, term=term)
-        told = had.expect("CommandFinished", id=term)
+        told = had.expect("ActionFinished", id=term)
         assert (told["outcome"], told["because"]) == (outcome, because)
 
 
@@ -61,7 +61,7 @@ def test_no_such_program(had: Had) -> None:
     had.expect("born")
     had.configure(actions={HOOK: (["/nowhere/hook"], 30.0)})
     had.order("run", id=1, action=HOOK)
-    told = had.expect("CommandFinished", id=1)
+    told = had.expect("ActionFinished", id=1)
     assert (told["outcome"], told["because"]) == (
         "unknown",
         "cannot run /nowhere/hook: No such file or directory",
@@ -124,7 +124,7 @@ def test_flood(had: Had) -> None:
     had.expect("born")
     run(had, "head -c 20000000 /dev/zero | tr '\\0' x; echo; echo the end")
     had.expect("output", line="the end")
-    assert had.expect("CommandFinished")["outcome"] == "done"
+    assert had.expect("ActionFinished")["outcome"] == "done"
 
 
 def test_output_that_is_no_text(had: Had) -> None:
@@ -132,7 +132,7 @@ def test_output_that_is_no_text(had: Had) -> None:
     had.expect("born")
     run(had, "printf 'a \\0 and \\377\\n'")
     had.expect("output", line="a \ufffd and \ufffd")
-    assert had.expect("CommandFinished")["outcome"] == "done"
+    assert had.expect("ActionFinished")["outcome"] == "done"
 
 
 def test_last_words(had: Had) -> None:
@@ -141,7 +141,7 @@ def test_last_words(had: Had) -> None:
     run(had, "echo one; echo two >&2; exit 1")
     assert had.expect("output", stream=HOOK)["line"] == "one"
     assert had.expect("output", stream=HOOK)["line"] == "two"
-    had.expect("CommandFinished", outcome="failed")
+    had.expect("ActionFinished", outcome="failed")
 
 
 def test_cancel(had: Had, tmp_path: Path) -> None:
@@ -151,7 +151,7 @@ def test_cancel(had: Had, tmp_path: Path) -> None:
     run(had, STUBBORN.format(pids=pids))
     (pid,) = pids_in(pids, 1)
     had.order("cancel", id=1)
-    assert had.expect("CommandFinished")["outcome"] == "unknown"
+    assert had.expect("ActionFinished")["outcome"] == "unknown"
     assert not is_alive(pid)
 
 
@@ -186,7 +186,7 @@ def test_attendant_killed(had: Had, tmp_path: Path) -> None:
     run(had, f"echo $PPID > {pids}; exec sleep 60")
     (attendant,) = pids_in(pids, 1)
     os.kill(attendant, signal.SIGKILL)
-    assert had.expect("CommandFinished")["because"] == "the process that watched over it was killed"
+    assert had.expect("ActionFinished")["because"] == "the process that watched over it was killed"
 
 
 def test_attendant_frozen(had: Had, tmp_path: Path) -> None:
@@ -194,7 +194,7 @@ def test_attendant_frozen(had: Had, tmp_path: Path) -> None:
     pids = tmp_path / "pids"
     had.expect("born")
     run(had, f"echo $PPID $$ > {pids}; kill -STOP $PPID; exec sleep 60", 4.0)
-    assert had.expect("CommandFinished")["outcome"] == "unknown"
+    assert had.expect("ActionFinished")["outcome"] == "unknown"
     attendant, pid = pids_in(pids, 2)
     assert not is_alive(attendant)
     assert not is_alive(pid)
@@ -206,7 +206,7 @@ def test_at_most_eight_at_once(had: Had) -> None:
     had.configure(actions=shell("sleep 60"))
     for number in range(1, 10):
         had.order("run", id=number, action=HOOK)
-    told = had.expect("CommandFinished", id=9)
+    told = had.expect("ActionFinished", id=9)
     assert (told["outcome"], told["because"]) == ("unknown", "8 commands run already")
 
 
@@ -219,7 +219,7 @@ def test_deadline_during_a_hook(had: Had) -> None:
     had.order("extend", term=1, for_ms=1_000)
     assert "deadline" in had.expect("ControlleeChanged", state="stopped")["because"]
     had.order("cancel", id=1)
-    had.expect("CommandFinished")
+    had.expect("ActionFinished")
     assert not had.living()
 
 

@@ -284,7 +284,7 @@ def how_it_starts(view: StatusReply, leader: MemberStatus) -> str:
         return f" (`{HADELECT} restart` starts it)"
     if leader.controllee.restarts and list(filter(_could_lead, view.members)) == [leader]:
         return (
-            "; it is tried again, as no other member could lead; once it is repaired,"
+            "; it is tried again, as no other head node could lead; once it is repaired,"
             f" `{HADELECT} retry {leader.member}` starts it at once"
         )
     return ""
