@@ -169,8 +169,8 @@ class ChangeTerm:
 class EndRun:
     """An EndRun stops the scheduler gracefully, while this member stays the leader.
 
-    The scheduler may be started again in the same term. A ControlleeChanged with the state STOPPED,
-    and without `asked`, reports the end.
+    The scheduler may be started again in the same term. The event ControlleeChanged reports the
+    end, with the state STOPPED. Its field `asked` is False, because the leadership is not over.
     """
 
     term: Term

@@ -119,7 +119,10 @@ class ForeignControllee:
 
 @frozen_struct
 class ActivationChanged:
-    """An ActivationChanged says whether this member is activated, and so may lead."""
+    """An ActivationChanged says whether the cut-over (`hadelect activate`) is in force here.
+
+    Before the cut-over, and after `hadelect deactivate`, this member may not lead.
+    """
 
     # `because` says that the member waits for `hadelect activate`, or was deactivated. It is "" if
     # the member is activated.
@@ -141,14 +144,17 @@ class ReadinessChanged:
 
 @frozen_struct
 class ServiceChanged:
-    """A ServiceChanged brings this member's new findings about the scheduler's service to users."""
+    """A ServiceChanged brings the new results of this member's checks whether users are served.
+
+    For these checks, the runtime queries the scheduler as a user would, and examines this machine.
+    """
 
     report: ServiceReport
 
 
 @frozen_struct
 class ServiceLogged:
-    """A ServiceLogged brings a log line from the code that watches the scheduler's service."""
+    """A ServiceLogged brings a log line from the checks whether the scheduler serves users."""
 
     event: LogEvent
     warning: bool = False
@@ -226,9 +232,10 @@ class ReplicationLogged:
 
 @frozen_struct
 class Persisted:
-    """A Persisted says that the write of the member's record with this serial has reached the disk.
+    """A Persisted says that a write of the member's record has reached the disk.
 
-    It also confirms every write with a lower serial.
+    The writes are numbered. This event confirms the write with the number `serial`, and all earlier
+    ones.
     """
 
     serial: int
@@ -236,7 +243,10 @@ class Persisted:
 
 @frozen_struct
 class PersistFailed:
-    """A PersistFailed says that the write of the member's record with this serial has failed."""
+    """A PersistFailed says that the member's record could not be written to disk, and why.
+
+    `serial` is the number of the write that has failed.
+    """
 
     serial: int
     because: str

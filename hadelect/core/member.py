@@ -235,9 +235,10 @@ def hold_of(state: State) -> Hold | None:
 
 
 def handle(rules: Rules, state: Draft, event: Event) -> None:
-    """Pass the event to its handler, and then continue all work that was waiting for an event.
+    """Pass the event to its handler, and then advance every operation that takes several events.
 
-    A leader whose lease has ended leaves its role first, so that no handler acts on an ended lease.
+    These are, for example, a drain, a resignation, a change of the mode and a clean stop. A leader
+    whose lease has ended leaves its role first, so that no handler acts on an ended lease.
     """
     if state.leading and state.now >= state.leading.authority_until:
         why = logged(Kind.LOCK_RAN_OUT if rules.uses_lock else Kind.LEASE_RAN_OUT)
@@ -259,9 +260,10 @@ def handle(rules: Rules, state: Draft, event: Event) -> None:
 
 
 def update_state_mark(rules: Rules, state: Draft) -> None:
-    """Tell the voters on which state this leader runs, and start once they have stored that.
+    """Keep this leader's state mark up to date, and start the scheduler if it waits for that mark.
 
-    A new state mark goes out in a heartbeat at once, because the first start waits for it.
+    The mark says in which term and on which state the scheduler runs. The first start waits until
+    enough voters have stored the mark. So a new mark goes out in a heartbeat at once.
     """
     start_gate.ask_again_if_outdated(rules, state)
     if start_gate.mark_start(rules, state):
@@ -270,9 +272,10 @@ def update_state_mark(rules: Rules, state: Draft) -> None:
 
 
 def on_quitting(state: Draft, event: Event) -> None:
-    """Exit once the last write of the record has ended, and ignore every other event.
+    """Exit a stopping daemon once its last write of the record has succeeded or failed.
 
-    That record lists all promises of the member, so the member must not make another promise.
+    Every other event is ignored. That record lists all promises of the member, so the member must
+    not make another promise.
     """
     match event:
         case Persisted(serial):
@@ -352,7 +355,11 @@ def dispatch_command(rules: Rules, state: Draft, event: Command) -> None:
 
 
 def on_persisted(rules: Rules, state: Draft, written: Persisted) -> None:
-    """Note that a write of the record has reached the disk, and continue what waited for it."""
+    """Take the steps that had to wait until this write of the record was on disk.
+
+    A candidate may now use its own vote, and a leader its higher term. A newly stored mode or state
+    mark is reported to the peers. An earlier failure of the disk is forgotten.
+    """
     if state.durable < state.mode_serial:  # The other members wait to hear of our stored mode.
         state.report_due = state.now
     has_new_mark = state.durable < state.mark_serial <= written.serial
@@ -364,7 +371,11 @@ def on_persisted(rules: Rules, state: Draft, written: Persisted) -> None:
 
 
 def on_peer_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
-    """Remember and log that a peer is incompatible, and react if that peer says that it leads."""
+    """Mark a peer that the runtime has refused as incompatible, and log the reason if it is new.
+
+    If that peer says that it leads, a leader may have to step down. A member that has no mode on
+    its disk yet may store that leader's mode.
+    """
     because, hello = refused.because, refused.hello
     if refused.sender not in rules.peers:
         if because:  # Without a reason, only the Hello mattered, and `hear_config` has read it.
@@ -449,9 +460,10 @@ def is_from_counted_machine(rules: Rules, state: State, sender: Name, message: M
 
 
 def note_sender(rules: Rules, state: Draft, sender: Name, message: Message) -> None:
-    """Note that the sender is alive, store its report about itself, and handle its message.
+    """Store that `sender` is alive and what it reports about itself, and then dispatch its message.
 
-    A message that claims a term of another member is not handled.
+    The report may tell us of a leader. The message is dropped if the sender leads or asks for votes
+    in a term that does not have the sender's term offset.
     """
     view, peer_state = state.peer(sender), peer_state_in(message)
     if not uses_own_term(rules, sender, message):
@@ -474,7 +486,9 @@ def note_sender(rules: Rules, state: Draft, sender: Name, message: Message) -> N
 
 
 def watch_for_lock_copy(rules: Rules, state: Draft, lock: PeerState) -> None:
-    """Detect that this member's lock file is not the one that the leader renews (mode lock).
+    """Set `state.lock_is_copy` if our lock file is not the one that the leader renews (mode lock).
+
+    This member is then unfit. `lock` is what our lock file shows now.
 
     A leader renews the lock within every lease, even a lock that was restored from a backup. Only
     during a pause or disable it need not. So if our lock shows no leader for two leases while we
@@ -492,7 +506,11 @@ def watch_for_lock_copy(rules: Rules, state: Draft, lock: PeerState) -> None:
 
 
 def uses_own_term(rules: Rules, sender: Name, message: Message) -> bool:
-    """Return False if the sender leads or asks for votes in a term of another member."""
+    """Return whether the term in which `sender` leads or asks for votes is one that it may use.
+
+    A member may use only terms whose remainder by 64 is its term offset. Return True for all
+    messages but Alive, VoteRequest and Leader.
+    """
     match message:
         case Alive(term) | VoteRequest(term) | Leader(term):
             return term > 0 and term % TERM_STRIDE == rules.term_offset(sender)
@@ -629,7 +647,11 @@ def on_tick(rules: Rules, state: Draft, tick: Tick) -> None:
 
 
 def on_stall(rules: Rules, state: Draft, late: Millis) -> None:
-    """Wait longer for the leader, because this process has woken up `late` milliseconds late."""
+    """Wait longer for the leader, because this process was frozen and woke up `late` ms too late.
+
+    The wait grows by `late`, but by at most one lease in all. In mode none, a member that was
+    frozen for a whole lease ends its candidacy, and waits for a whole lease again.
+    """
     carry_peers_over(rules, state, late)
     if late >= rules.lease_ms and not rules.counts_votes:
         state.started_at = state.now
@@ -658,10 +680,10 @@ def carry_peers_over(rules: Rules, state: Draft, late: Millis) -> None:
 
 
 def report(rules: Rules, state: Draft) -> None:
-    """Send our state to the peers in a Report, if one is due.
+    """Send this member's peer state to the peers in a Report, if one is due.
 
-    A leader sends no Reports. A leader that we have just heard gets none, because our acks carry
-    the same state.
+    A leader sends no Reports. A leader that we have just heard gets none, because our answers to
+    its heartbeats carry the same peer state.
     """
     if state.role is Role.LEADER or state.now < state.report_due:
         return
@@ -672,14 +694,21 @@ def report(rules: Rules, state: Draft) -> None:
 
 
 def report_length(rules: Rules, state: State) -> int:
-    """Return the interval between our Reports, which shrinks if the leader's lease is short."""
+    """Return the interval in milliseconds at which this member sends Reports to its peers.
+
+    That is `rules.report_ms`, or less if a third of the leader's lease is shorter.
+    """
     if not state.lease_ms:
         return rules.report_ms
     return min(rules.report_ms, max(rules.stall_ms, state.lease_ms // 3))
 
 
 def tick_passive(rules: Rules, state: Draft) -> None:
-    """Act on the timeouts of a standby or witness, such as the end of the wait for a leader."""
+    """Do what is due on a standby: probe a silent leader, or become a candidate after the wait.
+
+    While the leader is alive, the primary asks it to hand over. A member that may not lead, such as
+    a witness, only checks whether the time limit of a pause or disable is over.
+    """
     if rules.never_leads:
         hold.tick(rules, state)
         return
@@ -753,7 +782,11 @@ def could_lead(rules: Rules, state: State) -> bool:
 
 
 def tick_leader(rules: Rules, state: Draft) -> None:
-    """Act on the timeouts of a leader: restarts, health probes and the next heartbeat."""
+    """Do what is due on a leader: restart the scheduler, probe its health, or send a heartbeat.
+
+    Also end a pause or disable whose time is over, repeat a failed request for a permit to start,
+    and resign if too many voters were stopped.
+    """
     if state.record.hold_expired:
         hold.end_expired(state)
     resign.resign_if_deserted(rules, state)

@@ -85,10 +85,10 @@ class JobIds:
 
 @frozen_struct
 class ServiceReport:
-    """A ServiceReport holds what a member has found out about the scheduler's service to users.
+    """A ServiceReport holds the results of a member's checks whether the scheduler serves users.
 
-    Only a member with HAD_SCHEDULER makes such a report. The election only carries it to the other
-    members.
+    For example, it says why the member's own queries get no answer. Only a member with
+    HAD_SCHEDULER makes such a report. The election only carries it to the other members.
     """
 
     # `unserved` says why the sender gets no answer from the scheduler of `term`, or is "".

@@ -184,7 +184,11 @@ def incompatibility_in_words(rules: Rules, state: State) -> str:
 
 
 def might_lead(rules: Rules, misfit: Hello | None) -> bool:
-    """Return whether the incompatible peer with this Hello might lead, now or soon."""
+    """Return whether the incompatible peer whose Hello is `misfit` might lead, now or soon.
+
+    That is so if the peer says that it leads, and for some pairs of modes also if it does not. If
+    the peer's role is unknown, as when `misfit` is None, the answer is True only in mode none.
+    """
     if misfit is None or misfit.identity == rules.identity:
         # The peer uses a name twice, or speaks another protocol. So its role is unknown.
         return not rules.counts_votes
@@ -196,7 +200,10 @@ def might_lead(rules: Rules, misfit: Hello | None) -> bool:
 
 
 def misfit_leaders(rules: Rules, state: State, now: Millis) -> list[Name]:
-    """Return the names of the incompatible peers that have said a moment ago that they lead."""
+    """Return the names of the incompatible peers whose last Hello says that they lead.
+
+    A peer is left out if we last refused it more than a lease and 3 s ago.
+    """
     return [
         peer.name
         for peer in state.peers
@@ -205,17 +212,21 @@ def misfit_leaders(rules: Rules, state: State, now: Millis) -> list[Name]:
 
 
 def last_hello(rules: Rules, peer: PeerView, now: Millis) -> Hello | None:
-    """Return the last Hello of an incompatible peer that has called recently, or else None."""
+    """Return the last Hello of an incompatible peer, if we have refused it within a lease and 3 s.
+
+    Otherwise return None.
+    """
     is_there = peer.refused_because and now - peer.refused_at < rules.lease_ms + CALL_MS
     return peer.misfit if is_there else None
 
 
 def clone_refusal(rules: Rules, state: State) -> str:
-    """Return why this member must run no scheduler because it may be a clone of another, or "".
+    """Return why this member must run no scheduler because a second HAD may use its name, or "".
 
-    This concerns only a member that would need no votes, because then no voter can choose between
-    two daemons with one name. The reason lasts for a while after the peers' last refusal, since the
-    other daemon may not know of the conflict yet.
+    That happens with a cloned machine. It concerns only a member that would need no votes, because
+    then no voter can choose between the two daemons. If a peer reports the second HAD, the reason
+    lasts for a lease and 3 s after that report, since the other daemon may not know of the conflict
+    yet.
     """
     if state.may_be_clone:
         return (
@@ -230,7 +241,10 @@ def clone_refusal(rules: Rules, state: State) -> str:
 
 
 def is_calling(rules: Rules, peer: PeerView, now: Millis) -> bool:
-    """Return whether a second machine has recently tried to connect under this peer's name."""
+    """Return whether a second machine has tried to connect under this peer's name.
+
+    Attempts that are older than a lease and 3 s are ignored.
+    """
     return peer.twin is not None and now - peer.twin.at < rules.lease_ms + CALL_MS
 
 
@@ -469,9 +483,9 @@ def active_promise(state: State, now: Millis) -> Promise | None:
 def next_own_term(rules: Rules, state: State, now: Millis) -> Term:
     """Return the term in which this member would ask for votes now.
 
-    That is its lowest own term above all that it knows, and above all plausible terms of the peers
-    that it reaches. A member without a record also considers the peers that it does not reach any
-    more.
+    That is the lowest term with this member's term offset above all terms that it knows, and above
+    all plausible terms of the peers that it reaches. A member that has started without a record
+    also considers the peers that it does not reach any more.
     """
     terms = (
         peer.peer_state.known_term
@@ -503,9 +517,10 @@ def is_idle(state: State) -> bool:
 
 
 def why_stopped(state: State) -> str:
-    """Return why a leader whose scheduler is stopped is not ready to start it, or "".
+    """Return why this leader is not ready to start its stopped scheduler, or "".
 
-    An example is a restore of the state that is not finished.
+    The result is "" if the leader is ready, or if its scheduler is not stopped. An example is a
+    restore of the state that is not finished.
     """
     return state.fitness.unready if state.controllee.state is ControlleeState.STOPPED else ""
 
@@ -518,7 +533,11 @@ def unfit_because(rules: Rules, state: State) -> str:
 
 
 def barred_because(rules: Rules, state: State) -> str:
-    """Return why this member cannot lead until somebody changes something, or else ""."""
+    """Return why this member cannot lead however long it waits, or "" if there is no such reason.
+
+    For example, it is a witness, it is not activated, it cannot write its record, or a pause or
+    disable keeps the scheduler on another member.
+    """
     if other_mode := mode_trouble(rules, state):
         return other_mode
     if rules.witness:
@@ -533,7 +552,10 @@ def barred_because(rules: Rules, state: State) -> str:
 
 
 def cooling_because(rules: Rules, state: State) -> str:
-    """Return why this member is in a cooldown that makes it unfit, or ""."""
+    """Return the failure as leader that makes this member unfit during its cooldown, or else "".
+
+    Either its scheduler has failed, or it could not get the newest state.
+    """
     fitness = state.fitness
     if fitness.controllee:
         return f"{fitness.controllee}; once that is repaired: `{HADELECT} retry {rules.me}`"
@@ -541,7 +563,11 @@ def cooling_because(rules: Rules, state: State) -> str:
 
 
 def waits_because(rules: Rules, state: State) -> str:
-    """Return what this member must wait for before it can lead, or ""."""
+    """Return why this member cannot lead yet, if that reason may end by itself, or else "".
+
+    For example, its supervisor is not ready, the lock does not answer, its copy has a problem, or
+    an incompatible peer might lead.
+    """
     if state.controllee.state is ControlleeState.STOP_FAILED:
         return "stop_failed: its scheduler cannot be killed"
     if state.role is Role.PRE:
@@ -560,10 +586,11 @@ def waits_because(rules: Rules, state: State) -> str:
 
 
 def declines(rules: Rules, state: State) -> bool:
-    """Return whether a planned move to this member cannot succeed, however long the leader waits.
+    """Return whether this member tells its peers that a planned move to it cannot succeed.
 
-    The answer is False for a standby whose daemon is only being restarted, because that standby is
-    worth waiting for.
+    That is so if it cannot take the state or the service address, if it cannot lead however long it
+    waits, or if it is a leader whose HAD is stopping. The answer is False for a standby whose
+    daemon is only being restarted, because that standby is worth waiting for.
     """
     if state.ending and state.leading is not None:
         return True
@@ -596,10 +623,10 @@ def lock_trouble(rules: Rules, state: State) -> str:
 
 
 def lacks_state(rules: Rules, state: State) -> str:
-    """Return why the shared state is missing here in a pause or disable of mode lock, or "".
+    """Return why the scheduler's state on the shared disk is missing on this machine, or "".
 
-    The member that keeps the scheduler then needs no lock. So it must check separately that the
-    shared state is mounted.
+    This is checked only in mode lock, on the member that keeps the scheduler in a pause or disable.
+    That member needs no lock, so nothing else shows that the shared disk is mounted.
     """
     return state.peer(LOCK).lacks_state if rules.uses_lock and rules.holds else ""
 

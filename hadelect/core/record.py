@@ -415,10 +415,11 @@ class Replay:
         return played
 
     def _open(self, head: Head) -> Played:
-        """Begin the next file of the flight record, and note whether our own software wrote it.
+        """Begin to replay the next file of the flight record, whose first line is `head`.
 
-        Nothing is carried over from a file that we could only show as recorded. Raise ValueError if
-        the file's format is too new.
+        Store whether our own software wrote the file, because only then is a different decision an
+        error. If we could not replay the previous file to its end, forget that file's rules and
+        state. Raise ValueError if the file's format is too new.
         """
         if head.format > FORMAT:
             raise ValueError(f"format {head.format} is not {FORMAT}: another version's")

@@ -207,7 +207,8 @@ class ConfigChange:
 class LeaderlessHold:
     """A LeaderlessHold is a `hadelect disable` that this member is beginning while nobody leads.
 
-    The member writes both steps of the change itself (membership/hold.py).
+    The member writes the agreed configuration itself, as otherwise only a leader does
+    (membership/hold.py).
     """
 
     # `command` is the id of the operator's order to answer at the end.
@@ -697,9 +698,10 @@ class Draft(State, frozen=False):
         self.do(Answer(command, ok=False, text=not_known(why), unknown=True))
 
     def persist(self, record: Record, *then: Send) -> int:
-        """Make `record` the member's record, write it to disk, and return the serial of this write.
+        """Make `record` the member's record, and add an effect that writes it to disk.
 
-        The messages in `then` are sent only when the record is on disk.
+        Return the serial number of this write, which the event Persisted will repeat. The messages
+        in `then` are sent only when the record is on disk.
         """
         self.record = replace(record, serial=self.record.serial + 1)
         self.do(Persist(self.record, then))

@@ -404,7 +404,7 @@ class Rules:
 
     @cached_property
     def majority(self) -> int:
-        """Return how many votes are a majority of the newest list of voters."""
+        """Return how many votes are a majority. While the voters change, the new list applies."""
         return len(self.electorates[0]) // 2 + 1
 
     @cached_property
@@ -468,9 +468,10 @@ class Rules:
 
     @cached_property
     def greet_ms(self) -> Millis:
-        """Return how soon after its start a member is dialled by all running peers.
+        """Return the time within which all running peers connect to a member that has just started.
 
-        A peer that has no connection dials again after one heartbeat at most.
+        That is one and a half heartbeats, because a peer that has no connection tries again after
+        one heartbeat at most.
         """
         return Millis(self.heartbeat_ms * 3 // 2)
 

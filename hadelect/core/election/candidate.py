@@ -59,9 +59,10 @@ from hadelect.core.vocabulary import (
 
 
 def schedule(rules: Rules, state: Draft, candidacy: Candidacy, delay_ms: int = 0) -> None:
-    """Plan to become a candidate after `delay_ms`.
+    """Set the time at which this member becomes a candidate, and store `candidacy` until then.
 
-    The delay grows by `stagger_ms` for each head node that could lead and whose turn comes earlier.
+    That time is `delay_ms` from now. It is later by `rules.stagger_ms` (at most 150 ms) for each
+    head node that could lead and is preferred to this member.
     """
     over = candidacy.silent or candidacy.proof
     gone = over.leader if over else None
@@ -70,7 +71,10 @@ def schedule(rules: Rules, state: Draft, candidacy: Candidacy, delay_ms: int = 0
 
 
 def on_leader_timeout(rules: Rules, state: Draft) -> None:
-    """Plan to become a candidate, because the leader is silent or no leader is known."""
+    """Set the time at which this member becomes a candidate, after it has waited for a leader.
+
+    The leader has fallen silent, or no leader is known. The election will begin with a pre-vote.
+    """
     if state.leader is None:
         schedule(rules, state, Candidacy(Phase.PREVOTE, Cause.COLD_START, logged(Kind.NO_LEADER)))
         return
@@ -85,7 +89,10 @@ def on_leader_timeout(rules: Rules, state: Draft) -> None:
 
 
 def start_candidacy(rules: Rules, state: Draft) -> None:
-    """Become a candidate as planned. If something prevents that now, plan to check again later."""
+    """Take the role ELECTION, and ask the peers for pre-votes or votes, as `state.wanted` says.
+
+    If this member may not become a candidate now, only set the time for the next attempt.
+    """
     wanted = state.wanted
     assert wanted is not None
     cold = wanted.cause is Cause.COLD_START
@@ -130,9 +137,10 @@ def start_vote_at_once(rules: Rules, state: Draft, cause: Cause, reason: LogEven
 
 
 def probes_end(state: State) -> Millis | None:
-    """Return the time just before which we ask a silent leader whether it lives, or None for never.
+    """Return the time at which the Probes to a silent leader end, or None if none are to be sent.
 
-    That is when we would stop waiting for the leader, or would run a failed fence command again.
+    A Probe is a datagram that asks the leader whether it lives. Probes are sent just before we
+    would stop waiting for the leader, and just before we would run a failed fence command again.
     """
     if state.leader is None:
         return None
@@ -184,8 +192,8 @@ def send_prevotes(rules: Rules, state: Draft) -> None:
 def start_vote(rules: Rules, state: Draft) -> None:
     """Ask all peers for their votes in a new term, and write our own vote to disk meanwhile.
 
-    Step back instead if this member may not lead any more. Run the fence command first if a silent
-    leader needs it.
+    If this member may not lead any more, become PASSIVE instead, and try again later. If
+    HAD_FENCE_COMMAND must first run for the old leader, only start that command.
     """
     candidacy = state.candidacy
     assert candidacy is not None
@@ -328,7 +336,10 @@ def on_refused(rules: Rules, state: Draft, sender: Name, refused: Refused) -> No
 
 
 def on_own_vote_durable(rules: Rules, state: Draft, written: Persisted) -> None:
-    """Count the candidate's vote for itself, once that vote has reached its disk."""
+    """Add the candidate's own vote to the votes that it has got, if `written` has stored that vote.
+
+    This may win the election.
+    """
     candidacy = state.candidacy
     if candidacy is None or candidacy.phase is not Phase.VOTE or written.serial < candidacy.serial:
         return
@@ -337,7 +348,10 @@ def on_own_vote_durable(rules: Rules, state: Draft, written: Persisted) -> None:
 
 
 def note_answer(rules: Rules, state: Draft, sender: Name, refusal: VoteDenial | None) -> None:
-    """Record one voter's grant (`refusal` is None) or refusal, and count all answers again."""
+    """Store a voter's answer to this candidate, and check whether the round is won or lost.
+
+    `refusal` says why the voter refuses. It is None if the voter agrees.
+    """
     candidacy = state.candidacy
     assert candidacy is not None
     if refusal is None:
@@ -348,9 +362,11 @@ def note_answer(rules: Rules, state: Draft, sender: Name, refusal: VoteDenial | 
 
 
 def count_answers(rules: Rules, state: Draft, *, over: bool) -> None:
-    """Decide from the answers so far whether the candidate goes on, asks again, gives up or waits.
+    """Act on the answers that this candidate has got in its present round of pre-votes or votes.
 
-    `over` says that the time for this round's answers has ended.
+    If enough voters agree, go on to the vote, or become the leader. If too many refuse, end the
+    round as lost. Otherwise wait until the time for answers is `over`. The round is then lost, too,
+    unless slow disks may be delaying the votes. In that case, ask again.
     """
     candidacy = state.candidacy
     assert candidacy is not None
@@ -365,7 +381,10 @@ def count_answers(rules: Rules, state: Draft, *, over: bool) -> None:
 
 
 def recount_after_goodbye(rules: Rules, state: Draft) -> None:
-    """Count a candidate's answers again, so that it does not wait for a peer that has left."""
+    """Check again whether this candidate has won or lost its round, after a peer has left.
+
+    So the candidate does not wait for the answer of that peer.
+    """
     if state.candidacy and state.candidacy.phase in (Phase.PREVOTE, Phase.VOTE):
         count_answers(rules, state, over=False)
 
@@ -432,9 +451,11 @@ DOUBLINGS = 5
 
 
 def has_quorum(rules: Rules, state: State, candidacy: Candidacy, *, over: bool) -> bool:
-    """Return whether enough voters have agreed for the candidate to go on.
+    """Return whether enough voters have agreed for this candidate to win its pre-vote or vote.
 
-    `over` says that the time for this round's answers has ended.
+    The candidate needs its own vote, and a majority or the lock. An objection by a preferred head
+    node delays the result until the time for this round's answers is `over`. In mode none, the
+    candidate needs no majority, but one voter's refusal is enough to stop it.
     """
     if rules.me not in candidacy.grants:
         return False
@@ -537,7 +558,10 @@ def round_end(rules: Rules, candidacy: Candidacy) -> Millis:
 
 
 def waits_for_promises(rules: Rules, candidacy: Candidacy) -> bool:
-    """Return whether only the voters' promises keep us from replacing a silent leader."""
+    """Return whether this candidate lacks votes only because of promises to the silent old leader.
+
+    That is assumed if all voters that have refused, and that could vote, are bound by a promise.
+    """
     only = {refusal for _, refusal in candidacy.refusals} - NOT_VOTING == {VoteDenial.PROMISED}
     lacks_votes = not (rules.counts_votes and rules.has_majority(candidacy.grants))
     return candidacy.silent is not None and only and lacks_votes

@@ -190,11 +190,12 @@ def on_rival_leader(rules: Rules, state: Draft, told_by: Name, peer_state: PeerS
 
 
 def note_senior(rules: Rules, state: Draft, rival: Name, peer_state: PeerState) -> bool:
-    """Note a peer's report of a rival leader with a higher priority, and return whether to yield.
+    """Return whether this leader must step down for `rival`, a leader with a higher priority.
 
-    This is for mode none. Return True only if the rival was heard again after the first such
-    report. Until then the rival may be dead, because a member that was frozen reads old messages
-    late.
+    This is for mode none. `peer_state` is a peer's report that names the rival as leader. For the
+    first such report, only store when the rival was heard, and return False. Return True when a
+    later report shows that the rival was heard again. Until then the rival may be dead, because a
+    member that was frozen reads old messages late.
     """
     leading = state.leading
     assert leading is not None
@@ -244,9 +245,10 @@ def yield_to(rules: Rules, state: Draft, rival: Leadership, told_by: Name) -> No
 
 
 def on_incompatible_peer(rules: Rules, state: Draft, refused: PeerRefused) -> None:
-    """Step down if a refused peer is a leader that should stay, or shows that we may be a clone.
+    """Make this leader step down if an incompatible peer shows that two schedulers may run.
 
-    The rules for incompatible peers are in queries.py.
+    That is so if the peer leads, too, and `yields_to` decides in the peer's favour. It is also so
+    if we lead without votes, and another HAD may be running under our own name.
     """
     rival = refused.hello
     if state.leading is None or rival is None:

@@ -75,9 +75,12 @@ def proves(state: State, proof: DeathProof) -> bool:
 
 
 def release(state: Draft, proof: DeathProof) -> None:
-    """Note that the leadership in `proof` is over for good, and drop our promise to it.
+    """Add the leadership that `proof` names to the ended ones, and drop our promise to support it.
 
-    Other terms of the same leader with the same secret are over, too.
+    From then on, this member may vote for another candidate, and ignores late heartbeats of that
+    leadership. A leader that has taken a higher term while its scheduler ran has one supervisor's
+    secret for all these terms. So every known term whose hash matches `proof.secret` has ended,
+    too. The caller must have checked that `proof` can be believed.
     """
     over = [Leadership(proof.term, proof.leader)]
     over += [
@@ -160,8 +163,9 @@ def is_owed_to(state: State, promise: Promise, sender: Name) -> bool:
 def is_known_only_indirectly(state: State, proof: DeathProof | None) -> bool:
     """Return whether `proof` is about our leader, and we know that leader only from peers' reports.
 
-    We then lack the hash to check the candidate's proof that the leader's scheduler is dead. But we
-    have promised that leader nothing either, so we may vote.
+    `proof` is a candidate's proof that a leader's scheduler is dead, or None. We cannot check such
+    a proof, because only the leader itself sends the hash for that. But we have promised that
+    leader nothing either, so we may vote.
     """
     if proof is None or proof.leader != state.leader or proof.term < state.term:
         return False
@@ -180,10 +184,11 @@ def promise_end(state: State, leader: Name, lease_ms: Millis) -> Millis:
 
 
 def longest_owed(state: State, lease_ms: Millis) -> Millis:
-    """Return the lease to store in the record when we promise `lease_ms` now.
+    """Return the length of lease to store on disk when we promise a leader `lease_ms` from now on.
 
-    After a crash, the member honours its promise for the stored lease. So the stored lease shrinks
-    only when no earlier promise lasts longer than the new one.
+    That is `lease_ms`, unless an earlier promise ends later than the new one. Then the stored
+    length does not shrink, because after a crash the member honours its promise for the stored
+    length.
     """
     held = active_promise(state, state.now)
     if held and held.until > state.now + promise_length(lease_ms):
@@ -246,7 +251,11 @@ def promise_to_leader(state: Draft, leader: Name, alive: Alive, ack: Send) -> bo
 
 
 def with_promise(record: Record, promise: Promise, secret_hash: str, lease_ms: Millis) -> Record:
-    """Return the record with this promise to a leader stored in it."""
+    """Return the record with this promise to a leader stored in it.
+
+    `secret_hash` is the hash with which to check a proof that this leader's scheduler is dead.
+    `lease_ms` is the lease for which the member must honour the promise after a crash.
+    """
     return replace(
         record,
         promised_term=promise.term,
@@ -259,7 +268,7 @@ def with_promise(record: Record, promise: Promise, secret_hash: str, lease_ms: M
 
 
 def agreed_lease(state: State) -> int:
-    """Return the lease that the pool has agreed on, or 0 if that agreement is not on our disk yet.
+    """Return the pool's agreed lease in ms, or 0 if that agreement is not on our disk yet.
 
     A leader uses a new lease only when a majority has stored it. So the acks for the new lease need
     not wait for another write.
@@ -279,10 +288,11 @@ def agreed_lease(state: State) -> int:
 
 
 def with_ack(rules: Rules, leading: LeaderState, sender: Name, ack: AliveAck) -> LeaderState:
-    """Return the leader's state, updated with the time until which this ack binds its sender.
+    """Return the leader's state, updated with the end of the promise that `sender` makes in `ack`.
 
-    The time is on the leader's clock. An ack counts for at most the lease that the leader
-    announced.
+    The promise ends one lease after the heartbeat was sent, on the leader's clock. That lease is at
+    most the one that the leader announced. The same time less the margin is stored, too, for the
+    scheduler's deadline.
     """
     lease_ms = Millis(min(ack.lease_ms, leading.longest_ms))
     until = Millis(ack.sent_at + lease_ms)

@@ -100,7 +100,10 @@ class LockState:
 
 @frozen_struct
 class FindClaim:
-    """A FindClaim asks the file system for the lock's present name. The answer is a LockState."""
+    """A FindClaim asks the file system for the lock file's present name, which tells who holds it.
+
+    The answer is a LockState.
+    """
 
 
 @frozen_struct
@@ -173,9 +176,10 @@ class Lock:
     ) -> None:
         """Prepare to use the lock for the member `me`.
 
-        `suffix` is a random number below MARKS, which makes our lock names unique. `found` is the
-        record of an earlier daemon since this machine booted, because that daemon may have held the
-        lock.
+        `suffix` is a random number below MARKS, which makes our names for the lock file unique.
+        `found` is the record of an earlier daemon since this machine booted, because that daemon
+        may have held the lock. `replicates` says that the pool replicates its state. We then store
+        the state mark with the lock.
         """
         self._me = me
         self._suffix = suffix
@@ -192,9 +196,12 @@ class Lock:
         self._owed_until = Millis(0)  # This is the end of the longest lease that we were given.
 
     def answer(self, message: Message) -> Answers:
-        """Handle a message from our own member to the lock, and return the lock's replies.
+        """Do what our own member's message asks of the lock, and return the lock's replies.
 
-        Meanwhile, yield the requests to the file system that this needs.
+        A VoteRequest takes the lock, an Alive renews it, and a Resign or Withdraw frees it. An
+        OffersConfig stores a configuration beside it. A PreVote or Report is answered from the lock
+        file's name. Other messages get no reply. Meanwhile, yield the requests to the file system
+        that this needs.
         """
         if not isinstance(message, ANSWERED):
             return ()
@@ -238,7 +245,11 @@ class Lock:
 
     @property
     def _is_older(self) -> bool:
-        """Return whether the lock's name has gone back, as after a restore of the directory."""
+        """Return whether the number in the lock file's name is lower than one seen before.
+
+        Each rename raises that number. So the directory is then an older copy, such as a restored
+        backup.
+        """
         return self._current.number < self._newest.number
 
     @property
@@ -266,7 +277,10 @@ class Lock:
             self._writes_until = Millis(self._now + lease_ms)
 
     def _rename(self, wanted: LockState) -> Generator[Request, Answered, bool]:
-        """Rename the lock to `wanted` with a new number, and return whether that has worked."""
+        """Rename the lock file so that its name says `wanted`, and return whether that has worked.
+
+        The new name gets a higher serial number than any that we have seen or tried.
+        """
         last = max(self._used, self._newest.number)
         # The rename may fail, so the next test write is due at once.
         self._writes_until = Millis(0)
@@ -312,10 +326,11 @@ class Lock:
     def _take(
         self, term: Term, lease_ms: Millis, sent_at: Millis, own: StateMark | None = None
     ) -> Generator[Request, Answered, bool]:
-        """Take or renew the lock for this term, and return whether that has succeeded.
+        """Rename the lock file to name us as its holder in `term`, and return whether that worked.
 
-        A shorter lease is written into the name only when every longer lease that we were given has
-        ended. `own` is the state mark of our member.
+        This takes or renews the lock for `lease_ms` from `sent_at`. If an earlier lease of ours
+        ends later, the name gets a lease that lasts until then. `own` is the state mark of our
+        member.
         """
         until = max(Millis(sent_at + lease_ms), self._owed_until)
         lease_ms = Millis(until - sent_at)

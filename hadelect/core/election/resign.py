@@ -88,9 +88,11 @@ def on_tree_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
 
 
 def continue_resign(rules: Rules, state: Draft) -> None:
-    """Take the next step of a resignation after the scheduler's end, if nothing is still running.
+    """Go on with this leader's resignation after its scheduler has ended for good.
 
-    The steps are to wait for HAD_POST_STOP, to copy the last state, and to send Resign.
+    First have the scheduler's last changes of the state copied to another head node, and then send
+    Resign. If the planned move was called off, become a candidate again. Do nothing while
+    HAD_POST_STOP or a request to the replication daemon is under way.
     """
     leaving, leading = state.leaving, state.leading
     if leaving is None or leading is None or not leading.closed:
@@ -135,9 +137,10 @@ def resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
 
 
 def on_ask_handover(rules: Rules, state: Draft, sender: Name, asked: AskHandover) -> None:
-    """Hand over to the primary, which has asked for the leadership, if a move is safe now.
+    """Begin a planned move to the primary, which has asked this leader to hand over.
 
-    Otherwise ignore the request. The primary will ask again.
+    Ignore the request if the primary could not lead now, if a planned move to it would be refused,
+    or if it must wait because of its earlier failures. The primary will ask again.
     """
     if state.leading is None or state.leaving or sender != rules.primary:
         return
@@ -151,9 +154,10 @@ def on_ask_handover(rules: Rules, state: Draft, sender: Name, asked: AskHandover
 
 
 def on_make_way(rules: Rules, state: Draft, asked: MakeWay) -> None:
-    """Hand over because of trouble on this leader's own machine, and begin a cooldown.
+    """Hand over to `asked.to` and begin a cooldown, because our scheduler cannot serve users here.
 
-    Refuse if the move would not help, or would do harm.
+    Answer with a refusal instead if the move would not help, or if a planned move to that head node
+    must not begin now, for example because its copy is too old.
     """
     if state.leading is None or state.leaving:
         refusal = f"{rules.me} does not lead any more"
@@ -301,9 +305,11 @@ def handover_refusal(rules: Rules, state: State, asked: Handover) -> str:
 
 
 def handover_harm(rules: Rules, state: State, asked: Handover) -> str:
-    """Return why a handover is refused because it would do harm, or "" if it may go on.
+    """Return why a planned move that an operator orders is unsafe now, or "" if it may begin.
 
-    The operator can accept some harm with --force or --even-if-not-ready.
+    For example, the successor cannot take the service address, or the leader's last changes could
+    not reach it. --even-if-not-ready skips the checks of the successor and its copy. --force skips
+    all checks but the one whether the successor can take the service address and the state.
     """
     to = asked.to or start_gate.successor(rules, state)
     if asked.even_if_not_ready:
@@ -343,7 +349,10 @@ def unable_successor(state: State, to: Name | None, override: str = EVEN_IF_NOT_
 
 
 def cannot_take_over(to: Name | None, because: str, override: str = EVEN_IF_NOT_READY) -> str:
-    """Return the refusal that says why `to` cannot take over, and how to move anyway."""
+    """Return the text that refuses a planned move to the head node `to` for the reason `because`.
+
+    `override` is the subcommand of `hadelect` that the text advises for moving anyway.
+    """
     return f"{to} cannot take over: {because}; `{HADELECT} {override}` moves anyway"
 
 
@@ -380,9 +389,10 @@ def on_shutdown(rules: Rules, state: Draft, asked: Shutdown) -> None:
 
 
 def resign_if_deserted(rules: Rules, state: Draft) -> None:
-    """Stop the scheduler in order if so many voters were stopped that the lease cannot be renewed.
+    """Begin to resign if so many voters were stopped that this leader's lease cannot be renewed.
 
-    This happens when the whole pool is shut down, and the leader comes last.
+    So the scheduler is stopped gracefully, before it would be killed. This happens when the whole
+    pool is shut down, and the leader comes last.
     """
     if planned_stop.is_deserted(rules, state):
         because = "so many members were stopped that its lease cannot be renewed"
@@ -410,9 +420,10 @@ def write_clean_record(rules: Rules, state: Draft) -> None:
 
 
 def quit_now(state: Draft, serial: int, because: str) -> None:
-    """Exit the daemon if the write with this serial was its last record.
+    """Exit the daemon if the write with the number `serial` was the last one of its clean stop.
 
-    `because` says why that write failed, or is "" if it succeeded. The daemon exits in both cases.
+    Do nothing for an earlier write of the record. `because` says why the write failed, or is "" if
+    it succeeded. The daemon exits in both cases.
     """
     if serial < state.quit_serial:
         return
@@ -425,9 +436,10 @@ def quit_now(state: Draft, serial: int, because: str) -> None:
 
 
 def on_resign(rules: Rules, state: Draft, sender: Name, word: Resign) -> None:
-    """Accept a leader's resignation, and plan to become a candidate in our turn.
+    """Drop our promise to a leader that has resigned, and set when this member becomes a candidate.
 
-    The leader itself is always believed. Any other sender must have the leadership's secret.
+    If the leader has named another successor, that successor gets a head start. A Resign from any
+    sender but the leader is ignored, unless it has the secret that proves the scheduler's end.
     """
     proof = word.proof
     if proof.leader != sender and not proves(state, proof):
@@ -443,9 +455,10 @@ def on_resign(rules: Rules, state: Draft, sender: Name, word: Resign) -> None:
 
 
 def on_notice(rules: Rules, state: Draft, notice: DeathNotice) -> None:
-    """Accept a notice that the leader's scheduler is dead, and plan to become a candidate.
+    """Drop our promise to a leader whose scheduler is dead, and set when we become a candidate.
 
-    The notice is ignored unless it has the leadership's secret. Its sender does not matter.
+    The notice is ignored unless its secret matches the hash that this leader has sent us earlier.
+    Its sender does not matter.
     """
     proof = notice.proof
     if not proves(state, proof) or Leadership(proof.term, proof.leader) in state.released:
@@ -471,11 +484,11 @@ def released_candidacy(cause: Cause, reason: LogEvent, proof: DeathProof) -> Can
 def on_proven_end(
     rules: Rules, state: Draft, candidacy: Candidacy, proof: DeathProof, delay: Millis
 ) -> None:
-    """Drop our promise to a leadership that is over, and plan to become a candidate after `delay`.
+    """Drop our promise to the ended leadership in `proof`, and set when we become a candidate.
 
-    The head node whose turn comes first waits no longer than that, and a named successor does not
-    wait at all. No candidacy is planned if we neither followed that leader nor had promised it
-    anything.
+    We wait for `delay`, and a little longer for each head node that is preferred to us. A successor
+    that the leader has named does not wait at all. No candidacy is planned if we neither followed
+    that leader nor had promised it anything.
     """
     ours = state.promise is not None and state.promise.leader == proof.leader
     release(state, proof)

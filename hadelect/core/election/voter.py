@@ -109,11 +109,13 @@ def on_vote_request(rules: Rules, state: Draft, sender: Name, asked: VoteRequest
 
 
 def note_candidate(state: Draft, sender: Name, proof: DeathProof | None) -> None:
-    """Stop following `sender`, which is a candidate, and accept its proof of a leader's end.
+    """Stop taking `sender` for our leader, because a member that asks for votes does not lead.
 
-    A member that asks for votes does not lead, but our promises to it stay valid. If peers have
-    heard that name lead later than we did, we go on following it. Two daemons then use the name,
-    and the other one leads.
+    Our promises to it stay valid. If peers have heard that name lead later than we did, we go on
+    following it. Two daemons then use the name, and the other one leads.
+
+    If the candidate's `proof` shows that a leader's scheduler is dead, drop our promise to that
+    leader.
     """
     if state.leader == sender and state.told_at <= state.heard_at:
         state.leader = None
@@ -176,7 +178,11 @@ def on_leader(state: Draft, sender: Name, word: Leader) -> None:
 
 
 def on_alive(rules: Rules, state: Draft, sender: Name, alive: Alive) -> None:
-    """Answer a leader's heartbeat, and follow that leader if we may."""
+    """Answer a leader's heartbeat, and promise that leader our support for another lease.
+
+    The answer has no promise if we lead ourselves, or if `should_follow` says no. A late heartbeat
+    of a leadership that is proven over gets no answer.
+    """
     theirs = Leadership(alive.term, sender)
     if theirs in state.released:
         hashes = {one.secret_hash for one in state.known if one.leadership == theirs}
@@ -200,7 +206,12 @@ def answer_without_promise(rules: Rules, state: Draft, sender: Name, alive: Aliv
 
 
 def should_follow(rules: Rules, state: State, theirs: Leadership) -> bool:
-    """Return whether this member should follow the leadership from which it has got a heartbeat."""
+    """Return whether this member should follow the leadership from which it has got a heartbeat.
+
+    In modes majority and lock, it should unless it is bound by a promise to another leader, or has
+    followed or voted in a later term. In mode none, it stays with another leader that is alive and
+    has a higher priority.
+    """
     promise = active_promise(state, state.now)
     bound = promise is not None and promise.leader != theirs.leader
     if bound and (rules.counts_votes or state.leader is None):

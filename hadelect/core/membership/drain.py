@@ -34,10 +34,10 @@ FORCE = "--force leaves the pool without a leader"
 
 
 def on_drain(rules: Rules, state: Draft, asked: Drain) -> None:
-    """Handle an operator's order to drain or undrain this member.
+    """Drain or undrain this member as an operator has ordered, or answer why that is refused.
 
-    The order is carried out or refused at once, except on a standby, which asks the other head
-    nodes first.
+    A standby that shall be drained without --force first asks the other head nodes whether one of
+    them could lead. In all other cases, this member decides at once.
     """
     if state.draining is not None:
         busy = f"another drain of {rules.me} is under way: type this again"

@@ -62,10 +62,11 @@ NOT_HELD = "the pool is neither paused nor disabled"
 
 
 def on_hold(rules: Rules, state: Draft, asked: HoldPool) -> None:
-    """Handle an operator's order to begin or to end a pause or disable.
+    """Begin or end a pause or disable as an operator has ordered, or answer why that is refused.
 
-    A refusal or a dry run is answered at once, and so is an end without the lost holder. Otherwise
-    the answer comes when the voters have stored the change, or when the change has failed.
+    The operator gets the answer when the voters have stored the change, or when the change has
+    failed. A dry run is answered at once. So is an order to end the pause or disable because the
+    member that kept the scheduler is lost.
     """
     config, leading, hold = state.record.config, state.leading, asked.hold
     refusal = refusal_to_hold(rules, state, asked)
@@ -260,7 +261,8 @@ def required_voters(rules: Rules, absent: tuple[Name, ...]) -> list[Name]:
 def is_at_rest(peer_state: PeerState | None, absent: tuple[Name, ...]) -> bool:
     """Return whether a peer reports that it runs no scheduler and follows no leader.
 
-    The peer must also have finished its start, and must hear none of the `absent` members.
+    The peer must also have left the role PRE, and must hear none of the `absent` members, which the
+    operator has called lost. Return False if there is no report.
     """
     if (
         peer_state is None
@@ -273,10 +275,11 @@ def is_at_rest(peer_state: PeerState | None, absent: tuple[Name, ...]) -> bool:
 
 
 def without_beginning(rules: Rules, config: PoolConfig) -> PoolConfig:
-    """Return the configuration as it was before this member's own half-finished `disable`.
+    """Return the agreed configuration without a `disable` that this member has only half begun.
 
-    So a member that was interrupted between the two steps can begin again. Any other configuration
-    is returned unchanged.
+    A `disable` takes two writes: first the new settings beside the old ones, then the new ones
+    alone. With this result, a member that was interrupted between the writes can begin again. Any
+    other configuration is returned unchanged.
     """
     if rules.holds and config.before and not config.before.hold:
         return replace(config, now=config.before, before=None)
@@ -284,7 +287,11 @@ def without_beginning(rules: Rules, config: PoolConfig) -> PoolConfig:
 
 
 def begin_without_leader(rules: Rules, state: Draft, config: PoolConfig, asked: HoldPool) -> None:
-    """Write the first of the two steps of a `disable` while nobody leads, and tell all peers."""
+    """Begin a `disable` while nobody leads, by writing a configuration and sending it to all peers.
+
+    That configuration has the new settings beside the old ones. `go_on` completes the `disable`
+    when the voters have stored it.
+    """
     term, config = next_own_term(rules, state, state.now), without_beginning(rules, config)
     first = PoolConfig(term, config.number + 1, with_hold(state, config, asked.hold), config.now)
     state.leaderless = LeaderlessHold(asked.id, first, asked.absent, state.now)
@@ -293,17 +300,20 @@ def begin_without_leader(rules: Rules, state: Draft, config: PoolConfig, asked: 
 
 
 def on_holds(state: Draft, sender: Name, word: HoldsConfig) -> None:
-    """Note that `sender` has stored the first step of a `disable` that we began with no leader."""
+    """Add `sender` to the peers that have stored a `disable` which we began with no leader.
+
+    A confirmation of any other configuration is ignored.
+    """
     begun = state.leaderless
     if begun is not None and word.id == begun.config.id and sender not in begun.holders:
         state.leaderless = replace(begun, holders=(*begun.holders, sender))
 
 
 def go_on(rules: Rules, state: Draft, begun: LeaderlessHold) -> None:
-    """Complete a `disable` that began with no leader, once the voters have its first step.
+    """Complete a `disable` that we began with no leader, once the other voters have stored `begun`.
 
-    If they do not have it within two leases, take the `disable` back. In both cases, answer the
-    operator.
+    The `disable` is completed by a second write, which drops the old settings. If the voters have
+    not confirmed within two leases, take the `disable` back. In both cases, answer the operator.
     """
     first = begun.config
     assert first.before is not None
@@ -328,7 +338,7 @@ def go_on(rules: Rules, state: Draft, begun: LeaderlessHold) -> None:
 
 
 def has_first_step(state: State, begun: LeaderlessHold, name: Name) -> bool:
-    """Return whether the peer `name` has stored the first step of our `disable`.
+    """Return whether the peer `name` has stored the configuration with which we began a `disable`.
 
     The peer must also report that it runs no scheduler and follows no leader.
     """

@@ -22,9 +22,10 @@ from hadelect.core.vocabulary import NO_MODE, Role, Rules
 
 
 def go_on(rules: Rules, state: Draft) -> None:
-    """Take the next step of a change of the mode, if one is under way.
+    """Store the new mode from this member's file in its record, once the other voters confirm it.
 
-    This is called after every event.
+    Until then, remove the old mode from the record as soon as we reach a voter that has the new
+    mode, too. Do nothing if the mode is not being changed. This is called after every event.
     """
     if mode_is_confirmed(rules, state):
         return

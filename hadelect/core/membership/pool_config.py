@@ -228,13 +228,14 @@ def hear_config(own: Rules, state: Draft, event: Event) -> None:
 
 
 def on_config(own: Rules, state: Draft, sender: Name, config: PoolConfig, *, leads: bool) -> None:
-    """Take the agreed configuration that a peer has sent, if it is newer and belongs to our pool.
+    """Put the agreed configuration that a peer has sent in force, if it is newer and is our pool's.
 
     If we have it on disk already, confirm that to the sender. `leads` says that the sender is a
     leader.
 
-    An elected leader ignores what an earlier leader has offered in vain. Any other newer
-    configuration shows that our own is out of date, for example after a restored backup.
+    An elected leader ignores a configuration of an earlier term from a peer that does not lead,
+    because that is an earlier leader's failed offer. Any other newer configuration shows that our
+    own is out of date, for example after a restored backup.
     """
     leading, mine = state.leading, state.record.config
     if config.id == id_of(mine) and not wins_tie(own, config, mine):
@@ -256,9 +257,11 @@ def on_config(own: Rules, state: Draft, sender: Name, config: PoolConfig, *, lea
 
 
 def is_own_offer(offered: PoolConfig, config: PoolConfig) -> bool:
-    """Return whether `config` is this leader's present offer, or the offer just before that one.
+    """Return whether a peer's `config` is only an echo of what this leader has proposed itself.
 
-    The offer before can come back from a peer while the leader is taking a change back.
+    That is so if `config` equals `offered`, the leader's present proposal, or has the number just
+    before it in the same term. That earlier proposal can come back from a peer while the leader is
+    taking a change back.
     """
     return config == offered or config.id == (offered.term, offered.number - 1)
 
@@ -299,7 +302,11 @@ def take(own: Rules, state: Draft, sender: Name, config: PoolConfig) -> None:
 
 
 def keep_current_leader(old: Rules, new: Rules, state: Draft) -> None:
-    """Let the present leader stay if a reload or a new member list has made us the primary."""
+    """Do not ask the present leader to hand over, if this member has just become the primary.
+
+    `old` and `new` are the rules before and after a reload or a change of the members. Such a
+    change must not move the scheduler.
+    """
     if new.primary == new.me and old.primary != old.me and leader_lives(state, state.now):
         state.spares, state.ask_at = state.leader, None
 
@@ -326,10 +333,15 @@ def rebase_change(state: Draft, sender: Name, config: PoolConfig) -> None:
 def is_ours(own: Rules, state: State, sender: Name, config: PoolConfig) -> bool:
     """Return whether the configuration that `sender` has sent belongs to our pool.
 
-    Another pool may list this member by mistake, so a sender outside our agreed list is believed
-    only in special cases. In mode none, a member that one side of a split has removed may have the
-    newer configuration. And if nobody in our list answers, all other members may have been replaced
-    while this member was off.
+    Another pool may list this member by mistake. So the sender must be one of our voters or the
+    lock, except in these cases:
+
+    1. Our file names the sender, and we have started without a record or are in mode none. In that
+       mode, a member that one side of a split has removed may have the newer configuration.
+    2. The configuration lists us, and our file names the sender, or we have no agreed configuration
+       or may have forgotten our peers.
+    3. The configuration lists us, and nobody in our own list answers. All other members may have
+       been replaced while this member was off.
     """
     rules, mine = rules_in_force(own, state), state.record.config
     in_file, none = sender in own.voters, not rules.counts_votes
@@ -497,7 +509,11 @@ def propose_lease(own: Rules, state: Draft, proposal: LeaseProposal) -> None:
 
 
 def may_begin_change(rules: Rules, state: State) -> bool:
-    """Return whether this leader may begin a change of the agreed configuration now."""
+    """Return whether this leader may begin a change of the agreed configuration now.
+
+    It may not while another change is under way, or while a peer's release is too old to store a
+    change. A leader that needs no votes in a pause or disable must first hear a majority.
+    """
     hindrance = change_under_way(rules, state) or may_be_outdated(rules, state, rules.voters)
     return not (hindrance or upgrade_refusal(state.peers))
 
@@ -588,9 +604,10 @@ def may_be_outdated(rules: Rules, state: State, staying: tuple[Name, ...]) -> st
 
 
 def too_few_confirm(rules: Rules, state: State, voters: tuple[Name, ...]) -> str:
-    """Return a refusal unless most of `voters` answer and have no newer configuration than we.
+    """Return why too few of `voters` confirm that our agreed configuration is the newest, or "".
 
-    In mode lock, the lock must answer instead. Return "" if that is so, and always in mode none.
+    A majority of `voters` must answer, and must have no newer configuration than ours. In mode
+    lock, the lock must do so instead. In mode none, always return "".
     """
     mine = id_of(state.record.config)
     there = [peer for peer in state.peers if reaches(rules, peer, state.now)]
@@ -620,9 +637,10 @@ def change_under_way(rules: Rules, state: State) -> str:
 
 
 def upgrade_refusal(peers: Iterable[PeerView]) -> str:
-    """Return a refusal that names the peers whose release cannot store a change, or "" for none.
+    """Return the text that names the peers to upgrade before the agreed configuration can change.
 
-    Only the first release has no agreed configuration.
+    These peers run the first release, which has no agreed configuration. Return "" if there is no
+    such peer.
     """
     old = [f"{peer.name} runs hadelect {peer.version}" for peer in peers if not peer.agrees]
     return f"{', '.join(old)}: upgrade it first" if old else ""
@@ -703,7 +721,10 @@ def offer_to(state: Draft, newcomer: Name) -> None:
 
 
 def on_holds(state: Draft, sender: Name, held: HoldsConfig) -> None:
-    """Note that `sender` has stored the configuration that this leader is offering."""
+    """Add `sender` to the peers that have stored the configuration which this leader is proposing.
+
+    A confirmation of any other configuration is ignored.
+    """
     leading = state.leading
     if leading is None or leading.offer is None or held.id != leading.offer.config.id:
         return
@@ -712,7 +733,12 @@ def on_holds(state: Draft, sender: Name, held: HoldsConfig) -> None:
 
 
 def go_on(own: Rules, state: Draft) -> None:
-    """Take the next step of a change of the agreed configuration. This runs after every event."""
+    """Advance a change of the agreed configuration. This is called after every event.
+
+    A leader offers the next configuration to its peers, repeats that offer, or puts the
+    configuration in force when enough peers have stored it. Every member also updates its list of
+    peers, and asks for the new lease if its file has one.
+    """
     update_peers(own, state)
     if state.lease_proposal is not None:
         propose_lease(own, state, state.lease_proposal)
@@ -736,10 +762,14 @@ def go_on(own: Rules, state: Draft) -> None:
 
 
 def next_offer(own: Rules, state: State, change: ConfigChange | None) -> PoolConfig | None:
-    """Return the configuration that this leader should offer next, or None if there is none now.
+    """Return the configuration that this leader should send its peers to store next, or None.
 
-    That is the pool's first configuration, or the present one under our own term, or one of the two
-    steps of a change.
+    That is the first of these that is needed:
+
+    1. The pool's first configuration, if it has none yet.
+    2. The present configuration under our own term, which replaces the offers of earlier leaders.
+    3. The settings of `change` beside the old settings.
+    4. The new settings alone, which completes the change.
     """
     config = state.record.config
     if config is None:
@@ -780,7 +810,10 @@ def make_offer(own: Rules, state: Draft, config: PoolConfig) -> None:
 def is_accepted(own: Rules, state: State, offer: Offer) -> bool:
     """Return whether enough members have stored the offered configuration to put it in force.
 
-    The new majorities must also have promised the leader all the time that it relies on now.
+    That needs a majority of each list of voters in the offer, or in mode none all peers that we
+    reach. These majorities must also have promised to support the leader until its present lease
+    ends. Unless the change is forced, the members that `still_required` names must have the offer,
+    too.
     """
     leading = state.leading
     assert leading is not None

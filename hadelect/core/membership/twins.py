@@ -27,10 +27,11 @@ FEWEST_VOTERS = 3
 
 
 def counted_machines(rules: Rules, config: PoolConfig | None) -> Machines:
-    """Return the id of the one machine that may vote, for each name that two machines have used.
+    """Return (name, id of the machine that may vote) for each name that two machines have used.
 
     While the pool changes from one machine to the other, the id matches neither. The member that
     keeps the scheduler in a pause or disable is left out, because nobody could lead in its place.
+    The result is empty in every mode but majority.
     """
     if config is None or rules.identity.arbitration is not Arbitration.MAJORITY:
         return ()
@@ -42,9 +43,10 @@ def counted_machines(rules: Rules, config: PoolConfig | None) -> Machines:
 
 
 def still_needed(machines: Machines, voters: tuple[Name, ...]) -> Machines:
-    """Return the (name, machine id) pairs that a pool with these voters must still store.
+    """Return those (name, machine id) pairs of `machines` whose name is one of `voters`.
 
-    A pool with fewer than three voters stores none.
+    Each pair says which of two machines with one name may vote. A pool with fewer than three voters
+    needs no such pairs, so its result is empty.
     """
     if len(voters) < FEWEST_VOTERS:
         return ()
@@ -63,10 +65,11 @@ def objection(rules: Rules, name: Name, hello: Hello) -> str:
 
 
 def on_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
-    """Note that a second machine has called under a peer's name, and warn once that is certain.
+    """Store in a peer's view that a second machine has tried to connect under that peer's name.
 
-    One refusal proves nothing, because a machine that reboots may call before its old stream has
-    ended. Two machines run only if the first is heard between two calls of the second.
+    Log a warning once it is certain that there are two machines. One refusal proves nothing,
+    because a machine that reboots may call before its old stream has ended. Two machines run only
+    if the first is heard between two calls of the second.
     """
     view, hello = state.peer(refused.sender), refused.hello
     assert hello is not None

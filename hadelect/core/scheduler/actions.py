@@ -111,7 +111,8 @@ def cancel_hooks(state: Draft) -> None:
 def begin_start(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> bool:
     """Run HAD_PRE_START if it is configured, and return whether the start must wait for it.
 
-    From here on, HAD_POST_STOP is owed for this start.
+    From here on, HAD_POST_STOP must run later, even if the scheduler never starts. `cause` and
+    `old`, the previous leader, are passed to the hook.
     """
     state.hooks = replace(state.hooks, undo=ActionKind.POST_STOP in rules.actions)
     ask(rules, state, ActionKind.PRE_START, cause, (old, rules.me))
@@ -135,7 +136,7 @@ def start_now(rules: Rules, state: Draft) -> None:
 
 
 def start_after(state: Draft, wait_ms: int) -> None:
-    """Plan to start the scheduler again after `wait_ms`.
+    """Set the time of the scheduler's next start to `wait_ms` from now.
 
     Somebody else could change the state files during a wait. So after a wait, the leader asks its
     replication daemon again whether the scheduler may start.
@@ -151,9 +152,9 @@ def stop(rules: Rules, state: Draft, leaving: ResignState) -> None:
     """Begin the orderly stop of the scheduler for a leader that resigns.
 
     If the scheduler runs, HAD_PRE_STOP runs before the stop. In a planned move, the replication
-    daemon first compares the state files, while the scheduler still serves users. For a long queue,
-    that takes a second. If the replication daemon is away, a stand-in for it is started during this
-    step, too.
+    daemon first checks the state files for changes, while the scheduler still serves users. For a
+    long queue, that takes a second. If the replication daemon is down, the runtime starts a
+    temporary one during this step, too.
     """
     runs = state.controllee.state is ControlleeState.RUNNING
     cancel_hooks(state)
@@ -167,10 +168,10 @@ def stop(rules: Rules, state: Draft, leaving: ResignState) -> None:
 
 
 def stop_after_comparison(rules: Rules, state: Draft, leaving: ResignState, *, runs: bool) -> None:
-    """Go on with the orderly stop of the scheduler, after any comparison of its state files.
+    """Run HAD_PRE_STOP for a leader that resigns, or else stop its scheduler at once.
 
-    If the scheduler `runs` and HAD_PRE_STOP is configured, run that hook. Otherwise stop the
-    scheduler at once.
+    The hook runs only if it is configured and the scheduler `runs`. In a planned move, this step
+    comes after the replication daemon has checked the state files.
     """
     if runs and ActionKind.PRE_STOP in rules.actions:
         ask(rules, state, ActionKind.PRE_STOP, leaving.cause, (rules.me, leaving.successor))
@@ -302,7 +303,11 @@ def tick(state: Draft) -> None:
 
 
 def on_checked(rules: Rules, state: Draft, ran: ActionFinished) -> None:
-    """Note the result of a health probe, and stop the scheduler after too many failures."""
+    """Update the number of failed health probes in a row, and set the time of the next probe.
+
+    Stop the scheduler when that number reaches <X>_CHECK_FAILURES. A probe with an unknown outcome
+    is only logged. Failures within <X>_START_GRACE are ignored until one probe has passed.
+    """
     name = rules.identity.controllee
     check = state.check = replace(
         state.check, id=0, due=Millis(state.now + rules.check_interval_ms)

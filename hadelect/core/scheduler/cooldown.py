@@ -24,14 +24,19 @@ RELAPSES_COUNTED = 6  # Relapses double the cooldown up to 2^6 times its length.
 
 
 def length_ms(rules: Rules, relapses: int) -> int:
-    """Return the length of a cooldown, which doubles with each relapse up to a limit."""
+    """Return the length of a cooldown that follows `relapses` earlier cooldowns in a row.
+
+    That is HAD_UNFIT_COOLDOWN, doubled for each of the earlier ones, but at most six times.
+    """
     return rules.unfit_cooldown_ms << min(relapses, RELAPSES_COUNTED)
 
 
 def begin(rules: Rules, state: Draft) -> None:
     """Begin the cooldown of a leader that is about to resign because of its own trouble.
 
-    The cooldown is longer if the member has had cooldowns before, and this leadership was short.
+    The cooldown lasts HAD_UNFIT_COOLDOWN. If the member has had a cooldown before, and this
+    leadership was shorter than twice HAD_RESTART_WINDOW, the cooldown is twice as long as the
+    previous one, up to a limit.
     """
     relapses = state.relapses if state.now - state.since < 2 * rules.restart_window_ms else 0
     state.fitness = replace(state.fitness, until=Millis(state.now + length_ms(rules, relapses)))
@@ -71,7 +76,11 @@ def make_way_refusal(rules: Rules, state: State, asked: MakeWay) -> str:
 
 
 def on_primary_served(state: Draft) -> None:
-    """Remember when we handed over to the primary, to see whether the primary fails soon."""
+    """Store the time at which this leader begins to hand over to the primary.
+
+    With that time, `on_elected` can tell whether the primary has failed within HAD_RESTART_WINDOW
+    after the move.
+    """
     state.primary = replace(state.primary, served_at=state.now)
 
 
@@ -84,10 +93,12 @@ def on_primary_declined(rules: Rules, state: Draft) -> None:
 
 
 def on_elected(rules: Rules, state: Draft, old: Name | None, cause: Cause) -> None:
-    """End this new leader's own cooldown, and count a primary that failed soon after a move.
+    """End the cooldown of this newly elected leader, and delay the return of a primary that fails.
 
-    After `restart_limit` such failures in a row, the primary must wait before it gets the
-    leadership again.
+    `old` is the previous leader, and `cause` says why we have taken over. The primary has failed if
+    it is `old`, has not left on purpose, and we had handed over to it less than HAD_RESTART_WINDOW
+    ago. After HAD_RESTART_LIMIT such failures in a row, we ignore the primary's requests to hand
+    over for the length of a cooldown. Each further failure doubles that time, up to a limit.
     """
     end(state)
     if old is None or old != rules.primary:

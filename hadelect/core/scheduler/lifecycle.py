@@ -77,7 +77,11 @@ NO_PROGRAM = "it was started as a witness: put it into HAD_LIST in its file, and
 
 
 def on_supervisor_ready(rules: Rules, state: Draft, ready: SupervisorReady) -> None:
-    """Note that no old scheduler process is left, and let a starting member become PASSIVE."""
+    """Stop being unfit because of an earlier scheduler, of which the supervisor finds no process.
+
+    Store the hash of the supervisor's secret for the next leadership. A member in the role PRE
+    becomes PASSIVE, and runs HAD_POST_STOP, which its previous daemon may have missed.
+    """
     state.secret_hash, state.report_due = ready.secret_hash, state.now
     program = "" if ready.has_program else NO_PROGRAM
     state.fitness = replace(state.fitness, leftover="", program=program)
@@ -107,10 +111,10 @@ def on_leftover(rules: Rules, state: Draft, stuck: OrphanStillRunning) -> None:
 
 
 def on_foreign(rules: Rules, state: Draft, seen: ForeignControllee) -> None:
-    """Note that a scheduler which hadelect did not start runs on this machine, or has exited.
+    """Make this member unfit while a scheduler that hadelect did not start runs on this machine.
 
-    While that scheduler runs, this member does not become the leader, or two schedulers would run.
-    A member that already leads stays the leader.
+    Otherwise two schedulers could run. A candidate withdraws, but a member that already leads stays
+    the leader. If `seen.because` is empty, that scheduler has exited, and this reason ends.
     """
     if state.fitness.foreign == seen.because:
         return
@@ -125,9 +129,10 @@ def on_foreign(rules: Rules, state: Draft, seen: ForeignControllee) -> None:
 
 
 def on_activation(rules: Rules, state: Draft, changed: ActivationChanged) -> None:
-    """Note whether this member is activated, and end its candidacy if it is not.
+    """Make this member unfit before `hadelect activate`, and again after `hadelect deactivate`.
 
-    A leader stays the leader, because `hadelect deactivate` stops it in order afterwards.
+    A candidate that is not activated withdraws. A leader stays the leader, because `hadelect
+    deactivate` stops it in order afterwards.
     """
     fitness = replace(
         state.fitness, inactive=changed.because, is_deactivated=changed.is_deactivated
@@ -146,7 +151,7 @@ def on_activation(rules: Rules, state: Draft, changed: ActivationChanged) -> Non
 
 
 def on_readiness(state: Draft, asked: ReadinessChanged) -> None:
-    """Note whether this member is ready to serve users, and tell the peers at once.
+    """Mark this head node as ready or not ready, log the change, and report it to the peers.
 
     Readiness decides which head node becomes a candidate first, and whether a planned move may
     begin.
@@ -162,10 +167,10 @@ def on_readiness(state: Draft, asked: ReadinessChanged) -> None:
 
 
 def on_service(rules: Rules, state: Draft, changed: ServiceChanged) -> None:
-    """Store this member's new report about the scheduler's service, and send it to the peers.
+    """Store the new results of our checks whether users are served, and send them to the peers.
 
-    A leader whose job ids have changed sends a heartbeat at once, so that a successor does not use
-    the same ids again.
+    The results include the job ids that are used. If these have changed, a leader sends a heartbeat
+    at once, so that a successor does not use the same ids again.
     """
     before, state.service, state.report_due = state.service, changed.report, state.now
     if state.leading is not None and (before is None or before.ids != changed.report.ids):
@@ -191,7 +196,11 @@ def waits_to_start(state: State) -> bool:
 
 
 def on_controllee(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
-    """Pass the supervisor's report about the scheduler to the handler for the new state."""
+    """Pass the supervisor's report to the handler for a scheduler that runs or has ended.
+
+    A scheduler that cannot be killed has its own handler. The reports STARTING and STOPPING change
+    nothing.
+    """
     match event.state:
         case ControlleeState.RUNNING:
             on_running(rules, state, event)
@@ -223,9 +232,10 @@ def is_ours(rules: Rules, state: State, term: Term) -> bool:
 
 
 def on_running(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
-    """Note that the leader's scheduler is running, and tell the peers.
+    """Set the state of this leader's scheduler to RUNNING, log that, and send a heartbeat at once.
 
-    After a start, also begin the health probes and run HAD_POST_START.
+    After a start, also run HAD_POST_START, and begin the health probes unless the pool is paused.
+    The report is ignored if this leader is resigning, or if it is about another leadership.
     """
     leading, name = state.leading, rules.identity.controllee
     if leading is None or state.leaving or not is_ours(rules, state, event.term):
@@ -246,10 +256,11 @@ def on_running(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
 
 
 def verified_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
-    """Handle the final end of a scheduler, which can never start again in its term.
+    """Mark the scheduler as stopped, after the supervisor has ended it and its leadership.
 
-    A leader goes on with its resignation. A member that has already lost the leadership sends the
-    proof of the end to its peers.
+    The scheduler can never start again in that term. A leader goes on with its resignation. A
+    member that has already lost the leadership sends its peers the proof that the scheduler is
+    dead, and runs HAD_POST_STOP.
     """
     if state.leading and not is_ours(rules, state, event.term):
         return
@@ -320,9 +331,11 @@ def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> Non
 
 
 def start_again(rules: Rules, state: Draft, because: str) -> None:
-    """Count an exit of the scheduler and plan its restart, or resign at the restart limit.
+    """Set when the scheduler restarts after an exit, or hand over after too many exits.
 
-    The first restart comes at once, and later ones come after a backoff.
+    Too many are HAD_RESTART_LIMIT exits within HAD_RESTART_WINDOW. The first restart in that window
+    comes at once, and later ones come after a growing wait. `because` says how the scheduler has
+    exited.
     """
     recent = tuple(at for at in state.exits if state.now - at < rules.restart_window_ms)
     state.exits = (*recent, state.now)
@@ -454,7 +467,10 @@ def resign_with_cooldown(rules: Rules, state: Draft, leaving: ResignState) -> No
 
 
 def cannot_be_killed(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
-    """Note and log that a process of the scheduler has survived SIGKILL, and end any candidacy."""
+    """Set the scheduler's state to STOP_FAILED, because one of its processes has survived SIGKILL.
+
+    This makes the member unfit. A warning is logged, and a candidate withdraws.
+    """
     state.controllee = replace(state.controllee, state=ControlleeState.STOP_FAILED)
     stuck = logged(Kind.STOP_FAILED, because=event.because)
     state.emit(stuck, warning=True)
@@ -591,7 +607,10 @@ def on_persist_failed(rules: Rules, state: Draft, failed: PersistFailed) -> None
 
 
 def on_write_succeeded(state: Draft, serial: int) -> None:
-    """Note that the record with this serial is on disk, and forget an earlier disk failure."""
+    """Store that all writes of the record up to the number `serial` have reached the disk.
+
+    If an earlier write had failed, this member is not unfit for that reason any more.
+    """
     state.durable = max(state.durable, serial)
     if state.fitness.store:
         state.fitness = replace(state.fitness, store="")
@@ -682,7 +701,8 @@ def on_hook(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
 def after_pre_start(rules: Rules, state: Draft, ran: ActionFinished) -> None:
     """Go on with the scheduler's start if HAD_PRE_START has succeeded.
 
-    If the hook has failed, the start counts as failed.
+    If the hook has failed, hand over and begin a cooldown, or try again later if no other head node
+    could lead. In a pause, leave the scheduler stopped.
     """
     if ran.outcome is not Outcome.DONE:
         resign_unfit(rules, state, f"vetoed by HAD_PRE_START: {ran.because}")
@@ -759,9 +779,10 @@ def on_prepare_finished(rules: Rules, state: Draft, run: Run, ran: ActionFinishe
 
 
 def not_prepared(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
-    """Handle a state that is not ready for the scheduler's start: hand over, or ask again later.
+    """Hand over or ask again in 3 s, because the replication daemon has not allowed the start.
 
-    The leader hands over if another head node could start on its own copy.
+    The leader hands over, with a cooldown, if another head node could start on its own copy. `run`
+    is the request to prepare the state, and `ran` is its result.
     """
     assert state.replica is not None
     assert state.leading is not None
@@ -826,7 +847,10 @@ def on_replica(rules: Rules, state: Draft, changed: ReplicaChanged) -> None:
 
 
 def caught_up(rules: Rules, state: Draft, mine: Replica) -> None:
-    """Make a member fit before its cooldown ends, if it now has the state that it lacked."""
+    """Stop being unfit for lack of the newest state, if our copy `mine` is ready and newest.
+
+    This ends the cooldown early, unless the scheduler has failed here, too.
+    """
     fitness = state.fitness
     lacks = mine.problem or not mine.ready or start_gate.missing_version(rules, state, mine)
     if not fitness.state or lacks:

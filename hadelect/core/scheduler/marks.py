@@ -57,10 +57,12 @@ def last_start(rules: Rules, state: State) -> StateMark:
 
 
 def voters_store_marks(rules: Rules, state: State, mark: StateMark) -> bool:
-    """Return whether a majority would have stored a mark for every scheduler start after `mark`.
+    """Return whether the voters had to store a state mark for each scheduler start after `mark`.
 
-    That is not certain if the agreed configuration has a later term than `mark`. Such a
-    configuration may have ended a pause or disable, or removed members by force.
+    Only then does the lack of a newer mark prove that there was no such start. Return False if
+    leaders here start without the voters, or if a peer's release stores no marks. Also return False
+    if the agreed configuration has a later term than `mark`, because it may have ended a pause or
+    disable, or removed members by force.
     """
     config = state.record.config
     if not needs_voters(rules) or (config is not None and config.term > mark.term):
@@ -74,10 +76,10 @@ def needs_voters(rules: Rules) -> bool:
 
 
 def is_denied(rules: Rules, state: State, term: Term) -> bool:
-    """Return whether the leader of `term` itself vouches that it has started no scheduler in it.
+    """Return whether the member that led in `term` shows that it has started no scheduler in it.
 
-    The caller knows of no state mark for that term. The leader vouches if it remembers the term,
-    because it would also have the mark.
+    Call this only if no state mark for `term` is known. That member writes a mark for each start.
+    So if its record still has the term, but no mark for it, there was no start.
     """
     term_offset = term % TERM_STRIDE
     if term_offset == rules.term_offset(rules.me):
@@ -154,10 +156,11 @@ def has_stored(peer_state: PeerState | None, mark: StateMark | None) -> bool:
 
 
 def at_boot(rules: Rules, record: Record) -> Record:
-    """Return the record from disk, with a state mark for any start that it may have missed.
+    """Return the record that was read from disk, with a state mark for a start that it may lack.
 
-    A record of an earlier release has no mark. And a leader that needs no voters starts without
-    waiting for its own disk, so a crash may have lost its last mark.
+    The new mark assumes that a scheduler has started in the last term that had a leader. It is
+    needed in two cases. A record of an earlier release has no mark. And a leader that needs no
+    voters starts without waiting for its own disk, so a crash may have lost its last mark.
     """
     led_last = record.led % TERM_STRIDE == rules.term_offset(rules.me)
     if record.mark is None:

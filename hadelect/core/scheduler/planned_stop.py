@@ -14,7 +14,10 @@ SAVE_MS = 5_000
 
 
 def needs_daemon(state: State) -> bool:
-    """Return whether this leader is resigning, and needs a daemon to copy its last writes."""
+    """Return whether this leader is resigning after it has started a scheduler in this leadership.
+
+    Such a leader needs a replication daemon, to copy the scheduler's last writes to a standby.
+    """
     return state.leaving is not None and state.leading is not None and state.leading.started
 
 
@@ -29,6 +32,9 @@ def lacks_majority(rules: Rules, state: State) -> bool:
 
 def is_deserted(rules: Rules, state: State) -> bool:
     """Return whether the leader should stop its scheduler now, because its voters were stopped.
+
+    That is so if the voters that have not left are no majority, and the scheduler would be killed
+    within 5 s (SAVE_MS).
 
     Example: the standby and the witness say Goodbye at 10.0, and the scheduler would be killed at
     12.5. So the leader stops it at once. With a lease of 15 s, the voters have 7 s to come back.

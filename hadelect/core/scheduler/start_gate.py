@@ -161,10 +161,11 @@ def mark_start(rules: Rules, state: Draft) -> bool:
 
 
 def id_for_copy_without(state: State, leading: LeaderState, mine: Replica) -> str:
-    """Return the state id for a leader whose copy has none.
+    """Return the id of the state for this leader's state mark, if its copy `mine` has no such id.
 
-    A copy from an earlier release gets the id that the pool already knows. Otherwise the id is new,
-    and is taken from the hash of this leadership's secret.
+    The id tells the pool's state from an unrelated one. A copy from an earlier release gets the id
+    in the newest known mark, if there is one. Otherwise the id is new, and is taken from the hash
+    of this leadership's secret.
     """
     pools = marks.newest(state)
     is_pools = mine.version is not None and pools.names_state
@@ -195,7 +196,11 @@ def tick(rules: Rules, state: Draft) -> None:
 
 
 def cancel(state: Draft) -> None:
-    """Cancel what the leader is waiting for: the permit or mark for a start, or the last copy."""
+    """Cancel this leader's open request to the replication daemon, and any start that waits.
+
+    The request asks for a permit to start, or for the copy of the scheduler's last writes. A start
+    may also be waiting for the voters to store its state mark.
+    """
     gate = state.gate
     if gate.run is None and not gate.awaits_mark:
         return
@@ -288,8 +293,10 @@ def leader_update(rules: Rules, state: State) -> LeaderUpdate:
 def is_stopped(rules: Rules, state: State, leading: LeaderState) -> bool:
     """Return whether the leader's scheduler is not running, and will not start again at once.
 
-    It may wait in a pause, in a backoff, for a restore, or for its state. A restart at once does
-    not count, because it must not wait until the last writes are recorded as a version.
+    That is so if it stays stopped in a pause, by an operator's order, or during the wait before a
+    restart. It is also so while the leader waits for its replication daemon. For a restart that
+    comes at once, return False, because that restart must not wait until the last writes are
+    recorded as a version.
     """
     ended = state.controllee.state is ControlleeState.STOPPED
     waits = rules.paused or leading.permit is Permit.LAPSED or leading.stays_stopped
@@ -350,7 +357,11 @@ def flush(rules: Rules, state: Draft, leaving: ResignState) -> None:
 
 
 def record_planned_end(rules: Rules, state: Draft, leaving: ResignState) -> None:
-    """Store that this leadership ends on purpose, so that a loss of its writes raises an alarm."""
+    """Write this leader's term into `planned_end` of its record, if it resigns on purpose.
+
+    Nothing that its scheduler has written may then be lost without an alarm. Do nothing without
+    replication, or if no scheduler was started in this leadership.
+    """
     assert state.leading is not None
     if state.replica is None or not state.leading.started or leaving.cause not in PLANNED:
         return
@@ -363,14 +374,19 @@ def record_planned_end(rules: Rules, state: Draft, leaving: ResignState) -> None
 
 
 def is_current(rules: Rules, state: State) -> bool:
-    """Return whether our copy of the state is recent enough for a planned move to this member."""
+    """Return whether our copy of the state is recent enough for a planned move to this member.
+
+    Its lag may be at most REPLICATION_MAX_LAG. Without replication, return True.
+    """
     return state.replica is None or not too_old(rules, state, state.replica)
 
 
 def too_old(rules: Rules, state: State, copy: Replica | None) -> bool:
     """Return whether a head node's copy is too far behind for a planned move to that head node.
 
-    A missing copy is too old only if some member has a copy.
+    That is so if its lag is above REPLICATION_MAX_LAG. A copy that has no version yet is too old
+    only if we or a peer that we reach have a version. Return False without replication, or if there
+    is no report about the copy (`copy` is None).
     """
     if state.replica is None or copy is None:
         return False
@@ -446,7 +462,11 @@ def flush_refusal(rules: Rules, state: State, to: Name | None) -> str:
 
 
 def copy_refusal(rules: Rules, state: State, to: Name | None) -> str:
-    """Return why the head node `to` could not start soon on its copy, or "" if it could."""
+    """Return why the copy on the head node `to` forbids a planned move to it, or "" if it does not.
+
+    The copy may be missing or lag more than REPLICATION_MAX_LAG, or the replication daemon of `to`
+    may report that no scheduler may start on it.
+    """
     theirs = reported_copy(state.peer(to)) if to is not None and state.replica else None
     if theirs is not None and theirs.hindrance:
         return f"{to} may not start on the state: {theirs.hindrance}; --force moves anyway"
@@ -458,10 +478,11 @@ def copy_refusal(rules: Rules, state: State, to: Name | None) -> str:
 
 
 def lacks_daemon(rules: Rules, state: State, to: Name | None) -> bool:
-    """Return whether trouble with a replication daemon stands in the way of a move to `to`.
+    """Return whether trouble with a replication daemon stands in the way of a planned move to `to`.
 
-    The caller may wait a moment before it asks for the move, because a daemon that is being
-    restarted is back soon.
+    That is so if our daemon or that of `to` reports a problem, or if the two cannot talk. If `to`
+    is None, the best successor is meant. The caller may wait a moment before it asks for the move,
+    because a daemon that is being restarted is back soon.
     """
     mine, to = state.replica, to or successor(rules, state)
     if mine is None or state.leading is None or to not in rules.peers:

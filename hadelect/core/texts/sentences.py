@@ -198,7 +198,10 @@ def reason(topic: Topic, **facts: Fact) -> Reason:
 
 
 def hindrance(topic: Topic, **facts: Fact) -> Reason:
-    """Return a line of an explanation that is marked as an obstacle."""
+    """Return a line for `hadelect explain` that says what prevents leading or a failover.
+
+    `topic` chooses the sentence, and `facts` fill in its placeholders.
+    """
     return Reason(topic, tuple(facts.items()), holds_back=True)
 
 
