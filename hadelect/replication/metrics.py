@@ -121,7 +121,7 @@ class Metrics:
         self._bytes.labels("in").inc(size)
 
     def kept_aside(self) -> None:
-        """Count one saved copy that was made before files were replaced."""
+        """Add 1 to the metric that counts the saved copies that this head node has made."""
         self.conflicts += 1
         self._conflicts.inc()
 
@@ -143,8 +143,10 @@ class Metrics:
     # --- Read at each scrape ---
 
     def text(self, replica: Replica, connected: Mapping[Name, bool]) -> bytes:
-        """Update the gauges from the report `replica` and the peers' connections, and return all
-        metrics in Prometheus's text format.
+        """Return all metrics in Prometheus's text format, after updating the gauges.
+
+        `replica` is the report about the local copy. `connected` says for each other head node
+        whether its replication daemon is connected.
         """
         version = replica.version
         self._term.set(version.term if version else 0)

@@ -59,8 +59,8 @@ class Losses:
 
 
 def is_mass_deletion(entries: int, gone: int) -> bool:
-    """Return whether the loss of `gone` out of `entries` files and directories is a mass
-    deletion.
+    """Return whether at least FEW files and directories are `gone` from a state that had `entries`
+    of them, and these are at least the share MOST_GONE of all.
     """
     return gone >= max(FEW, MOST_GONE * entries)
 
@@ -93,16 +93,19 @@ def accident_in(losses: Losses) -> BreakCause | None:
 
 
 def has_shrunk_much(losses: Losses) -> bool:
-    """Return whether so many files or bytes have just been emptied or cut that the previous version
-    should be saved, although without an alarm.
+    """Return whether the previous version should become a saved copy without an alarm, because the
+    new version has emptied or shortened files.
+
+    That is so if MANY_EMPTIED files have shrunk in the last seconds, or if the files that have just
+    shrunk had at least NOTABLE_SHARE of the state's bytes.
     """
     new = [one.share for one in losses.shrunk if one.is_new]
     return bool(new) and (len(losses.shrunk) >= MANY_EMPTIED or sum(new) >= NOTABLE_SHARE)
 
 
 def is_habit(cause: BreakCause | None, alarms: Iterable[BreakCause | None]) -> bool:
-    """Return whether this kind of supposed accident has happened so often that it must be the
-    scheduler's normal behaviour.
+    """Return whether a supposed accident of the kind `cause` has happened so often (HABIT times)
+    that it must be the scheduler's normal behaviour.
 
     The next saved copy then gets no alarm. `alarms` has the cause of each saved copy that has an
     alarm. hadelect never deletes such a copy, so a scheduler that looks like an accident every

@@ -77,8 +77,9 @@ class OpenTerm:
     """OpenTerm tells the daemon to make the first version of `term`, with the same content as the
     last version here.
 
-    No file is read. A new leader does this first, so that its lineage differs from all others. The
-    new version follows `onto`. The answer is TermOpened.
+    No file is read. A new leader does this first, so that its lineage differs from all others.
+    `onto` is the version that the new one has as its parent. The daemon answers with the event
+    TermOpened.
     """
 
     id: int
@@ -89,15 +90,16 @@ class OpenTerm:
 
 @frozen_struct
 class Snapshot:
-    """A Snapshot tells the daemon to record the scheduler's files as a new version of `term`, which
-    follows `onto`.
+    """A Snapshot tells the daemon to record the scheduler's files as a new version of `term`, with
+    the version `onto` as its parent. The daemon answers with the event Snapped.
 
-    The new version is a break (it is not just the scheduler's work) if `gap` is set, or if the
-    store finds that most files are gone or that files were replaced by older ones. The previous
-    version then becomes a saved copy first (saving.py). If `gap` is POWER_CUT, files that the power
-    cut has emptied first get their content back.
+    The new version may be marked as a break, which is a version that is not just the scheduler's
+    work. That happens if `gap` gives the cause of a break, or if the store finds that most files
+    are gone or that files were replaced by older ones. The previous version then becomes a saved
+    copy first (saving.py). If `gap` is POWER_CUT, files that the power cut has emptied first get
+    their content back.
 
-    If there is no version here yet, the files are accepted as they are. The answer is Snapped.
+    If there is no version here yet, the files are accepted as they are.
     """
 
     id: int
@@ -132,8 +134,8 @@ class Install:
     """An Install tells the daemon to replace the scheduler's files by the version `lineage`.
 
     That is a fetched version, or the version that was installed before, to repair the files. The
-    daemon takes state.lock, so that no scheduler starts meanwhile. The work fails with LOCKED if a
-    scheduler runs. The answer is Installed.
+    daemon locks the file state.lock, so that no scheduler starts meanwhile. The work fails with
+    LOCKED if a scheduler runs. The daemon answers with the event Installed.
     """
 
     id: int
@@ -150,9 +152,10 @@ class Restore:
     """A Restore tells the daemon to make the content of `source` the scheduler's files, and to
     record it as a new version of `term`.
 
-    The new version follows `onto`, and is marked as restored or adopted. The daemon takes
-    state.lock, so that no scheduler starts meanwhile, and makes a saved copy of what it replaces.
-    The answer is Restored.
+    `source` is a stored version, the name of a saved copy, or None to adopt the files as they are.
+    The new version has the version `onto` as its parent, and is marked as restored or adopted. The
+    daemon locks the file state.lock, so that no scheduler starts meanwhile, and makes a saved copy
+    of what it replaces. The daemon answers with the event Restored.
     """
 
     id: int
@@ -218,7 +221,8 @@ class Report:
 
 @frozen_struct
 class ActionDone:
-    """ActionDone tells the daemon to answer HAD's Prepare or Flush request with this id.
+    """ActionDone tells the daemon to answer HAD's request with this id. HAD has asked either to
+    make the files ready for a start (Prepare), or to copy the scheduler's last writes (Flush).
 
     `because` says why the request failed. After a success it may have a remark for people, such as
     an accepted loss.
@@ -278,8 +282,8 @@ class Note:
 class Matter(Enum):
     """A Matter is the category of a log message of the replication policy.
 
-    The daemon writes it into the field `matter` of its log. It also decides which messages are
-    passed on to HAD.
+    The daemon writes the category into the field `matter` of its log. Messages of some categories,
+    such as LOSS, are also passed on to HAD.
     """
 
     ROLE = "role"

@@ -154,8 +154,8 @@ class Flush:
 
 @frozen_struct
 class Unwanted:
-    """Unwanted says that HAD has cancelled its Prepare or Flush request with this id. The request
-    gets no answer.
+    """Unwanted says that HAD has cancelled its request with this id, which was to make the files
+    ready for a start (Prepare) or to copy the last writes (Flush). The request gets no answer.
     """
 
     id: int
@@ -199,11 +199,12 @@ class Heard:
 class Changed:
     """Changed says that somebody has written to the scheduler's files.
 
-    The event comes with `settled` False at the first write after a Scan or a Snapshot began. From
-    then on, a crash loses something.
+    The event comes with `settled` False at the first write since the daemon last began to compare
+    the files or to take a version. From then on, a crash loses something.
 
-    It comes with `settled` True when a snapshot is due. That is after REPLICATION_SETTLE without a
-    write, or after 1 s of continuous writes, but not too soon after a costly snapshot.
+    It comes with `settled` True when it is time to take a version. That is after REPLICATION_SETTLE
+    without a write, or after 1 s of continuous writes, but not too soon after a version that took
+    long.
     """
 
     settled: bool
@@ -256,8 +257,8 @@ class Saved:
 
 @frozen_struct
 class Scanned:
-    """Scanned is the answer to a Scan. It says whether and how the scheduler's files differ from
-    the last version that was taken or installed here.
+    """Scanned reports the result of a comparison (a Scan). It says whether and how the scheduler's
+    files differ from the last version that was taken or installed here.
     """
 
     id: int
@@ -286,8 +287,8 @@ class TermOpened:
 
 @frozen_struct
 class Snapped:
-    """Snapped is the answer to a Snapshot. `lineage` is the new version, or None if no file had
-    changed.
+    """Snapped reports that the daemon has recorded the scheduler's files as a version, as a
+    Snapshot has asked. `lineage` is the new version, or None if no file had changed.
 
     The new version is safely on disk, and other head nodes can fetch it from now on.
     """
@@ -399,7 +400,8 @@ class AskRestore:
 class Reloaded:
     """Reloaded says that the configuration or the list of head nodes may have changed.
 
-    The event carries no data. The new rules are the argument of this step and of every later one.
+    The event carries no data, because `policy.step` gets the new configuration in its argument
+    `rules`.
     """
 
 

@@ -62,8 +62,10 @@ def continue_flush(rules: ReplicationRules, state: Draft) -> None:
 
 
 def flush_outcome(rules: ReplicationRules, state: State, flushing: Flushing) -> FlushOutcome:
-    """Return whether the scheduler's last writes have reached the successor, may still reach it, or
-    cannot reach it in time.
+    """Return how far the copy of the ended scheduler's last writes to the next leader has come.
+
+    The status is DONE if the next leader has the writes, and WAITING while they may still reach it.
+    The status is FAILED, with a reason, if they cannot reach it within REPLICATION_FLUSH_TIMEOUT.
     """
     if not lineages.may_write(state, flushing.term):
         return failed(f"here is {state.version} of a later leadership: nothing is taken")
@@ -87,11 +89,12 @@ def flush_outcome(rules: ReplicationRules, state: State, flushing: Flushing) -> 
 
 
 def may_be_reached(rules: ReplicationRules, state: State, flushing: Flushing) -> bool:
-    """Return whether the successor's replication daemon is connected, or is still worth waiting
-    for.
+    """Return whether the replication daemon of the next leader, which must get the scheduler's last
+    writes, is connected or is still worth waiting for.
 
-    A daemon that is not connected may be restarting. HAD says how long to wait for it. The wait is
-    short if a third head node has our version, because the successor can fetch it from there.
+    A daemon that is not connected may be restarting. HAD's request `flushing` says how long to wait
+    for it. The wait is only `rules.silent_ms` if a third head node has our version, because the
+    next leader can fetch it from there.
     """
     wanted = [peer for peer in state.peers if flushing.successor in {None, peer.name}]
     if any(peer.up for peer in wanted) or state.now < state.began + rules.silent_ms:

@@ -22,11 +22,12 @@ GAIN_MS = 500
 
 
 def vouched_at(state: State) -> Millis:
-    """Return until when the local copy was current, according to second-hand reports of other head
-    nodes.
+    """Return the last time at which the local copy had all writes of the pool, according to head
+    nodes that pass this on second-hand, rather than as the leader.
 
     Return LONG_AGO if these reports are not to be used. They are not used if a scheduler has
-    started in a term that the reporter did not know, or if the voters can prove the last start.
+    started in a term that the reporter did not know, or if the voters can prove in which term a
+    scheduler was last started.
     """
     vouched = state.lag.vouched
     is_believed = not state.had.update.is_certain and vouched.term >= state.terms.last_start
@@ -34,8 +35,12 @@ def vouched_at(state: State) -> Millis:
 
 
 def on_vouched(state: Draft, new: Confirmation, ours: Millis) -> None:
-    """Store `new`, a second-hand report of when the local copy was current, if it is clearly later
-    than the time `ours` that we already know.
+    """Store `new`, another head node's second-hand report of when the local copy last had all
+    writes, so that it shortens the lag.
+
+    `ours` is that time as we know it so far. The report must be GAIN_MS later than `ours`, or must
+    bring the lag to 0. It is ignored if it does not cover the last start of a scheduler, or if the
+    voters can prove that start.
     """
     if state.had.update.is_certain or new.term < state.terms.last_start:
         return
@@ -46,11 +51,12 @@ def on_vouched(state: Draft, new: Confirmation, ours: Millis) -> None:
 def adopt_end_of_leadership(
     rules: ReplicationRules, state: Draft, advert: Advert, late_ms: int
 ) -> None:
-    """Take over the time at which a peer saw the last leader's term end, if we saw no end or an
-    earlier one.
+    """Copy from a peer's status message `advert` the time at which the last leader's term ended, if
+    we saw no end or an earlier one.
 
-    The lag stops growing at that time. `late_ms` says how much longer than usual the peer's message
-    was on its way.
+    The lag stops growing at that time. `late_ms` says how much longer than usual the message was on
+    its way. Do nothing while there is a leader, or if the voters can prove in which term a
+    scheduler was last started.
     """
     ours = state.writer
     if state.had.update.is_certain or ours.exists or state.leads or advert.idle_ms >= UNKNOWN_MS:

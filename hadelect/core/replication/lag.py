@@ -55,11 +55,10 @@ FRESH_MS = 1_000  # An idle leader's check at 10.0 keeps our lag at 0 until 11.0
 
 
 def lag_ms(rules: ReplicationRules, state: State) -> Millis:
-    """Return how many milliseconds of the scheduler's writes the local copy may lack, or
-    UNKNOWN_MS.
+    """Return how many milliseconds of the scheduler's writes the local copy may lack.
 
-    The lag is normally 0 on the head node whose scheduler wrote last, and on a standby whose leader
-    is idle.
+    Return UNKNOWN_MS if no limit is known, for example because there is no copy. The lag is
+    normally 0 on the head node whose scheduler wrote last, and on a standby whose leader is idle.
     """
     if state.writes or not (state.terms.last_start or state.held) or shares_newest(rules, state):
         return Millis(0)
@@ -100,8 +99,10 @@ def current_as_of(state: State) -> Millis:
 
 
 def is_other_state(state: State) -> bool:
-    """Return whether the local copy has another state id than the state on which the scheduler last
-    ran, for example after a restore elsewhere.
+    """Return whether the local copy belongs to another state than the one on which the scheduler
+    last ran, for example after a restore on another head node.
+
+    States are told apart by the random id that each gets when it is created, adopted or restored.
     """
     held, mark = state.held, state.had.update.mark
     return held is not None and mark is not None and not is_marked_state(held, mark)
@@ -146,8 +147,8 @@ def shares_newest(rules: ReplicationRules, state: State) -> bool:
 
 
 def follows_idle_leader(state: State) -> bool:
-    """Return whether the leader has just found its files unchanged, and this head node has the
-    leader's version.
+    """Return whether the leader has found its files unchanged within the last FRESH_MS, and this
+    head node has the leader's version.
     """
     leader = state.had.update.leader
     peer = state.peer(leader) if leader else None
@@ -170,9 +171,10 @@ def age_ms(state: State) -> Millis:
 
 
 def parted_ms(rules: ReplicationRules, state: State, lineage: Lineage) -> Millis:
-    """Return how long ago our state and the version `lineage` went separate ways, or UNKNOWN_MS.
+    """Return how many milliseconds ago the version `lineage`, or one of its ancestors, last had all
+    writes of the state on this head node. Return UNKNOWN_MS if that time is not known.
 
-    That is the last time at which `lineage`, or one of its ancestors, had all writes of our state.
+    Writes that were made here since then may be missing in `lineage`.
     """
     ends = (*lineage.ends, lineage.end)
     times = [
@@ -186,8 +188,11 @@ def parted_ms(rules: ReplicationRules, state: State, lineage: Lineage) -> Millis
 
 
 def is_within_any(version: TermEnd, ends: tuple[TermEnd, ...]) -> bool:
-    """Return whether `version` is one of `ends`, or an earlier version of the same term and
-    store.
+    """Return whether an ancestry includes `version`. `ends` gives the ancestry as the last version
+    of each of its terms.
+
+    That is so if `version` is one of `ends`, or if the same store wrote it earlier in the same
+    term.
     """
     return any(within(version, end) for end in ends)
 
@@ -201,10 +206,11 @@ def bounded(length_ms: int) -> Millis:
 
 
 def at_boot(rules: ReplicationRules, found: Found, now: Millis) -> LagRecord:
-    """Return the evidence about the lag with which a restarted daemon begins.
+    """Return the record from which a restarted daemon computes its lag, built from what it has
+    `found` on its disk.
 
-    The stored times are used only if they describe the version that is on disk now, or one of its
-    ancestors.
+    The record says when the local copy last had all writes. The stored times are used only if they
+    describe the version that is on disk now, or one of its ancestors.
     """
     if found.lag is None:  # An earlier release has stored only the age.
         at = Millis(now - found.age_ms)
@@ -218,9 +224,10 @@ def at_boot(rules: ReplicationRules, found: Found, now: Millis) -> LagRecord:
 
 def without_times(record: LagRecord) -> LagRecord:
     """Return a record that only says which head node led which term, without any time at which the
-    local copy was current.
+    local copy had all writes.
 
-    Such times become invalid when the copy is replaced by a version that does not continue it.
+    Such times become invalid when the copy is replaced by a version that no scheduler made from it,
+    for example after a restore.
     """
     return LagRecord(matches=tuple([Match(match.name, match.led) for match in record.matches]))
 
@@ -229,10 +236,11 @@ def without_times(record: LagRecord) -> LagRecord:
 
 
 def on_started(rules: ReplicationRules, state: Draft) -> None:
-    """Reset the evidence about the lag, because the local scheduler was started in a new term.
+    """Discard the earlier leaders' confirmations that the local copy was current, because the local
+    scheduler was started in a new term.
 
-    Record until when the last version has all writes to the files here. Call this before the
-    provenance is updated, because the files may have old writes that are in no version yet.
+    Instead, record until when the last version has all writes to the files here. Call this before
+    `provenance.on_started`, because the files may have old writes that are in no version yet.
     """
     update = state.had.update
     # A restarted daemon may find a scheduler that has run ever since the election.
@@ -275,8 +283,8 @@ def on_taken(rules: ReplicationRules, state: Draft, until: Millis) -> None:
 
 
 def on_break_taken(rules: ReplicationRules, state: Draft) -> None:
-    """Forget what other head nodes have confirmed, because we have taken a version that does not
-    continue the previous one.
+    """Forget the times at which other head nodes confirmed that the local copy was current. Call
+    this after taking a version that no scheduler made from the previous one (a break).
 
     The new version, for example of a deleted state, may lack what the other head nodes have.
     """
@@ -287,8 +295,8 @@ def on_break_taken(rules: ReplicationRules, state: Draft) -> None:
 
 
 def on_restored(rules: ReplicationRules, state: Draft, lineage: Lineage) -> None:
-    """Record that `lineage` is current as of now, because an operator has just restored or adopted
-    it.
+    """Record that the local copy has all of the pool's state as of now, so that its lag is measured
+    from now. Call this after an operator has restored or adopted the version `lineage`.
     """
     term = lineage.version.term
     on_break_taken(rules, state)
@@ -301,11 +309,12 @@ def on_restored(rules: ReplicationRules, state: Draft, lineage: Lineage) -> None
 
 
 def on_advert(rules: ReplicationRules, state: Draft, peer: Peer, advert: Advert) -> None:
-    """Learn from a peer's status message how current the local copy is.
+    """Update the time at which the local copy last had all writes, from what the peer's status
+    message `advert` says about the peer's version.
 
-    If the message is about a version that is not installed here yet, remember it for later. The
-    ages in the message are corrected for its delay, because this process may have been frozen, or
-    the link may be slow.
+    If that version is not installed here yet, remember the peer's statement until it is. The ages
+    in the message are corrected for its delay, because this process may have been frozen, or the
+    link may be slow.
     """
     late_ms = extra_delay(peer, advert, state.now)
     hearsay.adopt_end_of_leadership(rules, state, advert, late_ms)
@@ -322,7 +331,8 @@ def on_advert(rules: ReplicationRules, state: Draft, peer: Peer, advert: Advert)
 def proof_of(
     state: State, peer: Peer, advert: Advert, lineage: Lineage, sent_at: Millis
 ) -> LagProof:
-    """Return until when the version `lineage` was current according to the peer's status message.
+    """Return until when the peer's version `lineage` had all writes of the pool, according to the
+    peer's status message `advert`.
 
     The result also says whether the peer speaks as the leader, as the last leader, or second-hand.
     `sent_at` is when the message was sent, on the local clock.
@@ -364,8 +374,10 @@ def is_held(state: State, lineage: Lineage) -> bool:
 
 
 def apply(state: Draft, proof: LagProof) -> None:
-    """Add a peer's proof to the evidence about the lag. The held version must have all writes of
-    the version that the proof is about.
+    """Add `proof`, a peer's statement of when a version had all writes, to the record from which
+    the lag is computed (`state.lag`).
+
+    The caller must have checked that the held version has all writes of that version.
     """
     record, match = state.lag, state.lag.match(proof.peer)
     match = replace(match, copied_until=max(match.copied_until, proof.complete_at))
@@ -395,11 +407,11 @@ def later(old: Confirmation, new: Confirmation) -> Confirmation:
 
 
 def on_installed(state: Draft, *, continues_last: bool) -> None:
-    """Update the evidence about the lag after a version was installed, with the peers'
-    confirmations that waited for this version.
+    """Update the record from which the lag is computed, after a version was installed. Add what the
+    peers had said earlier about when this version had all writes.
 
     `continues_last` says whether a scheduler made the new version from the previous one. If not,
-    the earlier evidence is discarded.
+    the times that were recorded for the previous version are discarded.
     """
     if not continues_last:
         state.lag = without_times(state.lag)

@@ -57,10 +57,11 @@ def announce_wait(rules: ReplicationRules, state: Draft) -> None:
 
 
 def delays_prepare(rules: ReplicationRules, state: Draft) -> bool:
-    """Return whether HAD's request to prepare a start must still wait for the last leader.
+    """Return whether HAD's request to prepare a start of the scheduler must still wait, because the
+    head node that led last may yet deliver newer writes.
 
-    While it must, also postpone the deadline for the peers' answers, so that the last leader has
-    time to answer once it is back.
+    While the request waits, also postpone the deadline by which the peers must report their
+    versions. So the last leader has time to report once it is back.
     """
     preparing = state.had.preparing
     if preparing is None or awaited(rules, state) is None:

@@ -24,8 +24,8 @@ from hadelect.core.vocabulary import Name, Term
 
 
 def reachable(rules: ReplicationRules, state: State) -> Iterator[tuple[Peer, Lineage | None]]:
-    """Yield each peer that is connected and has recently sent its status, together with the version
-    that the peer has (or None).
+    """Yield each peer that is connected and has sent its status within `rules.silent_ms`, together
+    with the version that the peer has (or None).
     """
     for peer in state.peers:
         if peer.up and peer.advert and state.now - peer.heard_at < rules.silent_ms:
@@ -51,9 +51,9 @@ def newest_reachable(
 ) -> tuple[Lineage | None, Peer | None]:
     """Return the newest version that is here or on a reachable peer, and the peer to fetch it from.
 
-    The peer is None if no fetch is needed or possible. If several peers have the version, the
-    leader is preferred. Peers in `without` are ignored, and so are peers from which a fetch has
-    just failed.
+    The version is None if there is none. The peer is None if no fetch is needed or possible. If
+    several peers have the version, the leader is preferred. Peers in `without` are ignored, and so
+    are peers from which a fetch has just failed.
     """
     lineage, holder = state.held, None
     for peer, theirs in reachable(rules, state):
@@ -81,16 +81,16 @@ def leader_of(rules: ReplicationRules, term: Term) -> Name | str:
 
 
 def has_heard_all(rules: ReplicationRules, state: State) -> bool:
-    """Return whether every peer has reported its version, or this daemon has run long enough to
-    stop waiting for the reports.
+    """Return whether every peer has reported its version, or this daemon has run for
+    `rules.young_ms` and so stops waiting for the reports.
     """
     waited = state.now >= state.began + rules.young_ms
     return waited or all(peer.advert is not None for peer in state.peers)
 
 
 def lineage_to_continue(rules: ReplicationRules, state: State, term: Term) -> Lineage | None:
-    """Return the version that the next version of `term` must follow. That is almost always the
-    held version.
+    """Return the parent for the next version that this head node takes in `term`. That is almost
+    always the held version. Return None if there is no version to follow.
 
     The exception is a head node that has lost its stored versions while it led `term`. The peers
     may then know later versions of that term, and no version number may be used twice. If no

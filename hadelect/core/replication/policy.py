@@ -124,8 +124,8 @@ def boot(rules: ReplicationRules, found: Found, now: Millis) -> Decision:
 
 
 def step(rules: ReplicationRules, state: State, event: Event, now: Millis) -> Decision:
-    """Handle one event at the time `now`, and return the next state and the effects to carry
-    out.
+    """Run the replication policy for one event at the time `now`. Return the next state, and the
+    effects that the daemon must carry out. `state` itself is not changed.
     """
     draft = Draft.of(state)
     draft.now = now
@@ -141,11 +141,17 @@ def step(rules: ReplicationRules, state: State, event: Event, now: Millis) -> De
 
 
 def facts_about_last_end(state: State) -> tuple[Term, Term, Term, Millis, bool]:
-    """Return the facts about how the last scheduler ended, such as by a planned stop or a power
-    cut.
+    """Return the facts about how the last scheduler ended, as a tuple that `step` compares before
+    and after each event.
 
-    The daemon's next run needs these facts. So `step` writes them to disk as soon as one of them
-    changes.
+    The daemon's next run needs these facts, so `step` writes them to disk as soon as one of them
+    changes. They are:
+
+    1. The term whose leader has confirmed that the local copy has all its writes.
+    2. The last term in which the local scheduler was stopped on purpose.
+    3. The term of a planned stop whose last writes may be missing.
+    4. How many milliseconds of writes a power cut may have lost.
+    5. Whether a power cut may have damaged the files.
     """
     left = state.lag.left
     final = left.term if left.is_final else NO_TERM
@@ -249,7 +255,11 @@ def on_had_event(
 
 
 def on_leader_update(rules: ReplicationRules, state: Draft, update: LeaderUpdate) -> None:
-    """Record HAD's news about who leads, and react if the local scheduler has started or ended."""
+    """Store HAD's news about who leads.
+
+    If the local scheduler has started, begin to take versions of its files. If it has ended, make a
+    version of its last writes due.
+    """
     before, wrote = state.had, state.writes
     same = update.leads and update.term == before.update.term
     state.had = replace(

@@ -39,8 +39,9 @@ from hadelect.core.vocabulary import Millis
 
 
 def on_prepare(rules: ReplicationRules, state: Draft, asked: Prepare) -> None:
-    """Answer HAD's request to start the scheduler at once if the copy is ready. Otherwise remember
-    the request, and ask all peers for their versions.
+    """Permit HAD at once to start the scheduler, if the local copy needs no work and no newer
+    version is known. Otherwise remember HAD's request `asked`, and ask all peers for their
+    versions.
     """
     terms.on_version_mentioned(rules, state, asked.known)
     terms.on_started(rules, state, asked.after)
@@ -61,8 +62,9 @@ def needs_no_work(rules: ReplicationRules, state: State) -> bool:
     """Return whether a new leader may start its scheduler at once, without asking the peers for
     their versions.
 
-    The copy must be ready, and no newer version may be known. The start also waits while the last
-    leader is still comparing its files, because that head node may find last writes in them.
+    The files must need no comparison or repair, and no newer version may be known. The start also
+    waits while the last leader is still comparing its files, because that head node may find last
+    writes in them.
     """
     if state.writes or newer(state.known, state.version) or not verdict(rules, state)[0]:
         return False
@@ -103,8 +105,11 @@ def must_take_own_files(rules: ReplicationRules, state: State) -> bool:
 
 
 def get_newest(rules: ReplicationRules, state: Draft, preparing: Preparing) -> None:
-    """Begin to fetch or install the newest reachable version. If there is nothing to fetch or
-    install, decide about a start on the local copy.
+    """Begin to fetch or install the newest reachable version, for a scheduler that HAD wants to
+    start.
+
+    If there is nothing to fetch or install, repair the local copy, or permit or refuse the start on
+    it.
     """
     lineage, holder = lineages.newest_reachable(rules, state, preparing.without)
     got = state.received
@@ -192,9 +197,11 @@ def began_empty(state: State) -> bool:
 
 
 def may_fetch_later(rules: ReplicationRules, state: State, preparing: Preparing) -> bool:
-    """Return whether a fetch has failed, but the newer version should not be given up yet.
+    """Return whether the start of the scheduler should be refused because the fetch of a newer
+    version has failed, so that a retry or another leader can still use that version.
 
-    The start is then refused, so that a retry or another leader can still use that version.
+    Return False if no fetch has failed. Also return False once each failing peer was tried
+    `work.TRIES` times, and no other head node has taken over after an earlier refusal.
     """
     failing = [peer for peer in state.peers if peer.name in preparing.without]
     hopeless = all(peer.failures >= work.TRIES for peer in failing)
@@ -257,8 +264,9 @@ def loss_in_words(rules: ReplicationRules, state: State) -> str:
 
 
 def finish_prepare(rules: ReplicationRules, state: Draft, request: int, lost: str) -> None:
-    """Permit HAD to start the scheduler. `lost` says what the start loses, and is "" if it loses
-    nothing.
+    """Permit HAD to start the scheduler, by answering HAD's request with the id `request`.
+
+    `lost` is a text for the log that says which changes the start loses, or "" if it loses nothing.
     """
     because = ""
     if lost:
@@ -278,8 +286,8 @@ def finish_prepare(rules: ReplicationRules, state: Draft, request: int, lost: st
 
 
 def start_unrepaired(state: Draft) -> str:
-    """Record that the scheduler will start on missing files, or on files that do not continue the
-    last version. Log a warning, and return its text.
+    """Record that the scheduler will start although its files are missing, or differ from the last
+    version and cannot be repaired. Log a warning, and return its text.
     """
     term = state.had.update.term
     if state.live.missing:

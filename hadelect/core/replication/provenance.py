@@ -104,22 +104,25 @@ def at_boot(rules: ReplicationRules, found: Found) -> Provenance:
 
 
 def with_power_cut_bound(lag: LagRecord, record: Provenance) -> LagRecord:
-    """Return `lag` with an upper bound for the writes that a power cut has lost, if `record` shows
-    a power cut and `lag` has no such bound.
+    """Return the lag record `lag`, corrected to say that a power cut may have lost RECENT_MS of the
+    scheduler's writes.
 
-    The two records are stored separately. A full disk or a second power cut may have lost the newer
-    `lag`.
+    The correction is made only if `record` (who last wrote the files) shows a power cut, and `lag`
+    shows none. The two records are stored separately, so a full disk or a second power cut may have
+    lost the newer `lag`.
     """
     is_forgotten = record.phase is Phase.CRASHED and not lag.cut_ms
     return replace(lag, cut_ms=Millis(RECENT_MS)) if is_forgotten else lag
 
 
 def from_catalog(rules: ReplicationRules, held: Lineage | None, store: int) -> Provenance:
-    """Guess who last wrote the scheduler's files, for a disk on which no provenance is stored.
+    """Guess who last wrote the scheduler's files, for a disk that has no record of that.
 
     If this head node took the version `held` itself, assume that its scheduler may have written
-    since. Otherwise treat the files as a standby's copy. The number of the store tells who took the
-    version, if the version has one. The term is less reliable, because under an earlier HAD_LIST it
+    since. Otherwise treat the files as a standby's copy.
+
+    `store` is the id of this head node's store. A version normally has the id of the store that
+    took it. Only if it has none does its term decide, because under an earlier HAD_LIST that term
     may have belonged to another head node.
     """
     if held is None or not (held.store == store if held.store else rules.wrote(held.version)):
@@ -147,8 +150,8 @@ def on_started(state: Draft) -> None:
     """Record that the local scheduler was started on the live files, which makes them the pool's
     state.
 
-    If the files do not continue the last version, for example because they were deleted, also
-    record why.
+    If the files do not come from the last version, for example because they were deleted, also
+    record that cause. The next version is marked with it.
     """
     gap = state.provenance.gap
     if state.live.missing and state.consent.empty:
@@ -169,8 +172,8 @@ def have_vanished(state: State) -> bool:
 
 
 def on_stop_begun(state: Draft) -> None:
-    """Handle the beginning of the scheduler's stop. If its files are missing now, make sure that
-    what it still writes does not become a version.
+    """If the scheduler's files are missing when HAD begins to stop the scheduler, mark them so that
+    what the scheduler still writes does not become a version.
 
     Example: after `rm -rf STATE/*`, slurmctld saves its list of jobs at SIGTERM, but not their
     scripts. A start on those files would fail every pending job.
@@ -181,7 +184,12 @@ def on_stop_begun(state: Draft) -> None:
 
 
 def on_scanned(state: Draft, event: Scanned) -> None:
-    """Update the record of who last wrote the scheduler's files, from the result of a Scan."""
+    """Update the record of who last wrote the scheduler's files, after they were compared with the
+    last version.
+
+    `event` has the result. It may show that the files are unchanged, missing, edited, or left by a
+    power cut.
+    """
     record, cut = state.provenance, state.live.cut_before
     if record.phase is Phase.COPY:
         on_copy_scanned(state, event)
@@ -224,12 +232,15 @@ def is_emptied_by_cut(state: State, event: Scanned) -> bool:
 
 
 def on_crash_image(state: Draft, *, beyond_ms: int) -> None:
-    """Decide after a power cut whether the state goes on from the last version, or from the files
+    """Record after a power cut whether the state goes on from the last version, or from the files
     that were left on disk.
 
-    `beyond_ms` says how long after `cut_before` the files were last changed. Example: the last
-    version is of 10:00:00. If the last write was at 10:00:02, that version replaces the files. If
-    the last write was at 10:30, the files stay, and the version becomes a saved copy.
+    `beyond_ms` is the time of the files' last change, minus the time up to which changes are
+    treated as damage from the power cut. The files stay if it is positive.
+
+    Example: the last version is of 10:00:00. If the last write was at 10:00:02, that version
+    replaces the files. If the last write was at 10:30, the files stay, and the version becomes a
+    saved copy.
     """
     record = state.provenance
     # An earlier boot has already decided for the files.
@@ -269,7 +280,10 @@ def on_missing(state: Draft) -> None:
 def on_all_taken(state: Draft, *, in_use: bool, new_version: bool = False) -> None:
     """Record that the scheduler's files equal the last version, so that no writes are left to take.
 
-    While an administrator goes on editing the files, the phase stays EDITED. So only the first
+    `in_use` means that a scheduler may still run on the files. `new_version` means that a version
+    was just taken of them.
+
+    While an administrator goes on editing the files, they stay marked as edited. So only the first
     version of these edits is marked as a break (a change that no scheduler made).
     """
     record, phase = state.provenance, Phase.ENDED

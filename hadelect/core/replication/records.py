@@ -70,8 +70,8 @@ class Confirmation:
 
 @frozen_struct
 class Match:
-    """A Match records how the local copy of the state compares with the copy of the head node
-    `name`, like raft's match index.
+    """A Match records until when the local copy had everything that the head node `name` had, and
+    the other way round. It is like raft's match index.
 
     This head node also has a Match for itself, which compares its last version with its live files.
     """
@@ -88,8 +88,8 @@ class Match:
 
 @frozen_struct
 class LagRecord:
-    """A LagRecord holds the evidence of how current the local copy of the state is. The lag is
-    computed from it.
+    """A LagRecord holds the times at which the local copy was known to have all writes, and who
+    confirmed each. The lag is computed from it.
     """
 
     # `confirmed` is what a leader confirmed while it led.
@@ -105,7 +105,9 @@ class LagRecord:
     cut_ms: Millis = Millis(0)
 
     def match(self, name: Name) -> Match:
-        """Return the Match of that head node, or an empty Match if nothing is known about it."""
+        """Return the entry that says how the local copy compares with the copy of the head node
+        `name`. Return an entry without times if nothing is known about that head node.
+        """
         for match in self.matches:
             if match.name == name:
                 return match
@@ -113,7 +115,9 @@ class LagRecord:
 
 
 def with_match(record: LagRecord, new: Match) -> LagRecord:
-    """Return the record with `new` in place of the earlier Match of the same head node."""
+    """Return a copy of `record` in which `new` replaces the entry about the head node `new.name`.
+    The entry is added if there is none.
+    """
     others = [match for match in record.matches if match.name != new.name]
     return replace(record, matches=(*others, new))
 

@@ -86,7 +86,9 @@ def advert_of(rules: ReplicationRules, state: State) -> Advert:
 
 
 def report(rules: ReplicationRules, state: Draft) -> None:
-    """Send HAD a report about the local copy, if the report has changed or is due."""
+    """Send HAD a report about the local copy: its version, its lag, its warnings, and whether a
+    scheduler could start on it. Do nothing unless the report has changed or is due.
+    """
     ready, problem = verdict(rules, state)
     warned = state.warned
     if is_written_by_stranger(rules, state):
@@ -115,12 +117,12 @@ def report(rules: ReplicationRules, state: Draft) -> None:
 
 
 def forgotten_term(rules: ReplicationRules, state: State) -> Term:
-    """Return a known term that is higher than the present leader's, if that term makes the local
-    copy look too old. Otherwise return NO_TERM.
+    """Return the term in which a scheduler last ran, if the election has forgotten that term and
+    the lag is therefore above REPLICATION_MAX_LAG. Otherwise return NO_TERM.
 
-    Example: we know that a scheduler ran in term 257. Then all HADs lose their records, and elect a
-    leader for term 1. No confirmation of that leader covers what was written in term 257, so our
-    lag would grow for ever.
+    A term is forgotten if it is higher than the present leader's. Example: we know that a scheduler
+    ran in term 257. Then all HADs lose their records, and elect a leader for term 1. No
+    confirmation of that leader covers what was written in term 257, so our lag would grow for ever.
     """
     term, update = terms.foreign_term(state), state.had.update
     is_forgotten = update.leader is not None and term > update.term and lag.too_old(rules, state)
@@ -149,8 +151,8 @@ def lag_is_due(state: State, new: Replica, old: Replica) -> bool:
 def persist(state: Draft) -> None:
     """Write the provenance (who last wrote the scheduler's files) to disk if it has changed.
 
-    After a reboot the write waits for the first Scan, because only the old record on disk shows
-    that there was a reboot.
+    After a reboot, the write waits until the files have been compared with the last version,
+    because only the old record on disk shows that there was a reboot.
     """
     if state.provenance != state.sent.provenance and state.live.cut_before is None:
         state.sent = replace(state.sent, provenance=state.provenance)
@@ -165,8 +167,11 @@ def note_at_once(rules: ReplicationRules, state: Draft) -> None:
 
 
 def note(rules: ReplicationRules, state: Draft) -> None:
-    """Store the age of the local copy for the daemon's next run, if something important has changed
-    or the stored age is getting old.
+    """Write to disk how long ago the local copy had all writes, so that the daemon's next run knows
+    its lag.
+
+    This is done about every `rules.note_ms`. It is done sooner if a scheduler has started
+    elsewhere, if the version that we lack has changed, or if the age has become known or unknown.
     """
     sent, age, foreign = state.sent, lag.age_ms(state), terms.foreign_term(state)
     lacking = state.known if newer(state.known, state.version) else None

@@ -78,7 +78,8 @@ def on_result(rules: ReplicationRules, state: Draft, event: Result) -> None:
 
 
 def on_scanned(rules: ReplicationRules, state: Draft, event: Scanned) -> None:
-    """Record the result of a Scan, which has compared the scheduler's files with the last version.
+    """Record whether the scheduler's files are unchanged, changed or missing, after a Scan has
+    compared them with the last version. Also set the time of the next periodic Scan.
 
     A write during the Scan may or may not be in the result. A head node without a running scheduler
     must then scan again, unless the Scan found a difference anyway.
@@ -103,10 +104,11 @@ def on_scanned(rules: ReplicationRules, state: Draft, event: Scanned) -> None:
 
 
 def scan_again_if_in_use(rules: ReplicationRules, state: Draft) -> None:
-    """Plan another scan of the files soon, if the processes of the last scheduler may still be
-    running.
+    """Make the next comparison of the files with the last version due within `rules.slow_beat_ms`,
+    if the processes of the last scheduler may still be running.
 
-    The daemon must see the scheduler's end, or it cannot tell who made later changes.
+    Each comparison also shows whether the files are in use. The daemon must see the scheduler's
+    end, or it cannot tell who made later changes.
     """
     if (
         state.provenance.phase is Phase.RUNNING
@@ -155,8 +157,10 @@ def set_held(state: Draft, lineage: Lineage) -> None:
 
 
 def tell_of_saved(state: Draft, saved: tuple[Saved, ...]) -> None:
-    """Log each saved copy that a piece of work has made. The operator's consent to work without a
-    saved copy ends here, because it is valid only once.
+    """Log each saved copy that a piece of work has made.
+
+    Also end an operator's consent to replace files without a saved copy, because that consent is
+    valid for only one piece of work.
     """
     for copy in saved:
         words = f"a copy is saved as {copy.name}: {copy.because}"
@@ -260,10 +264,11 @@ def learn_from_failure(state: Draft, work: Work, event: Failed) -> None:
 
 
 def fail_preparation(state: Draft, work: Work, event: Failed) -> None:
-    """Decide whether failed work on the files makes HAD's open request to start the scheduler fail.
+    """Mark HAD's open request to start the scheduler as failed, because `work` on the files has
+    failed. Do nothing if no request is open, or if the work began before the request.
 
-    A failed snapshot does not prevent the start, but a Scan must then confirm that the files exist.
-    Any other failed work prevents the start.
+    A failed snapshot does not make the request fail, but a new comparison must then confirm that
+    the files exist.
 
     The snapshot after a power cut is an exception, because it first repairs the emptied files, on
     which a scheduler would crash. If that repair may have failed, the start is refused.

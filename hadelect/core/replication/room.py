@@ -55,7 +55,7 @@ class Disk:
 
 def bytes_lacking(disk: Disk, size: int) -> int:
     """Return how many bytes must be freed so that `size` more bytes fit on the disk, without using
-    the room that should stay free.
+    the room that should stay free for the scheduler and other programs. Return 0 if they fit.
     """
     return max(0, size + disk.floor - disk.free)
 
@@ -73,22 +73,23 @@ def inodes_lacking(disk: Disk, entries: int) -> int:
 
 
 def is_small_pack(disk: Disk, size: int) -> bool:
-    """Return whether the previous version's old blocks, of `size` bytes, are small enough to be
-    stored even if room is short.
+    """Return whether `size` bytes are few enough to be stored even if room on the disk is short.
 
-    A peer may be fetching that version. Without these blocks, a busy leader could never deliver a
-    whole version.
+    These bytes are the blocks of the previous version that a new version overwrites. A peer may be
+    fetching the previous version. Without these blocks, a busy leader could never deliver a whole
+    version.
     """
     return size <= min(disk.reserve // 8, disk.free // 2)
 
 
 def may_grow(disk: Disk, growth: int, *, is_own: bool) -> bool:
-    """Return whether the disk has room for the second copy of the state to grow by `growth` bytes.
+    """Return whether the disk has room for the shadow (the copy beside STATE_FILE in which the next
+    version is built) to grow by `growth` bytes.
 
-    Once the disk's reserve is being used, one version takes at most half of the free room. A
-    standby stops before its disk is full. `is_own` means that the version comes from this head
-    node's own scheduler. Small versions of this kind are allowed until the disk is full, because
-    they let the scheduler move to a head node with more room.
+    Once the room that is reserved for other programs is being used, one version takes at most half
+    of the free room. A standby stops before its disk is full. `is_own` means that the version comes
+    from this head node's own scheduler. Small versions of this kind are allowed until the disk is
+    full, because they let the scheduler move to a head node with more room.
     """
     stays_free = growth if is_own else max(growth, LEAST_AFTER_COPY)
     return growth <= 0 or disk.free - growth >= min(disk.reserve, stays_free)

@@ -33,15 +33,17 @@ WRITTEN_LATE = Save("somebody changed these files while they were being replaced
 
 
 def is_enough(concern: Concern, how: Save) -> bool:
-    """Return whether an existing saved copy with this `concern` is at least as serious as `how`
-    demands. Then the same files need not be saved again.
+    """Return whether an existing saved copy makes it needless to save the same files again.
+
+    `concern` says how much the existing copy should worry an operator, and `how` describes the copy
+    that would be made. The existing copy is enough if its concern is at least as high.
     """
     return RANK.index(concern) >= RANK.index(how.concern)
 
 
 def after_last_write(how: Save, written_ms: float) -> Save:
-    """Return `how`, raised to an alarm if the files to save have more writes than a normal failover
-    leaves behind.
+    """Return the instruction `how` for a saved copy, with an alarm added if the files to save have
+    more writes than a normal failover leaves behind.
 
     That is so if they were written more than LEFTOVER_MS after the replacing state last had all
     their content. `written_ms` says how long ago the files were last written.
@@ -51,8 +53,8 @@ def after_last_write(how: Save, written_ms: float) -> Save:
 
 
 def before_break(cause: BreakCause) -> Save:
-    """Return how to save a version that is replaced for this `cause`, rather than by a scheduler's
-    normal writes.
+    """Return the reason and the alarm level for the saved copy of a version that is replaced for
+    this `cause`, rather than by a scheduler's normal writes.
 
     The saved copy gets an alarm unless the cause is harmless, such as an operator's restore.
     """
@@ -60,10 +62,11 @@ def before_break(cause: BreakCause) -> Save:
 
 
 def how_to_save_held(rules: ReplicationRules, state: State, lineage: Lineage) -> Save | None:
-    """Return how to save the version that this head node has, before the version `lineage` replaces
-    it.
+    """Return the reason and the alarm level for a saved copy of the held version, which the version
+    `lineage` is about to replace.
 
-    Return None if nothing needs to be saved.
+    Return None if nothing needs to be saved, for example because a scheduler made `lineage` from
+    the held version.
     """
     held = state.held
     if held is None or held.version.digest == lineage.version.digest:
@@ -77,7 +80,8 @@ def how_to_save_held(rules: ReplicationRules, state: State, lineage: Lineage) ->
 
 
 def left_behind(rules: ReplicationRules, state: State, lineage: Lineage, because: str) -> Save:
-    """Return how to save writes of a scheduler that the new version `lineage` lacks.
+    """Return the instruction to make a saved copy of a scheduler's writes that the new version
+    `lineage` lacks. `because` is the reason that operators will see.
 
     Usually these are the last seconds before a failover, which need no alarm. If the state was
     restored, deleted or otherwise replaced since our version, that cause decides about the alarm.
@@ -108,8 +112,8 @@ def missed_term(lineage: Lineage, held: Lineage) -> bool:
 
 
 def how_to_save_live(rules: ReplicationRules, state: State, lineage: Lineage) -> Save | None:
-    """Return how to save the scheduler's files on this head node, before the version `lineage`
-    replaces them.
+    """Return the reason and the alarm level for a saved copy of the scheduler's files on this head
+    node, which the version `lineage` is about to replace.
 
     Return None if the files have not changed since the last version.
     """

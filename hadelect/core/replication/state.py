@@ -98,7 +98,9 @@ class ReplicationRules:
 
 
 class Activity(Enum):
-    """An Activity says what the replication daemon is doing for its head node at the moment."""
+    """An Activity says what the replication daemon is doing at the moment, such as keeping a
+    standby's copy up to date, preparing a start, or taking versions on the leader.
+    """
 
     STANDBY = "standby"  # The daemon keeps its copy up to date.
     ELECTED = "elected"  # The head node leads, and may start its scheduler at any moment.
@@ -257,7 +259,9 @@ class Consent:
 
 @frozen_struct
 class Terms:
-    """Terms holds what the daemon knows about the terms in which a scheduler was started."""
+    """Terms holds the highest term in which a scheduler may have written. It also holds this head
+    node's last term without a start, and its last term that ended with a planned stop.
+    """
 
     # `last_start` is the highest term in which a scheduler may have written. It never falls.
     last_start: Term = NO_TERM
@@ -287,7 +291,9 @@ class Writer:
 
 
 class Source(Enum):
-    """A Source says who has confirmed that a version of the state is current."""
+    """A Source says who has confirmed that a version had all writes: the leader, the last leader
+    after its scheduler's end, or another head node second-hand.
+    """
 
     LEADER = "leader"  # The leader said it while its scheduler could write.
     LAST_LEADER = "last leader"  # The last leader said it after its term.
@@ -297,7 +303,8 @@ class Source(Enum):
 
 @frozen_struct
 class LagProof:
-    """A LagProof records how current the version `lineage` was, according to a message of `peer`.
+    """A LagProof records until when the version `lineage` had all writes, according to a message of
+    `peer`.
 
     The proof shortens the lag of this head node as soon as that version is installed here. All
     times are on the local clock.
@@ -457,7 +464,9 @@ class Draft(State, frozen=False):
         self.effects += effects
 
     def tell(self, matter: Matter, words: str, version: Version | None = None) -> None:
-        """Add an effect that writes `words` to the log."""
+        """Add an effect that writes `words` to the log. `matter` is the message's category, and
+        `version` is the version that it is about.
+        """
         self.do(Emit(matter, words, version))
 
     def warn(self, matter: Matter, words: str, version: Version | None = None) -> None:

@@ -18,7 +18,12 @@ from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
 
 def on_started(rules: ReplicationRules, state: Draft, term: Term) -> None:
-    """Record that a scheduler may have run in `term`, on any head node."""
+    """Record that a scheduler may have run in `term`, on any head node. If that is the highest such
+    term, the lag depends on it from now on.
+
+    Ignore NO_TERM, and a term that this head node is known to have led without starting a
+    scheduler.
+    """
     if term in {NO_TERM, state.terms.unstarted}:
         return
     leader = rules.leader_of(term) or FORMER_MEMBER
@@ -87,11 +92,11 @@ def others_led_since(state: State) -> bool:
 
 
 def update_writer(state: Draft) -> None:
-    """Update `state.writer`, which says whether the pool has a leader that may write, from HAD's
-    news and the peers' messages.
+    """Update `state.writer`, which says whether the pool has a leader whose scheduler may write,
+    from HAD's news and the peers' messages.
 
     A leader that falls silent may still lead behind a broken link. So its term is treated as ended
-    only if the local HAD has reported that term.
+    only if the local HAD knew of that term, and now reports no leader.
     """
     other = state.had.update.leader is not None and not state.leads
     heard = any(peer.up and peer.advert and peer.advert.leads for peer in state.peers)
@@ -124,7 +129,7 @@ def idle_ms(state: State) -> Millis:
 
 
 def is_abandoned(rules: ReplicationRules, state: State) -> bool:
-    """Return whether the pool has had no leader for several seconds (`young_ms`).
+    """Return whether the pool has had no leader for at least `rules.young_ms`.
 
     If a head node with a newer copy could lead, it would have taken over within that time.
     """

@@ -31,13 +31,14 @@ def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
 
 
 def on_advert(rules: ReplicationRules, state: Draft, sender: Name, advert: Advert) -> None:
-    """End the warning about missing last writes, once the old leader reports a version that ours
-    contains.
+    """End the warning that the previous leader could not hand over its last writes, if `sender` is
+    that head node and its status message reports a version that ours contains.
 
     If the old leader had more writes, it has made a saved copy of them by then, and the alarm of
-    that copy replaces the warning. The old leader's HAD must be connected, because only HAD shows
-    that alarm to the pool. That HAD must also remember the planned stop. If it does not, it has
-    lost its disk, and the writes too.
+    that copy replaces the warning.
+
+    The old leader's HAD must be connected, because only HAD shows that alarm to the pool. That HAD
+    must also remember the planned stop. If it does not, it has lost its disk, and the writes too.
     """
     remembers = advert.planned_end == state.unflushed != NO_TERM
     is_old_leader = remembers and rules.leader_of(state.unflushed) == sender

@@ -13,11 +13,11 @@ from hadelect.core.texts.pool_name import HADELECT
 
 
 def verdict(rules: ReplicationRules, state: State) -> tuple[bool, str]:
-    """Return whether a scheduler could start on the files here now, and the problem to show to
-    operators.
+    """Return a pair: whether a scheduler could start on the files here now, and the problem to show
+    to operators.
 
-    The problem is "" if there is none. A copy can be not ready without a problem, for example while
-    a newer version is being fetched.
+    The problem is "" if there is none. A start can be impossible without a problem, for example
+    while a newer version is being fetched.
     """
     ready, problem = judge_start(rules, state)
     if not state.writes and (state.consent.loss or state.consent.empty):
@@ -26,8 +26,10 @@ def verdict(rules: ReplicationRules, state: State) -> tuple[bool, str]:
 
 
 def judge_start(rules: ReplicationRules, state: State) -> tuple[bool, str]:
-    """Return whether a scheduler could start on the files here now, and the problem or "". An
-    operator's consent to a loss is not considered.
+    """Return a pair: whether a scheduler could start on the files here now, and the problem to show
+    to operators, or "" if there is none.
+
+    Unlike `verdict`, this returns the problem even if an operator has accepted a loss.
     """
     hopeless = state.job.failures >= work.TRIES
     if state.shares_with and not state.writes:
@@ -50,8 +52,10 @@ def judge_start(rules: ReplicationRules, state: State) -> tuple[bool, str]:
 
 
 def verdict_on_copy(rules: ReplicationRules, state: State) -> tuple[bool, str]:
-    """Return whether a scheduler could start on this copy now, and the problem or "". This is for a
-    standby, or for a new leader that has not started its scheduler yet.
+    """Return a pair: whether a scheduler could start on the local copy now, and the problem to show
+    to operators, or "" if there is none.
+
+    This is for a standby, or for a new leader that has not started its scheduler yet.
     """
     if not state.live.scanned or provenance.has_unsaved_writes(state) or state.restoring:
         return False, ""
@@ -89,7 +93,7 @@ def may_start_without_copy(rules: ReplicationRules, state: State) -> bool:
 
 def must_repair(state: State) -> bool:
     """Return whether the scheduler's files must be reset to the last version, because they are
-    missing or have changes that may not become a version.
+    missing or have changes that may not become a version, such as an edit on a standby.
     """
     changed = state.live.dirty and not provenance.may_become_version(state)
     return state.held is not None and bool(changed or state.live.missing)
@@ -115,8 +119,10 @@ def is_needed(state: State, peer: Peer) -> bool:
 
 
 def all_sure(rules: ReplicationRules, state: State) -> bool:
-    """Return whether every peer is connected, and has either reported that its version is complete
-    or fallen silent.
+    """Return whether every peer is connected, and none is still worth waiting for.
+
+    Each peer must have reported that its files have no writes beyond the version that it announces,
+    or must have been silent for `rules.silent_ms`.
     """
     return not any(not peer.up or has_not_answered(rules, state, peer, 0) for peer in state.peers)
 
@@ -124,8 +130,9 @@ def all_sure(rules: ReplicationRules, state: State) -> bool:
 def has_not_answered(rules: ReplicationRules, state: State, peer: Peer, ask: int) -> bool:
     """Return whether it is still worth waiting for this peer to report its newest version.
 
-    That is so until the peer has answered our request number `ask`, and has finished checking its
-    own files. Return False for a peer that has been silent for `silent_ms`.
+    We number our requests for a fresh status message. The wait lasts until the peer has answered
+    number `ask`, and has made a version of any writes in its own files. With `ask` 0, any status
+    message is an answer. Return False for a peer that has been silent for `rules.silent_ms`.
     """
     if state.now - peer.heard_at >= rules.silent_ms:
         return False

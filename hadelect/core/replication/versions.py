@@ -34,7 +34,7 @@ ENDS_KEPT = 64
 class Version:
     """A Version identifies the content that all of the scheduler's files had at one instant.
 
-    It is the version number `sequence`, counted from 1, that the leader of `term` has taken.
+    The leader of `term` has taken it, and `sequence` numbers the versions of that term from 1.
     Versions are ordered only by term and sequence. Two versions with the same numbers and different
     digests are a conflict.
     """
@@ -248,8 +248,8 @@ def contains(lineage: Lineage | None, older: Lineage | None) -> bool:
 
 
 def break_after(lineage: Lineage, older: Lineage) -> BreakCause | None:
-    """Return the cause of the last break in `lineage`, if `older` has not passed that break, too.
-    Otherwise return None.
+    """Return the cause of the last break in the ancestry of `lineage`, or None if there is no break
+    or the ancestry of `older` includes that break, too.
 
     A break is a version that no scheduler made from the version before it, such as a restored
     backup.
@@ -295,8 +295,8 @@ def is_state_id(text: str) -> bool:
 
 
 def is_marked_state(lineage: Lineage, mark: StateMark) -> bool:
-    """Return whether `lineage` belongs to the state on which the scheduler was started, as `mark`
-    records it.
+    """Return whether the version `lineage` belongs to the state on which the scheduler was started,
+    by comparing its state id with the id that the voters have stored in `mark`.
 
     Also return True for a state that an operator has adopted or restored after that start, and if
     the lineage or the mark has no state id.
@@ -310,11 +310,13 @@ def is_marked_state(lineage: Lineage, mark: StateMark) -> bool:
 def continued(
     lineage: Lineage | None, term: Term, digest: str, store: int, origin: Origin | None = None
 ) -> Lineage:
-    """Return the version that follows `lineage` when the store with the number `store` writes it in
-    `term`.
+    """Return the next version after `lineage`, with its ancestry. The new version is taken in
+    `term`, and `digest` is the hash of its content. `store` is the random id of the store that
+    writes it.
 
-    If `lineage` is None, return the first version of a state. If `origin` has an empty id, the
-    result gets a new state id, which is derived from the store's random number.
+    If `lineage` is None, return the first version of a state. `origin` says which state the version
+    belongs to, and is by default that of `lineage`. If `origin` has an empty id, the result gets a
+    new state id, which is derived from `store`.
 
     Raise ValueError if `lineage` has a higher term than `term`, because terms never go back.
     """

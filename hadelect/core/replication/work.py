@@ -49,7 +49,9 @@ TRIES = 3
 
 
 def begin(state: Draft, make: Make) -> None:
-    """Begin the piece of work on the files that `make` builds, and give it the next id."""
+    """Tell the daemon to begin a piece of work on the files, such as a snapshot or a fetch, and
+    record it as the running one. `make` builds that work from the id that it gets here.
+    """
     number, live = state.job.serial + 1, state.live
     work = make(number)
     # A write that has not settled may continue while the files are read.
@@ -83,8 +85,8 @@ def begin_next(rules: ReplicationRules, state: Draft) -> None:
 
 
 def may_compare_in_background(rules: ReplicationRules, state: State) -> bool:
-    """Return whether the periodic comparison of all files may run in the background, beside other
-    work.
+    """Return whether the periodic comparison of the scheduler's files with their last version may
+    run in the background, beside other work.
 
     It may if it is only a search for writes that nobody has noticed. If a decision depends on its
     result, such as a repair, other work must wait for the comparison.
@@ -107,8 +109,8 @@ def cancel(state: Draft) -> None:
 
 
 def next_work(rules: ReplicationRules, state: State) -> Make | None:
-    """Return a function that builds the next piece of work on the files, or None if nothing is
-    due.
+    """Return a function that builds the next piece of work on the files (such as a snapshot, a
+    fetch or an installation) from its id. Return None if nothing is due.
     """
     # The restored version must be newer than the peers' versions, so these must be known first.
     if state.restoring is not None:
@@ -163,7 +165,8 @@ def next_version(rules: ReplicationRules, state: State) -> Make | None:
 
 
 def version_of_stopped(rules: ReplicationRules, state: State) -> Make | None:
-    """Return the scan or snapshot that is due on a leader whose scheduler has ended, or None.
+    """Return the work that is due on a leader whose scheduler has ended: to compare the files with
+    the last version, or to take a new version. Return None if neither is due.
 
     The files can still change then. For example, an administrator may edit them while the pool is
     paused.
@@ -215,7 +218,11 @@ def snapshot(rules: ReplicationRules, state: State, *, full: bool) -> Make:
 
 
 def work_on_own_files(rules: ReplicationRules, state: State) -> Make | None:
-    """Return the scan, snapshot, installation or repair that is due on a standby, or None."""
+    """Return the work that is due on a standby's files, or None if none is due.
+
+    The work compares the files with the last version, makes a version of them, installs a fetched
+    version, or repairs them.
+    """
     if state.shares_with:
         return None  # Another head node's scheduler may be writing to them.
     if not state.live.scanned or state.now >= state.live.scan_due:
@@ -261,8 +268,10 @@ def install(rules: ReplicationRules, state: State, lineage: Lineage) -> Make:
 
 
 def lacks_planned_end(state: State, lineage: Lineage) -> bool:
-    """Return whether the version `lineage` lacks writes that our version has, from the last term in
-    which the local scheduler was stopped on purpose.
+    """Return whether the version `lineage` lacks writes that the local scheduler made before its
+    last planned stop, and that the held version has.
+
+    Only the writes of the term that ended with that stop are considered.
     """
     held, theirs = state.held, (*lineage.ends, lineage.end)
     ours = (*held.ends, held.end) if held else ()
@@ -273,8 +282,8 @@ def lacks_planned_end(state: State, lineage: Lineage) -> bool:
 
 
 def after_planned_end(save: Save) -> Save:
-    """Return `save` for the last writes of a scheduler that was stopped on purpose: a harmless
-    leftover becomes an alarm.
+    """Return the instruction `save` for a saved copy, adjusted for a scheduler that was stopped on
+    purpose. A copy of last writes, which has no alarm after a failover, then gets an alarm.
 
     A failover may lose a few seconds, but a planned move must lose nothing.
     """
@@ -347,8 +356,8 @@ def restore(rules: ReplicationRules, state: State, asked: AskRestore) -> Make:
 
 
 def term_to_restore_in(rules: ReplicationRules, state: State) -> Term:
-    """Return the term for a restored or adopted version. It belongs to this head node, and is not
-    below any known term.
+    """Return the term for a restored or adopted version. That is a term that only this head node
+    may lead, and it is not below any term in which a scheduler was started.
 
     So the new version is the newest one. The versions of the next leader carry a still higher term
     (core/scheduler/start_gate.py).

@@ -27,8 +27,8 @@ ODD_CHARACTERS = re.compile(r"[^A-Za-z0-9.-]+")
 
 
 class NoCopy(Exception):
-    """NoCopy is raised if the requested copy cannot be restored. Its message says why, and what to
-    do.
+    """NoCopy is raised if the version or saved copy that an operator has named cannot be restored.
+    Its message says why, and what to do.
     """
 
 
@@ -68,10 +68,10 @@ class CopyFinder:
         return pb.FetchCopyReply(ok=True, text=text, name=name)
 
     async def release(self) -> None:
-        """Release the copy that was made ready for a restore.
+        """Free what `fetch` has kept on this head node for a restore.
 
-        A local version may be pruned again. A downloaded copy is deleted, because the head node
-        that sent it still has it.
+        A local version loses its protection against deletion. A downloaded copy is deleted, because
+        the head node that sent it still has it.
         """
         store, fetched, self._fetched = self._deps.store, self._fetched, ""
 
@@ -90,11 +90,11 @@ class CopyFinder:
     # --- Which copy ---
 
     async def _find(self, request: pb.FetchCopyRequest) -> list[Description]:
-        """Return a description of the requested copy from each head node that has it. The local one
-        comes first.
+        """Return a description of the version or saved copy that the operator wants to restore,
+        from each head node that has it. The local one comes first.
 
         Raise NoCopy if no head node has the copy, or if the copies differ. Also raise NoCopy if a
-        copy was altered, unless the operator has chosen its head node.
+        copy is damaged or was edited, unless the operator has chosen its head node.
         """
         rules, name = self._rules(), request.name
         if request.member and request.member not in rules.members:
@@ -140,10 +140,11 @@ class CopyFinder:
     # --- Bringing it here ---
 
     async def _bring(self, name: str, copies: list[Description]) -> str:
-        """Make one of these equal copies available on this head node, verify it, and return its
-        local name.
+        """Make the version or saved copy `name` available on this head node for a restore, verify
+        it, and return the name that it has here.
 
-        Raise NoCopy if that fails for all of them.
+        `copies` describes it on each head node that has it, and these are tried in order. Raise
+        NoCopy if all of them fail.
         """
         if name != self._fetched:
             await self.release()

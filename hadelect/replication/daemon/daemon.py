@@ -223,6 +223,8 @@ def options_of(
 ) -> tuple[Path, tuple[Path, ...], Options]:
     """Return the arguments for `Store.open`: the store's directory, the entries of STATE_FILE, and
     the options.
+
+    `append_only` has the names of the files to which the scheduler only appends.
     """
     spec = config.replication
     assert spec is not None
@@ -356,8 +358,8 @@ class Daemon:
         self._pulse_at = asyncio.get_running_loop().time()
 
     def _compare(self, answer: Callable[[], None]) -> None:
-        """Compare all files with their last version before a planned stop, so that the last
-        snapshot is quick. Call `answer` when that is done.
+        """Compare the scheduler's files with their last version before a planned stop, so that the
+        version of its last writes can be taken quickly. Call `answer` when that is done.
         """
         loop = asyncio.get_running_loop()
 
@@ -637,7 +639,7 @@ class Daemon:
 
     def reload(self, operator: str) -> None:
         """Begin to read the configuration again, in the background. The result is written to the
-        log.
+        log, together with `operator`, which says who asked for the reload.
         """
         self._reloads.ask(operator)
 
@@ -650,8 +652,10 @@ class Daemon:
         self._systemd.ready("replicating")
 
     def adopt(self, found: FoundFiles, outcome: Outcome) -> Outcome:
-        """Put a reloaded configuration into force. Return the outcome, with a warning for each
-        change that needs a restart.
+        """Put the configuration, certificates and log that a reload has read (`found`) into force.
+
+        Return `outcome`, the report of the reload, with a warning added for each change that needs
+        a restart.
         """
         config = found.merged
         if found.pair is not None and self._prepared.tls is not None:

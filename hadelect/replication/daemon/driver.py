@@ -140,8 +140,10 @@ class Driver:
     # --- Events ---
 
     def boot(self, world: World, found: Found) -> None:
-        """Start the policy from what was found on disk. Then handle the events that were submitted
-        before the start.
+        """Start the policy from what was `found` on disk. Then pass it the events that were
+        submitted before the start.
+
+        `world` has the parts of the daemon that carry out the policy's effects.
         """
         self._world = world
         with self._guard():
@@ -287,8 +289,8 @@ class SnapshotCommand:
         self._wanted = wanted
 
     async def run(self, term: Term) -> None:
-        """Run REPLICATION_SNAPSHOT_COMMAND, if it is set and the scheduler may be running. Raise
-        CommandFailed if the command fails.
+        """Run REPLICATION_SNAPSHOT_COMMAND, if it is set and the scheduler may be running. The
+        command gets `term` as HADELECT_TERM. Raise CommandFailed if the command fails.
         """
         argv = self._argv()
         if not argv or not self._wanted():
@@ -360,16 +362,18 @@ class CatchUpTask:
         self._wanted = asyncio.Event()
 
     def wake(self) -> None:
-        """Tell the task that the second copy of the state may be out of date. Call this after any
-        work on the files.
+        """Make the task bring the shadow (the second copy of the state) up to date with the
+        scheduler's files. Call this after any work on the files.
         """
         self._wanted.set()
 
     async def run(self, *, scans_all: bool) -> None:
-        """Keep the second copy of the state up to date, until this task is cancelled.
+        """Keep the shadow (the second copy of the state, in which the next version is built) up to
+        date, until this task is cancelled.
 
-        With `scans_all`, also scan all of the second copy every SURVEY_SECONDS. That is not needed
-        if the periodic comparison runs in the background, because it covers the second copy.
+        With `scans_all`, also search all of the shadow for changes every SURVEY_SECONDS. That is
+        not needed if the periodic comparison of all files runs in the background, because it covers
+        the shadow.
         """
         survey_at = time.monotonic() + SURVEY_SECONDS
         while True:
@@ -529,10 +533,11 @@ class FileWork:
             self._tools.metrics.worked(work, result, seconds)
 
     async def _whole_version(self) -> Version | None:
-        """Return the last version from before the state was deleted, and make a saved copy of it.
+        """Return the last version from before somebody deleted the state, and make a saved copy of
+        it.
 
-        This is needed if the newest version was taken in the middle of the deletion. Return None if
-        it was not, or if the store fails.
+        This is needed if the newest version was taken in the middle of the deletion, and so lacks
+        files. Return None if the newest version is from before the deletion, or if the store fails.
         """
         try:
             return await self._tools.worker.do(self._tools.store.after_deletion)

@@ -96,8 +96,8 @@ class LocalHad:
             self._send(pb.ToHad(failed=pb.Failed(id=effect.id, because=because)))
 
     def tell(self, because: str, *, warning: bool) -> None:
-        """Send HAD a message for its log and history. If no HAD is connected, store the message
-        until one connects.
+        """Send HAD the text `because` for its log and history, as a warning if `warning` is true.
+        If no HAD is connected, store the text until one connects.
         """
         if self._current is None:
             self._unsent.keep(because, warning=warning)
@@ -152,8 +152,11 @@ class LocalHad:
         self._submit(HadGone())
 
     def _on_message(self, stream: "HadStream", data: bytes) -> None:
-        """Parse one message of HAD and act on it. Raise ProtocolError if it is malformed, or is
-        meant for another pool, member or protocol version.
+        """Parse one message of HAD, and submit it to the policy as an event.
+
+        A list of head nodes or a request to compare the files goes to the daemon's callbacks
+        instead. Raise ProtocolError if the message is malformed, or is meant for another pool,
+        member or protocol version.
         """
         message = parsed(pb.FromHad, data)
         if message.protocol != PROTOCOL:

@@ -74,17 +74,17 @@ class SetupWatch:
         self.accounts: tuple[Account, ...] = ()  # `accounts` has our own accounts, for the peers.
 
     def start(self) -> None:
-        """Read from disk which head nodes are known to share our files, and tell the policy. Call
-        this before any peer connects.
+        """Read from disk which head nodes are known to have the same STATE_FILE on a shared disk,
+        and tell the policy. Call this before any peer connects.
 
-        Raise NewerError if a later release has written that file.
+        Raise NewerError if a later release has written that list.
         """
         self._members.read()
         self._tell_sharing()
 
     def check_again(self) -> None:
-        """Repeat all checks of the set-up at once. Call this after the configuration or the list of
-        head nodes has changed.
+        """Make the checks of the paths, the accounts and the scheduler's configuration run again at
+        once. Call this after the configuration or the list of head nodes has changed.
         """
         self._tell_sharing()
         self._paths_due.set()
@@ -97,8 +97,8 @@ class SetupWatch:
     # --- For the store, in its thread ---
 
     def obstacle(self, replaces: bool) -> str:
-        """Return why a faulty set-up makes it unsafe for the store to write now, or "" if the store
-        may write.
+        """Return why a faulty set-up, such as a mount below STATE_FILE, makes it unsafe for the
+        store to write now. Return "" if the store may write.
 
         `replaces` means that the store is about to replace the scheduler's files, rather than take
         a version of them.

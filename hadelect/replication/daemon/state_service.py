@@ -124,11 +124,11 @@ class StateView:
         self.touch()
 
     def raise_alarms(self) -> None:
-        """Build the warnings about saved copies with an alarm and about a replaced directory, and
-        report them if they have changed.
+        """Update the warnings for operators: one for each saved copy with an alarm, and one if the
+        directory above STATE_FILE is not the expected one, as when a disk is not mounted.
 
-        Call this every second, because their advice depends on who leads and on which head nodes
-        are reachable.
+        The warnings are reported only if they have changed. Call this every second, because their
+        advice depends on who leads and on which head nodes are reachable.
         """
         sources = self._sources
         alarms = [self._warning_of(copy) for copy in self.asides if copy.alarms]
@@ -139,10 +139,11 @@ class StateView:
             sources.alarm(self._alarms)
 
     def _warning_of(self, copy: SavedCopy) -> str:
-        """Return the warning about a saved copy that has an alarm, with the advice that fits now.
+        """Return the warning about a saved copy that has an alarm, with advice on whether to
+        restore or delete it.
 
-        A saved version is the same on all head nodes. Other saved files are not, so for them the
-        advised restore command says which head node has the copy.
+        A saved copy of a version is the same on all head nodes. Other saved copies are not, so for
+        them the advised restore command says which head node has the copy.
         """
         me, alone = self._sources.me, not self._sources.peers()
         restore = restore_command(copy.name, "" if copy.digest or alone else me)
@@ -180,14 +181,14 @@ class StateView:
         return f"{away} is out of reach, and may have a newer state than {here}"
 
     def touch(self) -> None:
-        """Wake all callers that wait in `change`, because the information in this view has
+        """Wake all callers that wait in `change`, because what `hadelect state list` would show has
         changed.
         """
         changed, self._changed = self._changed, asyncio.Event()
         changed.set()
 
     async def change(self, seconds: float) -> None:
-        """Wait until the information in this view changes, but at most for `seconds`."""
+        """Wait until what `hadelect state list` would show changes, but at most for `seconds`."""
         try:
             async with asyncio.timeout(seconds):
                 await self._changed.wait()

@@ -111,8 +111,10 @@ class ViewWatch:
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def run(self) -> None:
-        """Search regularly for replaced files that the scheduler still uses, and for harmful bind
-        mounts, until this task is cancelled.
+        """Search regularly for detached files, and for bind mounts that would hide the scheduler's
+        writes from replication, until this task is cancelled.
+
+        A file is detached if the scheduler still uses it, although another file is at its path now.
         """
         while True:
             self._due.clear()
@@ -132,18 +134,20 @@ class ViewWatch:
     # --- What HAD says, and the end of this daemon ---
 
     def on_had_event(self) -> None:
-        """React to a message of HAD, which may mean that the scheduler has started or ended.
+        """If the scheduler has ended, make a saved copy of what it wrote to detached files. If this
+        head node leads, search for such files at once.
 
-        If the scheduler has ended, its writes to replaced files are saved. Call this before the
-        policy gets the message, so that they are saved before any other work on the store.
+        A file is detached if the scheduler still uses it, although another file is at its path now.
+        Call this for each message of HAD before the policy gets it, so that the writes are saved
+        before any other work on the store.
         """
         self._end_run_if_over()
         if self._deps.local.update.leads:
             self._due.set()
 
     def before_stop(self, then: Callable[[], None]) -> None:
-        """Find and open the replaced files that the scheduler still writes to, and then call
-        `then`.
+        """Find and open the files that the scheduler still writes to although other files have
+        taken their paths, and then call `then`.
 
         Call this before the scheduler is stopped, because such a file may vanish when the scheduler
         closes it.
@@ -162,8 +166,10 @@ class ViewWatch:
         task.add_done_callback(self._tasks.discard)
 
     async def close(self) -> None:
-        """Save what the scheduler has written to replaced files, because this daemon is stopping.
+        """Make a saved copy of what the scheduler has written to detached files, because this
+        daemon is stopping.
 
+        A file is detached if the scheduler still uses it, although another file is at its path now.
         The scheduler may end before the next daemon has found these files again.
         """
         for task in self._tasks:
@@ -174,8 +180,8 @@ class ViewWatch:
     # --- Detached files ---
 
     async def look(self) -> None:
-        """Search the scheduler's processes once for files that have been replaced at STATE_FILE,
-        and update the warning.
+        """Search the scheduler's processes once for files that they still use although other files
+        have taken their paths in STATE_FILE. Update the warning about such files.
 
         Raise NoThreadError if no thread can be started for the search.
         """
@@ -206,10 +212,11 @@ class ViewWatch:
         self._report(Warned("detached", (text,), hinders=True, shown=longest.lasted >= timing.warn))
 
     def _drop(self, closed: list[Sighting]) -> None:
-        """Forget replaced files that the running scheduler has closed.
+        """Forget the detached files that the running scheduler has `closed`.
 
-        If the scheduler used one of them long enough for a warning, save its writes first. After a
-        short use, as in a rotation of logs, nothing is saved.
+        A file is detached if the scheduler still uses it, although another file is at its path now.
+        If the scheduler used one of them long enough for a warning (`timing.warn`), save its writes
+        first. After a shorter use, as in a rotation of logs, nothing is saved.
         """
         if any(one.lasted >= self.timing.warn for one in closed):
             self._save(self._lasting(self.timing.warn))
@@ -232,9 +239,10 @@ class ViewWatch:
         """Return why the store must not write now, or "" if it may. The store calls this in its own
         thread.
 
-        The store must not overwrite its second copy of the state while that copy has unsaved writes
-        of the scheduler. `replaces` means that the store is about to replace the scheduler's files,
-        rather than take a version of them.
+        A scheduler may write to the shadow (the copy in which the next version is built), for
+        example through a bind mount. The store must not overwrite the shadow until these writes are
+        saved. `replaces` means that the store is about to replace the scheduler's files, rather
+        than take a version of them.
         """
         if any(file.is_second_copy for file in self._unsaved):
             return "the second copy of STATE_FILE has writes of the scheduler that are not saved"
@@ -244,9 +252,10 @@ class ViewWatch:
         return ""
 
     def _save(self, files: list[Detached]) -> bool:
-        """Begin to make a saved copy of these replaced files, and of those that could not be saved
+        """Begin to make a saved copy of these detached files, and of those that could not be saved
         before. Return whether there is anything to save.
 
+        A file is detached if the scheduler still uses it, although another file is at its path now.
         The copy is made in the store's thread, so no later work on the store overtakes it.
         """
         self._retry_at, deps = math.inf, self._deps
@@ -285,11 +294,11 @@ class ViewWatch:
     # --- Bind mounts ---
 
     async def _check_mounts(self) -> None:
-        """Search all mount namespaces for harmful bind mounts of the state, if a search is due, and
-        update the warning.
+        """Search all mount namespaces for bind mounts of the state, if a search is due, and update
+        the warning.
 
-        A mount is reported only if two searches in a row find it, because a hook or a container may
-        be about to remove it.
+        Such a mount goes on showing the old files after a version is installed. It is reported only
+        if two searches in a row find it, because a hook or a container may be about to remove it.
         """
         if not self._mounts and time.monotonic() < self._mounts_at + self.timing.mounts:
             return
@@ -328,9 +337,10 @@ def _find(
 
 
 def _save_copy(store: Store, roots: Sequence[Path], files: list[Detached], scheduler: str) -> str:
-    """Make a saved copy of the state as the scheduler saw it, including its writes to the replaced
-    `files`.
+    """Make a saved copy of the state as the scheduler saw it. It includes the `files` that the
+    scheduler wrote to although other files had taken their paths.
 
+    `roots` are the paths in STATE_FILE, and `scheduler` is the scheduler's name for messages.
     Return a message for the log, or "" if nothing had to be saved. Raise StoreError if the copy
     cannot be written.
     """

@@ -37,7 +37,9 @@ def own_accounts(user: str, roots: Sequence[Path]) -> tuple[Account, ...]:
 
 
 def account_faults(peer: Name, theirs: Iterable[Account]) -> Iterator[str]:
-    """Yield a warning for each user or group of the peer that has another number on this member."""
+    """Yield a warning for each of the peer's users and groups (`theirs`) that has another uid or
+    gid on this member.
+    """
     for account in theirs:
         here = _number_here(account)
         if here not in {None, account.number}:

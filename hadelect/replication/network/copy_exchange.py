@@ -129,10 +129,11 @@ class CopyExchange:
 
     @contextlib.asynccontextmanager
     async def _opened(self, source: Version | SavedCopy) -> AsyncIterator[Iterator[Item]]:
-        """Give an iterator over the entries and the content of a version or saved copy.
+        """Give the `with` block an iterator over the entries (files, directories and links) of a
+        version or saved copy, and over the files' content.
 
-        A version is protected from deletion meanwhile. Use the iterator only in the thread of the
-        uploads.
+        A version is protected from deletion meanwhile. Use the iterator only in the thread that
+        reads for uploads (`upload_worker`).
         """
         store, worker = self._deps.store, self._deps.upload_worker
         opened, items = contextlib.ExitStack(), named_copy.items_of(store, source)
@@ -184,7 +185,12 @@ class CopyExchange:
 
     @contextlib.asynccontextmanager
     async def _admitted(self, request: pb.CopyRequest, context: Any) -> AsyncIterator[None]:
-        """Check a peer's request, and turn errors in the `with` block into a gRPC status."""
+        """Run the `with` block for a peer's request, unless the peer's credentials are wrong or it
+        has UPLOADS requests running already. Otherwise abort the gRPC call.
+
+        Also abort the call if the block raises StoreError, or takes longer than
+        MAX_TRANSFER_LIFETIME.
+        """
         try:
             peer = self._local.answerable(request.asker)
             self._local.admit(peer, context, self._host(peer))
@@ -221,6 +227,7 @@ class CopyExchange:
     async def download(self, peer: Name, name: str, wanted: Delivery) -> None:
         """Download the peer's version or saved copy `name`, and store it here as a saved copy.
 
+        `wanted` has the name for the new saved copy, and the digest that the content must match.
         Raises PeerError and StoreError.
         """
         loop = asyncio.get_running_loop()
@@ -325,7 +332,8 @@ def _put_item(item: Item) -> pb.CopyItem:
 
 
 def _take_item(message: pb.CopyItem) -> Item:
-    """Decode one item of a downloaded copy, which is an entry or a piece of a file's content.
+    """Decode one item of a downloaded copy. An item describes a file, directory or link, or has a
+    piece of a file's content.
 
     Raises Refused or ProtocolError if the item is invalid.
     """

@@ -64,10 +64,11 @@ class Seal:
         self._pool = pool.encode()
 
     def of_lineage(self, lineage: Lineage) -> bytes:
-        """Return the keyed hash of a version's name, digest and ancestry.
+        """Return the keyed hash of a version's term, sequence, digest and ancestry, which proves
+        that the version comes from this pool.
 
-        Through the digest, the hash also covers the version's content. The numbers of the stores
-        are left out, because peers of earlier releases do not have them.
+        Through the digest, the hash also covers the version's content. The ids of the stores that
+        wrote the versions are left out, because peers of earlier releases do not have them.
         """
         version = lineage.version
         ends = " ".join(f"{end.term}.{end.sequence}" for end in lineage.ends)
@@ -76,8 +77,8 @@ class Seal:
     def of_word(self, stream: bytes, sender: Name, number: int, message: bytes) -> bytes:
         """Return the keyed hash of a message that `sender` sends on a stream.
 
-        `number` is the message's position in the stream. `stream` identifies the stream, and
-        consists of the greetings of both daemons.
+        `stream` has the first messages of both daemons, which identify the stream. `number` is the
+        message's position in the stream.
         """
         return self._of(b"word", stream, sender.encode(), str(number).encode(), message)
 
@@ -89,7 +90,8 @@ class Seal:
         return self._of(b"asker", sender.encode(), life)
 
     def of_copy(self, name: str, facts: str) -> bytes:
-        """Return the keyed hash of a member's description of the version or saved copy `name`.
+        """Return the keyed hash of `facts`, a member's description of its version or saved copy
+        `name`.
 
         `facts` includes the digest of the copy, so the hash also covers the content.
         """
@@ -137,7 +139,11 @@ class LocalMember:
         return tuple(name for name in self.members if name != self.me)
 
     def admit(self, sender: Name, context: Any, host: str) -> None:
-        """Raise HandshakeRefused if TLS is on and the caller's certificate is not for `host`."""
+        """Raise HandshakeRefused if TLS is on and the caller's certificate is not for `host`.
+
+        `sender` is the member that the caller claims to be, and `host` is that member's host.
+        `context` is the gRPC context of the call.
+        """
         if self.tls is None:
             return
         names = transport.certified_names(context.auth_context())
@@ -173,9 +179,10 @@ class LocalMember:
 
 
 def check_protocol(opened: Envelope, where: str) -> None:
-    """Raise HandshakeRefused if the peer's message has another protocol version than ours.
+    """Raise HandshakeRefused if the peer's message `opened` has another protocol version than ours.
 
-    Call this before parsing the greeting, whose format depends on the protocol.
+    `where` is the peer's address, for the error message. Call this before parsing the message's
+    content, whose format depends on the protocol.
     """
     if opened.protocol != PROTOCOL:
         age = "a newer" if opened.protocol > PROTOCOL else "an older"
@@ -186,9 +193,11 @@ def check_protocol(opened: Envelope, where: str) -> None:
 
 
 def check_greeting(ours: LocalMember, opened: Envelope, greeting: Greeting, where: str) -> None:
-    """Raise HandshakeRefused if the peer's greeting does not fit this member's configuration.
+    """Raise HandshakeRefused if the peer's first message does not fit this member's configuration.
 
     This checks the pool's name, the members and their order, and the number of paths in STATE_FILE.
+    `opened` is the message's envelope, and `greeting` is its content. `where` is the peer's
+    address, for the error message.
     """
     because = _greeting_error(ours, opened, greeting, where)
     if because:
@@ -246,19 +255,29 @@ class MessageSealer:
     seal: Seal
 
     def word(self, message: bytes, stream: bytes, number: int) -> bytes:
-        """Return the message in its envelope, with a keyed hash for this position in the stream."""
+        """Return the serialized envelope that carries `message` to a peer, with our name and a
+        keyed hash.
+
+        The hash is valid for only one place in one stream. `stream` has the first messages of both
+        daemons, which identify the stream. `number` is the message's position in the stream.
+        """
         seal = self.seal.of_word(stream, self.me, number, message)
         word = pb.Word(pool=self.pool, sender=self.me, protocol=PROTOCOL, seal=seal, said=message)
         return word.SerializeToString()
 
     def sealed(self, opened: Envelope, stream: bytes, number: int) -> bool:
-        """Return whether a message has the right keyed hash for its position in the stream."""
+        """Return whether the received message `opened` has the right keyed hash.
+
+        The hash is valid for only one place in one stream. `stream` has the first messages of both
+        daemons, which identify the stream. `number` is the message's position in the stream.
+        """
         expected = self.seal.of_word(stream, opened.sender, number, opened.payload)
         return secrets.compare_digest(opened.seal, expected)
 
 
 def transcript(greetings: tuple[bytes, bytes]) -> bytes:
-    """Join the two greetings, the caller's first, into the bytes that identify a stream.
+    """Join the first messages (greetings) of two daemons, the caller's first, into the bytes that
+    identify their stream.
 
     The keyed hash of every later message on the stream covers these bytes.
     """
@@ -266,7 +285,8 @@ def transcript(greetings: tuple[bytes, bytes]) -> bytes:
 
 
 async def read_word(stream: Any) -> Envelope:
-    """Read the next message from a peer's stream, and return it with its seal not checked yet.
+    """Read the next message from a peer's stream, and return it in its envelope. The caller must
+    still check its keyed hash.
 
     Raises StreamEnded and ProtocolError.
     """
@@ -274,7 +294,8 @@ async def read_word(stream: Any) -> Envelope:
 
 
 class SetupCheck(Protocol):
-    """A SetupCheck compares this member's accounts and disks with those of its peers.
+    """A SetupCheck is the interface through which a connection finds faults of the set-up: a peer
+    with other uids or gids, or with the same STATE_FILE on a shared disk.
 
     daemon/setup_watch.py implements it.
     """
@@ -284,9 +305,12 @@ class SetupCheck(Protocol):
     def heard_accounts(self, peer: Name, accounts: tuple[Account, ...]) -> None: ...
 
     async def compare_files(self, peer: Name, connection: bytes, exchange: Exchange | None) -> None:
-        """Find out whether `peer` has its STATE_FILE on a disk that it shares with this member.
+        """Test whether `peer` has its STATE_FILE on a disk that it shares with this member, and
+        tell the replication policy.
 
-        `exchange` is None if the peer is of an earlier release, which takes no part in this test.
+        `connection` identifies the stream, and is equal on both sides. `exchange` sends our yes or
+        no for one step of the test, and returns the peer's. It is None if the peer is of an earlier
+        release, which takes no part in this test.
         """
 
 
@@ -345,6 +369,7 @@ class PeerStream:
     async def compare_files(self, greeting: Greeting) -> None:
         """Test together with the peer whether both have their STATE_FILE on one shared disk.
 
+        `greeting` is the peer's first message, which says whether the peer takes part in this test.
         Call this before run(). Raises StreamEnded and ProtocolError.
         """
 
@@ -424,7 +449,9 @@ LOOKAHEAD = 4 << 20
 
 
 class Unreachable(Exception):
-    """This error says that the stream to a peer could not be opened or closed at once, and why."""
+    """This error says why the stream to a peer could not be opened, or why it closed right after it
+    was opened.
+    """
 
 
 class StreamListener(Protocol):
@@ -619,7 +646,8 @@ class Peers:
     # --- Accepting ---
 
     async def accept(self, _requests: Any, context: Any) -> None:
-        """Handle a peer's gRPC call Watch: check its greeting, and run the stream until it closes.
+        """Accept the stream that another replication daemon opens with the gRPC call Watch. Check
+        the caller's settings and credentials, and exchange status messages until the stream closes.
 
         The messages of the call are raw bytes.
         """
@@ -649,7 +677,8 @@ class Peers:
         await self._run_stream(self._links[opened.sender], context, greeting, stream)
 
     async def _exchange_greetings(self, context: Any) -> tuple[bytes, Envelope]:
-        """Read the caller's greeting and send ours. Return ours, and the caller's in its envelope.
+        """Read the first message (the greeting) of a daemon that has called us, and send ours.
+        Return our greeting as bytes, and the caller's in its envelope.
 
         Raises StreamEnded and ProtocolError.
         """
@@ -663,9 +692,11 @@ class Peers:
     async def _check_proof(
         self, context: Any, sender: Name, greeting: Greeting, stream: bytes
     ) -> None:
-        """Read the caller's second message, which proves that it has the key and is no replay.
+        """Read the second message of the calling daemon `sender`, and check its keyed hash.
 
-        Raises ProtocolError if the proof is wrong, and StreamEnded.
+        The hash covers `stream`, the first messages of both daemons. So it proves that the caller
+        has the pool's key, and does not replay an earlier connection. Raises ProtocolError if the
+        hash is wrong, and StreamEnded.
         """
         proof = await read_word(context)
         if proof.sender != sender or not self._sealer.sealed(proof, stream, 0):
@@ -686,9 +717,11 @@ class Peers:
         return wire.put_greeting(greeting)
 
     def _verify_greeting(self, opened: Envelope, where: str) -> Greeting:
-        """Check the protocol, the settings and the seal of a peer's greeting, and return it.
+        """Check the protocol version, the settings and the keyed hash of a peer's first message,
+        and return its content.
 
-        Raises HandshakeRefused and ProtocolError.
+        `where` is the peer's address, for the error message. Raises HandshakeRefused and
+        ProtocolError.
         """
         check_protocol(opened, where)
         greeting = wire.take_greeting(opened.payload)
@@ -701,7 +734,12 @@ class Peers:
         return greeting
 
     async def _run_stream(self, link: Link, call: Any, greeting: Greeting, stream: bytes) -> float:
-        """Run the stream to a greeted peer until it closes, and return its duration in seconds."""
+        """Exchange status messages with a peer over the gRPC `call` until it closes. Return for how
+        many seconds the stream ran, or 0 if it ended during the test for a shared disk.
+
+        `greeting` is the peer's first message, which is already checked. `stream` has the first
+        messages of both daemons, which identify the stream.
+        """
         peer_stream = PeerStream(call, self._sealer, link.name, stream, self._setup)
         try:
             await peer_stream.compare_files(greeting)
@@ -740,10 +778,11 @@ class Peers:
             self._listener.peer_down(link.name, because)
 
     def _refuse(self, error: HandshakeRefused, link: Link | None) -> None:
-        """Log and count a refused connection.
+        """Log that a peer's connection was refused, and add it to the metric of refusals.
 
-        `link` belongs to the member that the peer claims to be. If that member has an open stream,
-        the stream stays open.
+        `link` belongs to the member that the peer claims to be, or is None if there is no such
+        member. If that member has an open stream, the stream stays open. Otherwise the member is
+        reported as not connected, with `error` as the reason.
         """
         self._listener.refused("unwelcome")
         if link is not None and link.peer_stream is None:

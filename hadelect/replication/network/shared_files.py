@@ -32,17 +32,20 @@ def _short(data: bytes) -> str:
 
 
 def _prefix(member: Name, connection: bytes | None = None) -> str:
-    """Return how the names of the member's marker files for this connection begin.
+    """Return the beginning of the names of the member's marker files for this connection. Without a
+    connection, return the beginning that all its marker files share.
 
-    Without a connection, return how the names of all its marker files begin.
+    A marker file is an empty file that a daemon creates to test whether a peer sees the same disk.
     """
     prefix = f".hadelect-{_short(member.encode())}-"
     return prefix if connection is None else f"{prefix}{_short(connection)}-"
 
 
 def _marker(root: Path, prefix: str) -> Path:
-    """Return the path of the marker file for `root`, which lies in the same directory.
+    """Return the path of the marker file for `root`, which is a path in STATE_FILE. The file lies
+    beside `root`, and its name begins with `prefix`.
 
+    A marker file is an empty file that a daemon creates to test whether a peer sees the same disk.
     The name includes a digest of the root's name. So two members may use different roots side by
     side in one shared directory.
     """
@@ -50,9 +53,11 @@ def _marker(root: Path, prefix: str) -> Path:
 
 
 def place_markers(roots: Sequence[Path], prefix: str) -> bool:
-    """Create an empty marker file beside each root, and return whether all were created.
+    """Create an empty file beside each path in STATE_FILE (`roots`), and return whether all were
+    created.
 
-    Creating a file fails if the disk is full or read-only, for example.
+    The names of the files begin with `prefix`. A peer that can see such a marker file shares the
+    disk. Creating a file fails if the disk is full or read-only, for example.
     """
     placed = 0
     for root in roots:
@@ -69,7 +74,11 @@ def remove_markers(roots: Sequence[Path], prefix: str) -> None:
 
 
 def remove_old_markers(roots: Sequence[Path], member: Name) -> None:
-    """Remove all marker files of this member that a crash has left beside the roots."""
+    """Remove this member's marker files that a crash has left beside the paths in STATE_FILE
+    (`roots`).
+
+    A marker file is an empty file that a daemon creates to test whether a peer sees the same disk.
+    """
     for directory in {root.parent for root in roots}:
         for marker in directory.glob(f"{_prefix(member)}*"):
             with contextlib.suppress(OSError):
@@ -77,9 +86,11 @@ def remove_old_markers(roots: Sequence[Path], member: Name) -> None:
 
 
 def finds_marker(root: Path, prefix: str) -> bool:
-    """Return whether a peer's marker file shows that the peer uses the same files as `root`.
+    """Return whether a marker file of a peer is visible here, which shows that the peer uses the
+    same files as `root`, a path in our STATE_FILE.
 
-    The peer's path in STATE_FILE may be this root, may contain it, or may lie within it.
+    The peer has created an empty file beside each of its own paths, with a name that begins with
+    `prefix`. The peer's path may be `root`, may contain it, or may lie within it.
     """
     real = Path(os.path.realpath(root))
     if any(os.path.lexists(_marker(path, prefix)) for path in (real, *real.parents)):
@@ -111,7 +122,8 @@ Exchange = Callable[[bool], Awaitable[bool]]
 
 
 class FileComparison:
-    """A FileComparison tests with marker files whether a peer's STATE_FILE is on a shared disk.
+    """A FileComparison tests whether a peer's STATE_FILE is on a disk that it shares with this
+    member. Each of the two creates empty marker files, and looks for those of the other.
 
     It accesses the disk in a thread of its own, in the order of the calls.
     """
@@ -122,9 +134,12 @@ class FileComparison:
         self._thread.submit(remove_old_markers, roots, me)
 
     async def compare(self, peer: Name, connection: bytes, exchange: Exchange) -> Sharing:
-        """Return whether this member and `peer` see the same files through their STATE_FILE.
+        """Test whether this member and `peer` see the same files through their STATE_FILE. Return
+        SHARED or APART, or UNKNOWN if one of the two could not create the files for the test.
 
-        Both daemons call this method with the same `connection`, and both get the same result.
+        Both daemons call this method with the same `connection`, which identifies their stream, and
+        both get the same result. `exchange` sends our yes or no for one step of the test, and
+        returns the peer's.
         """
         roots, ours, theirs = self._roots, _prefix(self._me, connection), _prefix(peer, connection)
         try:
@@ -143,7 +158,9 @@ class FileComparison:
         return await asyncio.wrap_future(self._thread.submit(work))
 
     def close(self) -> None:
-        """Shut the thread down without waiting for it, because the disk may hang."""
+        """Shut down the thread that accesses the disk. Do not wait for it, because the disk may
+        hang.
+        """
         self._thread.shutdown(wait=False)
 
 
@@ -158,12 +175,17 @@ class SharingMembers:
     """SharingMembers remembers on disk which members share their STATE_FILE with this member."""
 
     def __init__(self, directory: Path, warn: Callable[[str], None]) -> None:
-        """Use the file replication.shared in `directory`, which is HAD_STATE_DIR."""
+        """Store the members' names in the file replication.shared in `directory`, which is
+        HAD_STATE_DIR. The file is not read until `read` is called.
+        """
         self._file = JsonFile(directory / SHARED_FILE, warn)
         self._names: frozenset[Name] = frozenset()
 
     def read(self) -> None:
-        """Load the members' names from the file. Raises NewerError if a newer release wrote it."""
+        """Load from disk the names of the members that share our STATE_FILE.
+
+        Raises NewerError if a newer release wrote the list.
+        """
         self._names = self._file.read(_take_names) or frozenset()
 
     def among(self, peers: Iterable[Name]) -> tuple[Name, ...]:

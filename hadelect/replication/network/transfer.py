@@ -119,7 +119,9 @@ class TransferDeps:
 
 
 class Uploads:
-    """Uploads answers the peers' gRPC calls for the entries and the blocks of a version."""
+    """Uploads answers the gRPC calls with which peers fetch a version: first the list of its files,
+    and then the blocks of their content.
+    """
 
     def __init__(self, ours: LocalMember, deps: TransferDeps, host: Callable[[Name], str]) -> None:
         self._local = ours
@@ -130,7 +132,10 @@ class Uploads:
         self._held: dict[Name, int | None] = {}
 
     async def changes(self, request: pb.ChangesRequest, context: Any) -> AsyncIterator[bytes]:
-        """Answer a peer's call Changes: yield serialized messages with the entries of a version."""
+        """Answer a peer's gRPC call Changes. Yield serialized messages that list the files,
+        directories and links in which the requested version differs from the version that the peer
+        has.
+        """
         async with self._admitted(
             request.asker, request.version, context, keep_pin=True
         ) as version:
@@ -140,9 +145,10 @@ class Uploads:
                     yield part
 
     def _entries(self, version: Version, asked: Version | None) -> Iterator[bytes]:
-        """Yield serialized messages with the entries of `version` that differ from version `asked`.
+        """Yield serialized messages that list the files, directories and links of `version` that
+        differ from `asked`, the version that the peer has.
 
-        If `asked` is None or is not stored here, send all entries. Raises GoneError if `version` is
+        If `asked` is None or is not stored here, list all of them. Raises GoneError if `version` is
         not stored here.
         """
         read_only = self._deps.store.read_only
@@ -188,11 +194,12 @@ class Uploads:
     async def _admitted(
         self, asker: pb.Asker, asked: pb.Version, context: Any, *, keep_pin: bool = False
     ) -> AsyncIterator[Version]:
-        """Check a peer's request, and protect the requested version from deletion in the block.
+        """Check the peer's credentials `asker`, and give the `with` block the requested version
+        `asked`, which is protected from deletion meanwhile.
 
-        Errors in the `with` block become the status of the gRPC call. If `keep_pin` is true, the
-        version stays protected until this peer asks for the entries of another version, because it
-        will be the base of those changes.
+        A refusal, or an error in the `with` block, aborts the gRPC call with a matching status. If
+        `keep_pin` is true, the version stays protected until this peer asks for the list of files
+        of another version, because that list will be the difference from this version.
         """
         code, why = grpc.StatusCode.OK, ""
         try:
@@ -296,7 +303,7 @@ class PartsAhead:
 def next_batch(source: Iterator[Item], size: int, weigh: Callable[[Item], int]) -> list[Item]:
     """Return the next items of `source`, up to about `size` bytes or one second of work.
 
-    The list is empty if `source` is exhausted.
+    `weigh` returns the size of an item in bytes. The list is empty if `source` is exhausted.
     """
     batch: list[Item] = []
     total, until = 0, time.monotonic() + BATCH_SECONDS
@@ -485,9 +492,11 @@ class Downloads:
     async def _blocks(
         self, channel: grpc.aio.Channel, request: pb.BlocksRequest, wanted: "BlockRequests"
     ) -> AsyncGenerator[Blocks, None]:
-        """Request all missing blocks from the peer, and yield the blocks of each received message.
+        """Request the missing blocks of a version's files from the peer, and yield the blocks of
+        each received message.
 
-        The next request is prepared as soon as the first answer to this one arrives. Later, the
+        `wanted` lists the missing blocks in batches, and `request` is sent once for each batch. The
+        next batch is listed as soon as the first answer to this one arrives, because afterwards the
         store's thread is busy writing the received blocks.
         """
         following = await self._deps.worker.do(wanted.next)

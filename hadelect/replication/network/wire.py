@@ -63,7 +63,9 @@ MAX_ACCOUNTS = 32  # At most so many accounts are compared.
 
 @frozen_struct
 class Greeting:
-    """A Greeting is the first message of a stream, with the settings that must match."""
+    """A Greeting is the first message that a replication daemon sends on a stream to another one.
+    It has the settings that must be equal on both, such as the list of members.
+    """
 
     version: str  # `version` is the release of hadelect.
     members: tuple[str, ...]
@@ -246,7 +248,8 @@ def put_markers(*, answer: bool) -> bytes:
 
 
 def take_markers(message: bytes) -> bool:
-    """Decode the peer's yes or no in the test for a shared disk, which uses marker files.
+    """Decode the peer's yes or no in the test for a shared disk. The first answer says whether the
+    peer has created its test files, and the second whether it can see ours.
 
     Raises ProtocolError if the message is of another kind.
     """
@@ -363,9 +366,9 @@ def put_entry(change: EntryChange) -> pb.EntryChange:
 
 
 def take_entry(message: pb.EntryChange) -> EntryChange:
-    """Decode an entry of a version. Raises Refused if its kind is unknown.
+    """Decode the description of one file, directory or link that differs between two versions.
 
-    The other values are checked later, by the store.
+    Raises Refused if its kind is unknown. The other values are checked later, by the store.
     """
     try:
         kind = Kind(message.kind)
@@ -392,14 +395,17 @@ def put_ref(ref: BlockRef) -> pb.BlockRef:
 
 
 def take_ref(message: pb.BlockRef) -> BlockRef:
-    """Decode a request for a range of blocks. Raises Refused unless it names 1 to 16 blocks."""
+    """Decode a request for consecutive blocks of one file.
+
+    Raises Refused unless it asks for 1 to 16 blocks.
+    """
     if not 1 <= message.count <= RUN:
         raise Refused(f"{message.count} blocks at once; 1 to {RUN} are allowed")
     return BlockRef(message.root, message.path, message.index, message.count)
 
 
 def weight(change: EntryChange) -> int:
-    """Return about how many bytes this entry takes in a message."""
+    """Return about how many bytes this description of a changed file takes in a message."""
     return 64 + len(change.path) + len(change.blocks) + len(change.target)
 
 
