@@ -247,8 +247,10 @@ class Failover:
 
 
 def describe_cause(cause: str) -> str:
-    """Return a phrase that says how the new leader knew that the old scheduler was dead. `cause` is
-    the cause in the leader's history.
+    """Return a phrase that says how the new leader knew that the old scheduler was dead.
+
+    `cause` is the reason for the election that the new leader's history gives, such as "notice" or
+    "silence". It is "" if the history gives none.
     """
     return _CAUSES.get(cause, f"cause: {cause}" if cause else "its history does not say how")
 

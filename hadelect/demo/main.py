@@ -271,10 +271,11 @@ class Demonstration:
 
 
 def _print_summary(pool: DemoPool, shown: Demonstration, code: Exit) -> Exit:
-    """Print the result of the demo, and return its exit code. Call this after the last scheduler
+    """Print the result of the demo, and return the exit code. Call this after the last scheduler
     has ended.
 
-    If the demo has failed, its logs and its journal are not deleted.
+    Return `code` if the demo has succeeded, or was interrupted before its first result. Otherwise
+    return Exit.REFUSED, and leave the demo's logs and journal on disk.
     """
     summary = Summary(tuple(shown.done), judge(pool.journal.read_text()))
     if shown.as_json:

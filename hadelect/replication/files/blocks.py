@@ -73,9 +73,10 @@ class Piece:
 
 @frozen_struct
 class KnownBlocks:
-    """KnownBlocks has the digests that a file had before, so that unchanged blocks cost less.
+    """KnownBlocks has the block digests and checksums from an earlier reading of a file.
 
-    It also names who receives the file's content while the file is read and hashed.
+    A block whose cheap checksum is unchanged needs no new digest. The fields `fresh` and `copy` say
+    who else receives the file's content while the file is hashed.
     """
 
     seed: int
@@ -108,9 +109,10 @@ NOTHING_KNOWN = KnownBlocks(0, lambda _: (b"", b""))
 
 
 def pieces(fd: int, size: int, known: KnownBlocks, first: int = 0) -> Iterator[Piece]:
-    """Yield the block digests of an open file in pieces, from block `first` up to byte `size`.
+    """Hash an open file from block `first` up to byte `size`, and yield the digests for each 4 MiB.
 
-    If the file is shorter than `size`, the digests stop at its end.
+    `known` has the file's earlier digests, which are reused for unchanged blocks. If the file is
+    shorter than `size`, the digests stop at its end.
     """
     start = first * BLOCK
     if size - start <= PIECE:
@@ -264,7 +266,11 @@ class Packs:
         os.close(self.directory)
 
     def _last_missing(self) -> int:
-        """Return the highest number of a pack that the catalog lists but the disk lacks, or 0."""
+        """Return the highest number of a pack file that is in the catalog but not on disk, or 0.
+
+        A pack file stores the blocks of older versions. So the versions before this number cannot
+        be restored.
+        """
         there = set(self._numbers())
         named = self.db.execute("SELECT DISTINCT pack FROM packed")
         return max((pack for (pack,) in named if pack not in there), default=0)
@@ -279,13 +285,18 @@ class Packs:
             self._writing = None
 
     def has(self, digest: bytes, since: int) -> bool:
-        """Return whether the block with this digest is in a pack whose number is above `since`."""
+        """Return whether the block with this digest is stored for the version `since`.
+
+        That is so if the catalog lists the block in a pack file whose number is above `since`. A
+        pack file has the old blocks that the version of its number has replaced.
+        """
         query = "SELECT 1 FROM packed WHERE digest = ? AND pack > ?"
         return self.db.execute(query, (digest, since)).fetchone() is not None
 
     def add(self, number: int, digest: bytes, data: bytes) -> None:
-        """Append a block to the pack file `number`, and record the block in the catalog.
+        """Append an old block to the pack file `number`, and record the block in the catalog.
 
+        That file stores the blocks that version `number` replaces and older versions still need.
         Call this within a transaction. The block is durable only after sync().
         """
         if self._writing is None or self._writing[0] != number:
@@ -298,10 +309,11 @@ class Packs:
         self._added_bytes += len(data) + DISK_PAGE
 
     def _open_pack(self, number: int) -> tuple[int, int, int]:
-        """Open or create a pack file, and return its number, its descriptor and where to append.
+        """Open or create the file for the old blocks that version `number` replaces.
 
-        The pack may exist already, because a version may be written first to one copy of the state
-        and later to the other.
+        Return `number`, the file's descriptor, and the offset at which to append. The file may
+        exist already. The live files and the shadow copy swap their parts, so a version may be
+        written to each of them in turn.
         """
         query = "SELECT max(at + length) FROM packed WHERE pack = ?"
         end = self.db.execute(query, (number,)).fetchone()[0]
@@ -320,7 +332,10 @@ class Packs:
             self._close_pack()
 
     def read(self, digest: bytes) -> bytes | None:
-        """Return the block with this digest, or None if no pack has an intact copy of it."""
+        """Return the block of an older version that has this digest, from the pack files.
+
+        Return None if no pack file has an intact copy of the block.
+        """
         query = "SELECT pack, at, length FROM packed WHERE digest = ?"
         for number, at, length in self.db.execute(query, (digest,)).fetchall():
             try:
@@ -342,14 +357,19 @@ class Packs:
         return int(self.db.execute(query).fetchone()[0])
 
     def needs_cleanup(self) -> bool:
-        """Return whether the pack files have grown so much that unneeded blocks should be freed."""
+        """Return whether it is time to free the stored old blocks that no version needs any more.
+
+        It is time when the pack files have grown by more than 16 MiB since the last cleanup, and
+        also by more than the size that they had then.
+        """
         return self._added_bytes > max(MAX_WASTE, self._cleaned_bytes)
 
     def drop_unneeded(self, needed: Iterable[bytes]) -> Waste:
-        """Remove each packed block whose digest is not in `needed` from the catalog.
+        """Remove each block of the pack files whose digest is not in `needed` from the catalog.
 
-        Return the ranges of the pack files that have become unused. Call this within a transaction,
-        and then pass the result to free().
+        Return the unused ranges (offset, length) by the number of their pack file. An empty list
+        means that the whole file is unused. Call this within a transaction, and then pass the
+        result to free().
         """
         self.db.execute("CREATE TEMP TABLE needed(digest PRIMARY KEY) WITHOUT ROWID")
         self.db.executemany("INSERT OR IGNORE INTO needed VALUES (?)", ((one,) for one in needed))
@@ -385,7 +405,7 @@ class Packs:
                 os.close(fd)
 
     def drop_before(self, number: int) -> None:
-        """Delete the pack files that only the versions before `number` need."""
+        """Delete the files with old blocks (packs) that only the versions before `number` need."""
         if number == self._first:
             return
         self._first = number
@@ -394,7 +414,7 @@ class Packs:
                 self.drop(pack)
 
     def bytes_before(self, number: int) -> int:
-        """Return the disk space of the pack files that only the versions before `number` need."""
+        """Return the disk space of the old blocks that only the versions before `number` need."""
         packs = [b"%d" % pack for pack in self._numbers() if pack <= number]
         return sum(os.stat(pack, dir_fd=self.directory).st_blocks * 512 for pack in packs)
 
@@ -468,7 +488,10 @@ class OpenFile:
 
 
 class Reader:
-    """A Reader reads the blocks of a version from the shadow copy, the live files or the packs."""
+    """A Reader reads the blocks of a stored version, wherever this disk has them.
+
+    It tries the shadow copy, the live files, and the pack files with the blocks of older versions.
+    """
 
     def __init__(self, catalog: Catalog, roots: list[Root], packs: Packs) -> None:
         self.catalog = catalog
@@ -489,14 +512,18 @@ class Reader:
             file.close()
 
     def trees(self, root: int) -> tuple[Tree, Tree]:
-        """Return the two copies of one STATE_FILE entry: the shadow copy, then the live files.
+        """Return the shadow copy and the live files of STATE_FILE's path number `root`.
 
         The shadow copy comes first, because no other process writes to it.
         """
         return self.roots[root].shadow, self.roots[root].live
 
     def live(self, ref: BlockRef, size: int) -> bytes:
-        """Return the blocks that `ref` names from the live file, without checking their digests."""
+        """Return the blocks that `ref` names from the live file, without checking their digests.
+
+        `size` is the file's expected size in bytes. The result is shorter than expected, or empty,
+        if the file has shrunk or cannot be opened.
+        """
         tree = self.roots[ref.root].live
         return self._files[1].read(tree, ref.path, ref.index * BLOCK, length_of(ref, size))
 
@@ -511,9 +538,9 @@ class Reader:
     def read_and_clone(self, ref: BlockRef, size: int, into: int) -> tuple[bytes, bool]:
         """Read blocks of the live file, and try to reflink them into the open file `into`.
 
-        Return the data, whose digests are not checked, and whether the reflink was made. A reflink
-        needs a full 1 MiB of blocks, a file system that supports it, and a file that nobody writes
-        to meanwhile.
+        `size` is the live file's expected size in bytes. Return the data, whose digests are not
+        checked, and whether the reflink was made. A reflink needs a full 1 MiB of blocks, a file
+        system that supports it, and a file that nobody writes to meanwhile.
         """
         fd = self._files[1].open(self.roots[ref.root].live, ref.path)
         if fd is None or ref.count < RUN or (ref.index + RUN) * BLOCK > size:
@@ -571,7 +598,11 @@ def _split(digests: bytes) -> Iterator[bytes]:
 
 
 def _keep_matching(found: list[bytes | None], data: bytes, wanted: bytes) -> None:
-    """Put each block of `data` that has its wanted digest into its empty slot in `found`."""
+    """Split `data` into blocks, and store each block that has the right digest in `found`.
+
+    `wanted` has the concatenated digests. `found` has one item for each digest, and only the items
+    that are still None are set.
+    """
     for at, digest in enumerate(_split(wanted)):
         block = data[at * BLOCK : (at + 1) * BLOCK]
         if found[at] is None and block and digest_of(block) == digest:
@@ -672,7 +703,7 @@ class EarlyCopies:
         self._needed = 0
 
     def reset(self, needed: int) -> None:
-        """Discard all copies, to prepare for another attempt at a snapshot.
+        """Discard the copies of large new files that a snapshot has made, before its next attempt.
 
         `needed` is the number of bytes that the next copies must leave free for older versions.
         """
@@ -716,9 +747,10 @@ class EarlyCopies:
             self.drop(entry)
 
     def put(self, row: Row, place: Place) -> bool:
-        """Give the nameless copy of the file `row` its final name, `place`.
+        """Link the copy of the file `row`, which a snapshot made while hashing it, at `place`.
 
-        Return False if there is no such copy, or if it cannot get that name.
+        Until then that copy has no name. Return False if there is no such copy, or if it cannot get
+        that name.
         """
         copy = self._copies.get((row.root, row.path))
         if copy is None:

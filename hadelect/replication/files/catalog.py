@@ -118,7 +118,11 @@ COLUMNS = ", ".join(f"e.{name}" for name in Row._fields)
 
 @frozen_struct
 class VersionRow:
-    """A VersionRow is the catalog's record of one version. `id` is the version's local number."""
+    """A VersionRow is the catalog's record of one version.
+
+    `id` is the number by which this catalog counts its versions. Other head nodes have other
+    numbers for the same version.
+    """
 
     id: int
     lineage: Lineage
@@ -280,25 +284,29 @@ class Catalog:
 
     @property
     def live(self) -> int:
-        """Return which of the state's two copies, 0 or 1, is live. The other is the shadow copy."""
+        """Return the side, 0 or 1, that is the live files now. The other is the shadow copy."""
         return int(self.get("live"))
 
     def version_of(self, side: int) -> int:
-        """Return the local number of the version in one of the state's two copies, 0 or 1."""
+        """Return the id (VersionRow.id) of the version whose files are on disk on this side.
+
+        `side` is 0 or 1. One side is the live files, and the other is the shadow copy. Return
+        NOTHING, which is 0, if that side has no known version.
+        """
         return int(self.get(f"side{side}"))
 
     @property
     def live_number(self) -> int:
-        """Return the local number of the held version, which is the version of the live files."""
+        """Return the id (VersionRow.id) of the held version, or NOTHING if no version is held."""
         return self.version_of(self.live)
 
     @property
     def shadow_number(self) -> int:
-        """Return the local number of the version in the shadow copy."""
+        """Return the id (VersionRow.id) of the shadow copy's version, or NOTHING if it has none."""
         return self.version_of(1 - self.live)
 
     def erase(self, number: int) -> None:
-        """Remove the unfinished version `number`, and undo its changes to the rows.
+        """Remove the version `number` that was being built, and undo its changes to the catalog.
 
         It must be the newest version. Call this within a transaction.
         """
@@ -315,8 +323,8 @@ class Catalog:
     def lose_shadow(self) -> None:
         """Record that the shadow copy no longer contains any known version.
 
-        If it contained a version that was received but not installed, that version becomes
-        incomplete. Call this within a transaction.
+        If it contained a version that was received but not installed, that version is marked as
+        unfinished, so that lookups do not find it. Call this within a transaction.
         """
         side = 1 - self.live
         query = "UPDATE versions SET complete = 0 WHERE id = ? AND id > ?"
@@ -331,19 +339,21 @@ class Catalog:
         return self.db.execute("SELECT 1 FROM doubtful LIMIT 1").fetchone() is not None
 
     def mark_complete(self, number: int, sides: tuple[int, ...]) -> None:
-        """Record that version `number` is complete, and is in these copies of the state (0 or 1).
+        """Record that all files of version `number` are on disk, so that lookups find the version.
 
-        Call this within a transaction.
+        `sides` lists where these files are: on side 0, on side 1, or on both. One side is the live
+        files, and the other is the shadow copy. Call this within a transaction.
         """
         self.db.execute("UPDATE versions SET complete = 1 WHERE id = ?", (number,))
         for side in sides:
             self.put(f"side{side}", number)
 
     def finish(self, number: int, sides: tuple[int, ...]) -> None:
-        """Record that version `number` is complete, and that the whole shadow copy is intact.
+        """Record that the shadow copy is updated, and has all files of version `number` on disk.
 
-        `sides` says which of the state's two copies contain the version. Call this within a
-        transaction.
+        This also clears the list of the shadow copy's entries that must be hashed again. `sides`
+        lists the sides, 0 and 1, that have the version: the shadow copy's, and possibly that of the
+        live files. Call this within a transaction.
         """
         self.mark_complete(number, sides)
         self.db.execute("DELETE FROM doubtful")
@@ -370,7 +380,11 @@ class Catalog:
     # --- Versions ---
 
     def new(self) -> int:
-        """Add an unfinished version, and return its number. Call this within a transaction."""
+        """Add the record of a version that is about to be built, and return its id.
+
+        Lookups do not find the version until mark_complete() is called. Call this within a
+        transaction.
+        """
         cursor = self.db.execute(
             "INSERT INTO versions(complete, buckets) VALUES (0, ?)", (self.head_buckets(),)
         )
@@ -412,14 +426,17 @@ class Catalog:
         )
 
     def versions(self) -> list[VersionRow]:
-        """Return the complete versions, newest first."""
+        """Return the stored versions, newest first, without those that are still being built."""
         return self._versions("TRUE")
 
     def version(self, number: int) -> VersionRow | None:
         return next(iter(self._versions("id = ?", number)), None)
 
     def find(self, version: Version | None) -> VersionRow | None:
-        """Return the complete version with the same term, sequence and digest, or None."""
+        """Return the record of the stored version with the same term, sequence and digest.
+
+        Return None if `version` is None, is not in the catalog, or is still being built.
+        """
         if version is None:
             return None
         alike = self._versions("digest = ?", version.digest)
@@ -474,7 +491,10 @@ class Rows:
         self.db: sqlite3.Connection = catalog.db
 
     def at(self, number: int, root: int, path: bytes) -> Row | None:
-        """Return the entry at this path in version `number`, or None if there is none."""
+        """Return the file, directory or link at `path` in version `number`, or else None.
+
+        `root` is the index of a path in STATE_FILE, and `path` is relative to that path.
+        """
         found = self.db.execute(
             f"SELECT {COLUMNS} FROM entries e WHERE root = ? AND path = ? AND died > ? "
             "AND born <= ? ORDER BY died LIMIT 1",
@@ -483,7 +503,11 @@ class Rows:
         return Row(*found) if found else None
 
     def of(self, number: int) -> Iterator[Row]:
-        """Yield all entries of version `number`, sorted by root and path."""
+        """Yield all files, directories and links of version `number`.
+
+        They are sorted by the index of their path in STATE_FILE (`root`), and then by their own
+        path.
+        """
         yield from self._load(
             "SELECT id FROM entries WHERE born <= ? AND died > ? ORDER BY root, path",
             (number, number),
@@ -492,8 +516,8 @@ class Rows:
     def to_make(self, number: int, have: int) -> Iterator[Row]:
         """Yield the entries to write in order to turn the older version `have` into `number`.
 
-        These are the new and the changed entries, and the entries whose content on disk is in
-        doubt. They are sorted by root and path.
+        These are the new and the changed entries, and those that are marked as possibly damaged in
+        the shadow copy. They are sorted by root and path.
         """
         yield from self._load(
             "SELECT id, root, path FROM entries WHERE born > ?1 AND born <= ?2 AND died > ?2 "
@@ -504,7 +528,10 @@ class Rows:
         )
 
     def files_from(self, number: int, root: int, path: bytes) -> Iterator[Row]:
-        """Yield the regular files of version `number`, sorted, beginning at `root` and `path`."""
+        """Yield the regular files of version `number`, sorted, beginning at `root` and `path`.
+
+        `root` is the index of a path in STATE_FILE, and `path` is relative to that path.
+        """
         sign = ">="
         while True:
             page = self.db.execute(
@@ -518,9 +545,9 @@ class Rows:
             root, path, sign = page[-1][1], page[-1][2], ">"
 
     def unlisted(self, number: int) -> Iterator[Row]:
-        """Yield the entries of version `number` that the sending peer has not listed.
+        """Yield the entries of version `number` whose paths are not in the temporary table `named`.
 
-        The temporary table `named` has the paths that the peer has listed.
+        While a version is being received, that table has the paths that the peer has sent.
         """
         yield from self._load(
             "SELECT id FROM entries e WHERE born <= ? AND died > ? AND NOT EXISTS "
@@ -542,9 +569,10 @@ class Rows:
             yield from (Row(*found[number]) for number in page if number in found)
 
     def below(self, number: int, root: int, parent: bytes | None) -> Iterator[Row]:
-        """Yield the direct children of the directory `parent` in version `number`, by path.
+        """Yield the direct children of the directory `parent` in version `number`, sorted by path.
 
-        If `parent` is None, yield the entry of the root itself.
+        `root` is the index of a path in STATE_FILE, and `parent` is relative to that path. If
+        `parent` is None, yield the entry of that path itself.
         """
         path = b""
         bound = ">="
@@ -560,7 +588,7 @@ class Rows:
             path, bound = page[-1][2], ">"
 
     def only_in(self, number: int, other: int, *, last_first: bool = False) -> Iterator[Row]:
-        """Yield the rows that are valid in version `number` but not in version `other`.
+        """Yield the entries of version `number` that are missing or different in version `other`.
 
         They are sorted by root and path, in descending order if `last_first` is true.
         """
@@ -575,9 +603,10 @@ class Rows:
         yield from self._load(query, values)
 
     def doubtful(self) -> Iterator[tuple[int, bytes]]:
-        """Yield root and path of each entry of the shadow copy whose content is not known.
+        """Yield each entry of the shadow copy that must be hashed before it can be trusted.
 
-        They come in descending order.
+        An item is the index of a path in STATE_FILE, and the entry's path below it. The items come
+        in descending order.
         """
         after = (1 << 30, b"")
         while page := self.db.execute(
@@ -591,7 +620,8 @@ class Rows:
     def digests(self, file: int, number: int) -> Iterator[tuple[int, bytes]]:
         """Yield the block digests of a file in version `number`, up to 1024 blocks at a time.
 
-        Each item has the index of its first block, and the concatenated digests.
+        `file` is the file's key, Row.file. Each item has the index of its first block, and the
+        concatenated digests.
         """
         chunk = -1
         while True:
@@ -622,7 +652,10 @@ class Rows:
         return sorted(chunk for chunk in ended.union(added) if chunk < count)
 
     def replaced(self) -> Iterator[bytes]:
-        """Yield the digest of each block of an older version that has since changed or gone."""
+        """Yield the digest of each block of an older version that has since changed or gone.
+
+        These blocks must stay stored, so that the older versions can be restored.
+        """
         after = 0
         while page := self.db.execute(
             "SELECT old.rowid, old.digests, now.digests FROM chunks old LEFT JOIN chunks now "
@@ -733,16 +766,24 @@ class PendingVersion:
         self.retimed = False
 
     def at(self, root: int, path: bytes) -> Row | None:
-        """Return the entry at this path in the pending version, or None if there is none.
+        """Return the entry at `path` in the version that is being built, or None if there is none.
 
-        The last result is cached, because each entry is looked up several times in a row.
+        `root` is the index of a path in STATE_FILE, and `path` is relative to that path. The last
+        result is cached, because each entry is looked up several times in a row.
         """
         if self._cached_key != (root, path):
             self._cached_key, self._cached_row = (root, path), self.rows.at(self.number, root, path)
         return self._cached_row
 
     def put(self, change: EntryChange, digest: bytes, file: int, sign: Sign) -> bool:
-        """Add or replace an entry. Return whether more than its modification time has changed."""
+        """Add or replace a file, directory or link in the version that is being built.
+
+        `digest` is the entry's digest, and `file` is the key of its block digests (Row.file).
+        `sign` is a side and the entry's packed stat() there, or None if the entry was not seen on
+        this disk.
+
+        Return True if the entry is new, or if more than its modification time has changed.
+        """
         old = self.at(change.root, change.path)
         if old is not None and old.digest == digest and old.mtime_ns == change.mtime_ns:
             if sign is not None:
@@ -794,12 +835,16 @@ class PendingVersion:
         )
 
     def sign(self, row: int, side: int, value: bytes | None) -> None:
-        """Record the stat() signature that the entry has on disk, in copy 0 or 1 of the state."""
+        """Store `value` as the packed stat() result of the entry whose Row.id is `row`.
+
+        The value applies to the file on this side, 0 or 1, which is the live files or the shadow
+        copy. None means that stat() proves nothing, so the file must be read again.
+        """
         self._cached_key = None
         self.db.execute(f"UPDATE entries SET sign{side} = ? WHERE id = ?", (value, row))
 
     def drop(self, row: Row) -> None:
-        """Remove an entry and its block digests from the pending version."""
+        """Remove an entry and its block digests from the version that is being built."""
         self._end(row)
         if row.kind == Kind.FILE:
             self.end_chunks(row.file, 0)
@@ -815,7 +860,11 @@ class PendingVersion:
             self.db.execute("UPDATE entries SET died = ? WHERE id = ?", (self.number, row.id))
 
     def end_chunks(self, file: int, first: int, last: int = ALIVE) -> None:
-        """Remove the digests of a file's chunks `first` to `last` from the pending version."""
+        """Remove a file's chunks `first` to `last` from the version that is being built.
+
+        A chunk has the digests of 1024 blocks, and `file` is the file's key, Row.file. By default,
+        all chunks from `first` on are removed. Older versions keep their chunks.
+        """
         self.db.execute(
             # `died` is in the index, so the rows of older versions are not read.
             "DELETE FROM chunks WHERE file = ? AND chunk BETWEEN ? AND ? AND died = ? AND born = ?",
@@ -837,9 +886,10 @@ class PendingVersion:
         )
 
     def set_sums(self, file: int, chunk: int, sums: bytes) -> None:
-        """Update the checksums of a chunk whose content is unchanged.
+        """Replace the cheap checksums of one chunk (1024 blocks) whose content is unchanged.
 
-        The new checksums apply to all versions that share the chunk.
+        `file` is the file's key, Row.file. The new checksums apply to all versions that share the
+        chunk.
         """
         query = "UPDATE chunks SET sums = ? WHERE file = ? AND chunk = ? AND died = ?"
         self.db.execute(query, (sums, file, chunk, ALIVE))
@@ -850,7 +900,7 @@ class PendingVersion:
         return self.number << 32 | self._files
 
     def rewind_to(self, base: int) -> None:
-        """Replace the entries of the pending version by those of the older version `base`."""
+        """Give the version that is being built exactly the entries of the older version `base`."""
         head = self._head
         for row in self.rows.only_in(head, base):
             self.drop(row)
@@ -868,7 +918,7 @@ class PendingVersion:
         self._insert(change, row.digest, file, (None, None))
 
     def digest(self) -> str:
-        """Return the digest of the whole pending version, in hexadecimal."""
+        """Return the digest of all entries of the version that is being built, in hexadecimal."""
         for bucket in sorted(self._touched):
             found = self.db.execute(
                 "SELECT digest FROM entries WHERE bucket = ? AND born <= ? AND died > ? "
@@ -902,7 +952,10 @@ class PendingVersion:
         return None
 
     def set_lineage(self, lineage: Lineage) -> None:
-        """Record the lineage and the totals of the finished version. Call digest() first."""
+        """Record this version's lineage, number of entries and size in the catalog.
+
+        Call this after the last change of an entry, and call digest() first.
+        """
         assert not self._touched
         query = "UPDATE versions SET buckets = ? WHERE id = ?"
         self.db.execute(query, (bytes(self.buckets), self.number))
@@ -966,9 +1019,11 @@ class PendingFile:
         self._had = now
 
     def end(self, change: EntryChange, sign: Sign) -> bool:
-        """Add the finished file to the pending version, and return whether the file has changed.
+        """Add the file to the version that is being built, and return whether the file has changed.
 
-        A new modification time alone is no change. Raises Refused if a block has no digest.
+        A new modification time alone is no change. `change` has the file's metadata. `sign` is a
+        side and the file's packed stat() there, or None if the file was not seen on this disk.
+        Raises Refused if a block has no digest.
         """
         count = blocks_of(change.size)
         if count:

@@ -389,7 +389,10 @@ class EmptyStateError(StoreError):
 
 
 class LockedError(StoreError):
-    """This error says that a running scheduler has state.lock, so its files cannot be replaced."""
+    """This error says that the state's files cannot be replaced, because a scheduler runs on them.
+
+    A lock on the file state.lock shows that.
+    """
 
 
 class GoneError(StoreError):

@@ -38,7 +38,7 @@ _64_BITS = (1 << 64) - 1
 
 
 def kind_of(found: os.stat_result) -> Kind | None:
-    """Return whether this stat() is of a file, a directory or a symbolic link.
+    """Return Kind.FILE, Kind.DIRECTORY or Kind.SYMLINK, according to this stat() result.
 
     Return None for a socket, a pipe or a device, which are not replicated.
     """
@@ -81,7 +81,10 @@ def mode_of(found: os.stat_result, at: int | str) -> int:
 
 
 def recent(found: os.stat_result) -> bool:
-    """Return whether the file changed so recently that another write might not change its times."""
+    """Return whether the file's change time is less than 20 ms ago, or up to 2 s in the future.
+
+    Another write might then leave the file's times as they are. Return False for a directory.
+    """
     if stat.S_ISDIR(found.st_mode):
         return False
     return -AHEAD_NS < time.time_ns() - found.st_ctime_ns < RECENT_NS
@@ -115,8 +118,8 @@ class Tree:
     def __init__(self, directory: int, location: Path, *, is_shadow: bool = False) -> None:
         """Refer to the file tree at `location`, whose parent directory is open as `directory`.
 
-        If `is_shadow` is true, the file tree is hadelect's own second copy. Then a directory that
-        we may not enter gets more permissions.
+        `is_shadow` means that the file tree is the shadow copy, which only hadelect uses. Then a
+        directory that this process may not enter gets more permissions.
         """
         self.top = Place(directory, os.fsencode(location.name))
         # `unlocked` has the directories of a shadow copy that we gave more permissions in order to
@@ -133,9 +136,10 @@ class Tree:
         self._close_deeper_than(0)
 
     def _close_deeper_than(self, count: int) -> None:
-        """Close the cached directories of the last path, except for its first `count` names.
+        """Close the cached descriptors of directories that lie more than `count` levels deep.
 
-        If no open directory remains, the next lookup begins at the top again.
+        The cache has the directories of the path that was looked up last. If no descriptor remains,
+        the next lookup begins at the top again.
         """
         self._path = None
         while self._fds and len(self._names) > count:

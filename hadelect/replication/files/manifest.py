@@ -130,7 +130,11 @@ def digests_of(data: bytes | memoryview) -> bytes:
 
 
 def bucket_of(root: int, path: bytes) -> int:
-    """Return the number of the bucket, 0 to 255, into whose digest this entry is hashed."""
+    """Return the bucket, 0 to 255, of the entry at `path` below STATE_FILE's path number `root`.
+
+    The entries of a version are hashed in 256 groups, the buckets. So after a change, only the
+    buckets of the changed entries are hashed again.
+    """
     return blake3(b"%d\0%b" % (root, path)).digest(1)[0]
 
 
@@ -150,7 +154,11 @@ def bucket_digest(entries: Iterable[bytes]) -> bytes:
 
 
 def version_digest(buckets: bytes) -> str:
-    """Return the digest of a version in hexadecimal, given its 256 concatenated bucket digests."""
+    """Return the digest of a version in hexadecimal.
+
+    The version's entries are hashed in 256 groups. `buckets` has the concatenated digests of these
+    groups.
+    """
     return blake3(buckets).hexdigest()
 
 

@@ -32,7 +32,11 @@ from hadelect.replication.store.store_parts import StoreParts
 
 @frozen_struct
 class Compared:
-    """Compared is the result of one step of the periodic comparison of all files."""
+    """Compared is the result of one step in which files were compared with their versions.
+
+    It says whether the periodic comparison of all files is done, and whether this step has found a
+    live entry that may have changed.
+    """
 
     is_done: bool
     has_found: bool = False  # `has_found` means that a live entry may differ from its version.
@@ -45,12 +49,14 @@ class BackgroundComparison:
     """
 
     def __init__(self, parts: StoreParts, *, is_written: bool) -> None:
-        """Prepare to compare all entries by stat(), and some or all files by their content.
+        """Prepare to compare all entries of the live files and the shadow copy by stat().
 
-        `is_written` means that our scheduler runs. Then the content of the live files is read.
+        `is_written` means that the scheduler runs on this head node. Then the content of the live
+        files is compared too.
 
-        If the scheduler has append-only files, the content of both copies is always read, because a
-        version that only appends does not check the state for damage (shadow.py).
+        If the scheduler has append-only files, the content of the live files and of the shadow copy
+        is always compared, because a version that only appends does not check the state for damage
+        (shadow.py).
         """
         self._parts = parts
         self._journals = parts.watches.journals
@@ -63,7 +69,10 @@ class BackgroundComparison:
         self._steps = (None for side in sides for root in roots for _ in self._walk(side, root))
 
     def advance(self, seconds: float) -> Compared:
-        """Continue the comparison for about `seconds`."""
+        """Go on comparing the files on disk with their versions, for about `seconds`.
+
+        The result says whether all files are done, and whether a live entry may have changed.
+        """
         catalog, until = self._parts.catalog, time.monotonic() + seconds
         self._parts.reader.forget()
         with catalog.reading():
@@ -118,10 +127,13 @@ class BackgroundComparison:
             yield
 
     def _report(self, side: int, entry: EntryPath, *, is_rot: bool = False) -> None:
-        """Report an entry that differs from its version, so that later work reads or repairs it.
+        """Mark an entry that differs from its version, so that it is read again or repaired later.
 
-        The live files and the shadow copy may be exchanged before that work. So the entry is also
-        recorded under the number of its copy, `side`.
+        The next snapshot reads a live entry, and the next update of the shadow copy checks an entry
+        there. The live files and the shadow copy may be exchanged before that. So the entry is also
+        remembered for its `side`, unless the scheduler runs on that side.
+
+        `is_rot` means that the content differs although stat() shows no change.
         """
         if not self._is_used_by_scheduler(side):
             self._parts.rot_check.add(side, entry, is_rot=is_rot)

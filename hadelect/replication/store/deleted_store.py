@@ -15,9 +15,10 @@ from hadelect.replication.store.store_parts import StoreParts
 
 
 def is_deleted(parts: StoreParts) -> bool:
-    """Return whether the catalog, or the directory of packs or of saved copies, was deleted.
+    """Return whether somebody has deleted a part of the store while the daemon has it open.
 
-    Raises OSError.
+    The parts are the catalog's file, the directory with the blocks of older versions, and the
+    directory of saved copies. Raises OSError.
     """
     path = parts.catalog.path
     packs_are_gone = disk.is_replaced(parts.packs.directory, path.with_name("packs"))

@@ -46,10 +46,11 @@ Entries = dict[EntryPath, Entry]
 def as_written(
     roots: Sequence[Path], detached: Sequence[Detached], name: str
 ) -> Iterator[Source | None]:
-    """Give a Source for a saved copy of the live files, with the detached files laid over them.
+    """Give the `with` block the state as the scheduler wrote it, for a saved copy called `name`.
 
-    A detached file is one that the scheduler still used after another file had taken its path. Give
-    None if the live files lack nothing that the scheduler wrote. Raises OSError.
+    That is the live files at `roots`, with the `detached` files laid over them. A detached file is
+    one that the scheduler still used after another file had taken its path. Give None if the live
+    files lack nothing that the scheduler wrote. Raises OSError.
     """
     with ExitStack() as stack:
         live: Entries = {}

@@ -142,8 +142,8 @@ class IncomingVersion:
     ) -> None:
         """Begin to receive the version `lineage`, as changes relative to version number `base`.
 
-        If `base` is None, the peer lists all entries. `on_complete` is called when the version is
-        complete on disk.
+        If `base` is None, the peer lists all entries. `on_complete` is called when all files of the
+        version are written to the shadow copy and synced.
         """
         self.lineage = lineage
         self._on_complete = on_complete
@@ -303,7 +303,11 @@ class IncomingVersion:
             )
 
     def _fill(self, row: Row, first: int, digests: bytes, _: int) -> Iterator[tuple[int, bytes]]:
-        """Yield those of the blocks that this disk has, and note the others to be requested."""
+        """Yield the index and the data of each needed block that the live files have already.
+
+        The needed blocks are those of the file `row` with these `digests`, from block `first` on.
+        The blocks that are not found are added to those to request from the peer.
+        """
         assert self._local is not None
         count = len(digests) // DIGEST
         start = None
@@ -327,7 +331,10 @@ class IncomingVersion:
     # --- Blocks ---
 
     def blocks(self, runs: Iterable[tuple[BlockRef, bytes | memoryview]]) -> None:
-        """Verify and write several ranges of blocks that the peer has sent, as block() does."""
+        """Verify several ranges of blocks from the peer, and write them to the shadow copy.
+
+        Raises Refused if a range was not requested, or has the wrong length or digest.
+        """
         with self._parts.catalog.reading():
             for ref, data in runs:
                 self.block(ref, data)
@@ -379,9 +386,9 @@ class IncomingVersion:
             self._open = None
 
     def complete(self) -> None:
-        """Sync the received version to disk, and record it as complete.
+        """Sync the received version to disk, and record in the catalog that the shadow copy has it.
 
-        Raises StoreError if blocks are still missing.
+        The version can then be installed. Raises StoreError if blocks are still missing.
         """
         if self._shadow is None:
             for _ in self.missing():
@@ -400,7 +407,7 @@ class IncomingVersion:
         self._on_complete()
 
     def close(self) -> None:
-        """Abandon the version that is being received, unless it is complete."""
+        """Abandon the version that is being received. Do nothing if complete() has succeeded."""
         self._close_file()
         if self._closed:
             return

@@ -69,7 +69,10 @@ class JsonFile:
             return None
 
     def write(self, content: Any) -> None:
-        """Write `content` to the file in the background, instead of content that still waits."""
+        """Write `content` to the file as JSON, in the background.
+
+        If the content of an earlier call still waits to be written, it is dropped.
+        """
         self._waiting = [content]
         if self._writing is None or self._writing.done():
             self._writing = asyncio.get_running_loop().create_task(self._write_all())
@@ -119,9 +122,10 @@ class NoteFile:
         self._file = JsonFile(directory / NOTE_FILE, warn)
 
     def read(self) -> Note:
-        """Return the stored note, with its ages increased by the time since it was written.
+        """Return the newest known version and the lag, as the daemon has stored them in the file.
 
-        Without a readable file, return a note of unknown age. Raises NewerError if a newer release
+        The version's age and the lag's times are adjusted by the time since the file was written.
+        Without a readable file, return a Note of unknown age. Raises NewerError if a newer release
         wrote the file.
         """
         return self._file.read(take_note) or NOTHING
@@ -209,7 +213,10 @@ class UnsentMessages:
         self._messages = deque(found or (), MAX_UNSENT)
 
     def keep(self, because: str, *, warning: bool) -> None:
-        """Store a message until HAD connects. The text gets the current time as a prefix."""
+        """Store the message `because` for HAD's log and history, until HAD connects.
+
+        The message gets the current time as a prefix.
+        """
         self._messages.append((f"at {wall_clock()}: {because}", warning))
         self._file.write(list(self._messages))
 

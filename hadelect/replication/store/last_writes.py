@@ -45,9 +45,10 @@ class LastWrites:
         return self._parts.watches.gaps
 
     def mark_content_known(self, gaps: int) -> None:
-        """Record that the first `gaps` losses of inotify events can hide no change any more.
+        """Record that all live files were read or replaced after `gaps` losses of inotify events.
 
-        That is true once all files have been read or replaced.
+        `gaps` is what gaps() returned before that work. Unless events are lost again, the snapshot
+        after the scheduler's exit then need not read all files because of these losses.
         """
         self._gaps = max(self._gaps, gaps)
 

@@ -24,10 +24,12 @@ def fingerprints_of_changes(parts: StoreParts) -> frozenset[int]:
 
 
 def has_late_write(parts: StoreParts, before: frozenset[int]) -> bool:
-    """Return whether the files that were just replaced have content that is stored nowhere else.
+    """Return whether the shadow copy has written content that is stored nowhere else.
 
-    A changed file is ignored if its fingerprint is in `before`, or if its content is that of the
-    old or the new version. Raises OSError.
+    The shadow copy has the former live files, and somebody may have written to them just before
+    they were replaced. A changed file is ignored if its content is that of the old or the new
+    version. It is also ignored if it is in `before`, which is the result of
+    fingerprints_of_changes() before the replacement. Raises OSError.
     """
     changed = filter(_has_content, parts.differences(parts.watches.since_survey(), shadow=True))
     return any(_fingerprint(it) not in before and not _is_kept(parts, it) for it in changed)

@@ -33,10 +33,10 @@ MOST_COMPARED = 20  # So many files with a longer name are compared with one tha
 
 
 def recent_versions(parts: StoreParts) -> list[VersionRow]:
-    """Return the held version, followed by the versions of the last seconds before it.
+    """Return the held version, followed by the versions that were current in the 10 s before it.
 
-    A loss is measured against all of these versions, because one `rm -rf` may last for many
-    versions.
+    The list does not reach back across a restore, an accident or another break in the lineage. A
+    loss is measured against all of these versions, because one `rm -rf` may last for many versions.
     """
     held = parts.catalog.live_number
     recent: list[VersionRow] = []
@@ -53,9 +53,10 @@ def recent_versions(parts: StoreParts) -> list[VersionRow]:
 
 
 def fullest_recent(parts: StoreParts) -> VersionRow:
-    """Return the version of the last seconds that has the most entries which were not emptied.
+    """Return the last version before a deletion of files began. A version must be held.
 
-    That is the last version before a deletion began. The store must have a held version.
+    The candidates are the held version and those of the 10 s before it. The result is the one with
+    the most entries, where files that were emptied do not count.
     """
     recent = recent_versions(parts)
 
@@ -69,7 +70,7 @@ def before_deletion(parts: StoreParts) -> VersionRow | None:
     """Return the last version before the deletion that has just emptied the state.
 
     Return None if that is the held version. A version is taken to be from the middle of the
-    deletion if it has fewer entries than the version before it, and the deletion went on right
+    deletion if it has fewer entries than the version before it, and the deletion went on within 5 s
     after it.
     """
     recent, went_on_at, whole = recent_versions(parts), time.time(), None
@@ -106,7 +107,10 @@ class Inodes:
         self._known: deque[tuple[tuple[int, int, bytes], int]] = deque(maxlen=16)
 
     def note(self, pending: PendingVersion) -> None:
-        """Remember the inodes of the changed files that make up a large share of the state."""
+        """Remember the inode of each changed file that has over a quarter of the state's bytes.
+
+        is_replaced() can then tell whether such a file was truncated or replaced.
+        """
         least = int(NOTABLE_SHARE * pending.size)
         query = "SELECT root, path FROM entries WHERE born = ? AND size > ? LIMIT 4"
         for root, path in pending.db.execute(query, (pending.number, least)).fetchall():
@@ -153,7 +157,11 @@ class LossFinder:
         )
 
     def lost_rows(self) -> Iterator[Row]:
-        """Yield the files of recent versions that are gone or halved in the new version."""
+        """Yield the files that the new version lacks, or has with less than half of their size.
+
+        The rows are those of the held version and of the versions of the 10 s before it. Files that
+        were empty are left out.
+        """
         for version in self._recent:
             for row in self._rows.only_in(version.id, self._pending.number):
                 now = self._pending.at(row.root, row.path)
@@ -189,7 +197,11 @@ class LossFinder:
         return False
 
     def _changed(self, condition: str) -> Iterator[Row]:
-        """Yield the old rows of the changed files that meet an SQL condition on `old` and `new`."""
+        """Yield the held version's row of each changed file that meets `condition`.
+
+        `condition` is SQL. In it, `old` is the file's row in the held version, and `new` is its row
+        in the new version.
+        """
         found = self._pending.db.execute(
             "SELECT new.root, new.path FROM entries new CROSS JOIN entries old "
             "ON new.root = old.root AND new.path = old.path "
@@ -206,8 +218,9 @@ class LossFinder:
     def _shrunk(self) -> Iterator[Row]:
         """Yield the old row of each file that was emptied or has lost most of its length.
 
-        A busy scheduler appends to an emptied journal before we see it empty. So a file with a
-        large share of the state may also be reported if it has lost more than half of its length.
+        A file that is not empty must have had a quarter of the state's bytes. It must have lost
+        more than nine tenths of its length, or more than half if it was last appended to. The
+        reason is that a busy scheduler appends to an emptied log before a snapshot sees it empty.
         """
         for root, path, number in _emptied(self._parts, self._recent[-1].id, self._pending.number):
             if row := self._rows.at(number, root, path):
@@ -257,7 +270,10 @@ class LossFinder:
 
     @cached_property
     def _written(self) -> list[Row]:
-        """Return the files that got their content in the last seconds, sorted by base name."""
+        """Return the files that are new or changed since about 10 s before the held version.
+
+        They are the new version's rows, sorted by base name. Empty files are left out.
+        """
         rows = self._rows.only_in(self._pending.number, self._recent[-1].id)
         return sorted((row for row in rows if row.size), key=_name_of)
 

@@ -187,8 +187,9 @@ def _checked_entries(
 ) -> Iterator[tuple[EntryChange, Fill]]:
     """Yield each entry of a peer's stream, with a function that writes the file's content.
 
-    Call that function before taking the next entry. Raises Refused if an entry is invalid, or if
-    the stream does not match `promised`.
+    Call that function before taking the next entry. `roots` is the number of paths in STATE_FILE.
+    Raises Refused if an entry is invalid, or if the stream does not have the digest and the totals
+    in `promised`.
     """
     tally = Tally()
     for entry in items:

@@ -86,7 +86,10 @@ def _overwrite(path: Path, content: bytes) -> None:
 
 @frozen_struct
 class Stored:
-    """Stored is the content of provenance.json."""
+    """Stored is the content of provenance.json, which says who last wrote the live files.
+
+    It also says in which term and boot that was recorded, and which directory has the files.
+    """
 
     format: int = FORMAT
     term: int = NO_TERM
@@ -125,11 +128,11 @@ class ProvenanceFile:
             return None
 
     def provenance(self, held: Lineage | None, store: int) -> Provenance | None:
-        """Return the stored record of who wrote the live files, or None if there is no valid one.
+        """Return the record of who wrote the live files, or None if it is missing or outdated.
 
-        The record is outdated if this store has written the version `held` in a later term than the
-        record knows. Then an earlier release, which does not update the file, has led on this head
-        node since.
+        `held` is the held version, and `store` is the random number that identifies this store. The
+        record is outdated if this store has made `held` in a later term than the record knows. Then
+        an earlier release, which does not update the file, has led on this head node since.
         """
         stored = self.stored
         led = held.version.term if held is not None and held.store == store else NO_TERM
@@ -139,7 +142,7 @@ class ProvenanceFile:
 
     @property
     def is_other_directory(self) -> bool:
-        """Return whether the directory above the state has changed since the last version.
+        """Return whether STATE_FILE now leads into another directory than the held version was in.
 
         That happens if a disk is mounted or unmounted there, for example.
         """
@@ -147,9 +150,11 @@ class ProvenanceFile:
 
     @property
     def is_away_from_home(self) -> bool:
-        """Return whether the directory above the state is not the one that the operator means.
+        """Return whether STATE_FILE now leads into another directory than the approved one.
 
-        The operator means the first directory that was used, or the last one that was accepted.
+        The approved directory is the first one that held the state, or the last one that an
+        operator has accepted or adopted. A mount or an unmount can put another directory at the
+        same path.
         """
         return self.stored.home not in {"", self._here}
 

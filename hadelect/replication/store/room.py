@@ -31,7 +31,10 @@ from hadelect.replication.store.shadow import PACK_STEP, Shadow
 
 
 class Patch(Enum):
-    """A Patch names the kind of work for which the shadow copy of the state is updated."""
+    """A Patch says why the shadow copy is updated, which decides how much room it may take.
+
+    The reasons are a snapshot, a version from a peer, an update to the held version, and a restore.
+    """
 
     SNAPSHOT = auto()
     FETCH = auto()
@@ -69,9 +72,10 @@ class Room:
     # --- Before something is written ---
 
     def for_pack(self, size: int) -> bool:
-        """Return whether the newest pack file may grow to `size` bytes.
+        """Make room for `size` bytes of the blocks that a new version replaces and older ones need.
 
-        If room is short, older versions are deleted first to make room for it.
+        If room is short, the oldest versions are deleted. Return whether the blocks may be stored.
+        A small amount may be stored even if room stays short.
         """
         if self._drop_versions(partial(room.bytes_lacking, size=min(size, PACK_STEP))):
             return True
@@ -106,9 +110,11 @@ class Room:
         raise NoRoomToSaveError(f"{source.name} cannot be saved in {self._copies.path} ({why})")
 
     def for_patch(self, shadow: Shadow, patch: Patch) -> None:
-        """Make room for the growth of the shadow copy in this update, or raise StoreError.
+        """Make room for the bytes that the update `shadow` adds to the shadow copy.
 
-        Nothing is deleted if deleting cannot free enough.
+        Old versions and saved copies without an alarm are deleted for that, but only if this can
+        free enough. `patch` is the reason for the update. A snapshot or a restore may fill the disk
+        further than other updates. Raises StoreError if the update does not fit.
         """
         _, entries, size = self._newest()
         most = size + entries * DISK_PAGE
@@ -132,7 +138,8 @@ class Room:
         """Delete old versions and saved copies, so that the shadow copy can grow by `growth` bytes.
 
         Any version before number `needed` may be deleted, even the one that the shadow copy has
-        now. Nothing is deleted if `fits` would be false even then.
+        now. `fits` says whether a disk has room for the growth. Nothing is deleted if it would be
+        false even after all deletions.
         """
         lacking, found = partial(room.bytes_lacking, size=growth), self._measure(self._store)
         if not fits(found) and not fits(replace(found, free=found.free + self._freeable(needed))):
@@ -184,8 +191,8 @@ class Room:
     def _free(self, lacking: Callable[[Disk], int], entries: int = 0) -> None:
         """Delete old versions, and then saved copies without an alarm, until there is enough room.
 
-        There is enough room when `lacking` returns 0 and the disk has inodes for `entries` more
-        entries.
+        `lacking` returns how many bytes must still be freed on the disk. There is enough room when
+        it returns 0, and the disk has inodes for `entries` more files.
         """
 
         def is_enough() -> bool:
@@ -200,7 +207,11 @@ class Room:
                 return
 
     def _drop_versions(self, lacking: Callable[[Disk], int]) -> bool:
-        """Delete the oldest versions until `lacking` returns 0. Return whether that was reached."""
+        """Delete the oldest versions until the disk has enough room, and return whether it has.
+
+        `lacking` returns how many bytes must still be freed on the disk. Versions that are in use
+        stay.
+        """
         if not lacking(self._measure(self._store)):
             return True
         first = self._first_needed()
@@ -219,9 +230,10 @@ class Room:
         self._dropped_versions += 1
 
     def _first_needed(self) -> int:
-        """Return the number of the oldest version that is in use, and so must not be deleted.
+        """Return the number of the oldest version that must not be deleted, or 0 if there is none.
 
-        To read that version, the pack files of all later versions are needed.
+        A version must stay if it is in the live files or the shadow copy, or if a peer, a restore
+        or the making of a saved copy needs it.
         """
         sides = self._catalog.version_of(0), self._catalog.version_of(1)
         needed = (*sides, *tuple(self.pins), *self.spared_versions)

@@ -301,7 +301,9 @@ class SavedCopies:
     def save(self, source: Source, how: Save, cause: BreakCause | None = None) -> SavedCopy:
         """Write a new saved copy of `source`, sync it to disk, and return its description.
 
-        Raises NoRoomToSaveError, GoneError or OSError, and then leaves no partial copy behind.
+        `how` gives the reason for the copy, and says whether it has an alarm. `cause` names the
+        event, such as a mass deletion, because of which the state is replaced. Raises
+        NoRoomToSaveError, GoneError or OSError, and then leaves no partial copy behind.
         """
         self.make_room(source)
         self._remove_partial()

@@ -97,10 +97,12 @@ class Saver:
     def before_version(
         self, pending: PendingVersion, lineage_of: LineageOf, gap: BreakCause | None
     ) -> Lineage:
-        """Return the lineage of the new version, after saving the held version if necessary.
+        """Return the lineage of the new version `pending`, after saving the held version if needed.
 
-        The held version is saved if the new version does not continue it. That is the case if `gap`
-        gives a cause, or if the changes look like an accident.
+        `lineage_of` makes the lineage from the new version's digest. `gap` says why the files are
+        not just the held version plus the scheduler's writes, for example after an edit or a power
+        cut. The held version becomes a saved copy if its content differs, and either `gap` is given
+        or the changes look like an accident.
         """
         lineage, held = lineage_of(pending.digest()), self._held()
         self._inodes.note(pending)
@@ -113,10 +115,10 @@ class Saver:
         return as_break(lineage, gap)
 
     def before_install(self, lineage: Lineage, live: Save | None, how: Save | None) -> None:
-        """Make the saved copies that are due before the version `lineage` is installed.
+        """Make saved copies of what the installation of the version `lineage` will replace.
 
-        The live files are saved as `live` says, and the held version as `how` says. None means that
-        no such copy is wanted.
+        `live` gives the reason and the alarm level for a copy of the live files. `how` gives them
+        for a copy of the held version. None means that no such copy is wanted.
         """
         catalog = self._parts.catalog
         held, new = self._held(), catalog.need(lineage.version)
@@ -127,9 +129,10 @@ class Saver:
             self.live(live, others=(new.id, catalog.live_number if held_stays else NOTHING))
 
     def before_restore(self, source: VersionRow | SavedCopy, *, dirty: bool) -> None:
-        """Save the held version before a restore replaces it.
+        """Make a saved copy of the held version, before the restore of `source` replaces it.
 
-        `dirty` means that the live files differ from that version. Then they are saved too.
+        `dirty` means that the live files differ from the held version. Then they are saved too.
+        `source` is protected from being deleted to make room for these copies.
         """
         if isinstance(source, SavedCopy):
             self._room.spared_copies.add(source.name)
@@ -155,10 +158,11 @@ class Saver:
     # --- Changes under a running scheduler ---
 
     def _accident_in(self, pending: PendingVersion, held: VersionRow) -> BreakCause | None:
-        """Return the cause if the changes since `held` look like an accident, and otherwise None.
+        """Return the kind of accident that the changes from `held` to `pending` look like, or None.
 
-        If much has shrunk or gone but the scheduler probably did that itself, save a copy without
-        an alarm.
+        The kinds are VANISHED, for files that were deleted or emptied, and ROLLED_BACK, for files
+        that were replaced by older ones. If much has shrunk or gone but the scheduler probably did
+        that itself, try to make a saved copy without an alarm, and return None.
         """
         finder = LossFinder(self._parts, pending, self._inodes)
         losses = finder.losses()
@@ -202,9 +206,10 @@ class Saver:
         return False
 
     def _precaution(self, version: VersionRow, how: Save, cause: BreakCause | None = None) -> bool:
-        """Make a saved copy of this version, but only if the disk has plenty of room.
+        """Make a saved copy of this version, but only if room on the disk does not become short.
 
-        Return whether the version has a saved copy now.
+        `how` and `cause` are the reasons that are recorded with the copy. Return whether a saved
+        copy with the version's content exists now.
         """
         if any(copy.digest == version.lineage.version.digest for copy in self._copies.all()):
             return True
@@ -218,10 +223,11 @@ class Saver:
     # --- One copy ---
 
     def _held_version(self, held: VersionRow, how: Save, cause: BreakCause | None) -> bool:
-        """Make a saved copy of the version `held`, and return whether it is saved.
+        """Make a saved copy of the version `held`, and return False if a needed copy was not made.
 
-        If files have vanished, `held` may be from the middle of the deletion. Then the recent
-        version with the most files is saved first.
+        `how` gives the copy's reason and alarm level. If `cause` says that files have vanished,
+        `held` may be from the middle of the deletion. Then the version of the last 10 s with the
+        most files is saved first.
         """
         whole = fullest_recent(self._parts) if cause is BreakCause.VANISHED else held
         self._room.spared_versions.add(whole.id)
@@ -230,10 +236,11 @@ class Saver:
         return self.version(held, how, cause)
 
     def version(self, version: VersionRow, how: Save, cause: BreakCause | None = None) -> bool:
-        """Make a saved copy of this version, unless it is empty or a suitable copy exists already.
+        """Make a saved copy of this version, unless the version is empty or is saved already.
 
-        Return False if a copy is needed but none was made. That happens if this disk has lost
-        blocks of the version, or if the operator allows the work without room for a copy.
+        `how` gives the copy's reason and alarm level, and `cause` names the event that replaces the
+        version. Return False if a copy is needed but none was made. That happens if this disk has
+        lost blocks of the version, or if the operator allows the work without room for a copy.
         """
         how, digest = self._with_final_concern(how), version.lineage.version.digest
         if not version.size or any(copy.digest == digest for copy in self.saved):
@@ -258,7 +265,9 @@ class Saver:
     def live(self, how: Save, *, others: tuple[int, ...]) -> None:
         """Make a saved copy of the live files, unless their content is already stored elsewhere.
 
-        It is stored elsewhere if the versions `others`, or an existing saved copy, have all of it.
+        `how` gives the copy's reason and alarm level. No copy is made if the versions with the ids
+        in `others` have all of the content, or if a saved copy with a high enough alarm level has
+        it.
         """
         how, catalog = self._with_final_concern(how), self._parts.catalog
         name = self._name_of_files(catalog.live_number)
@@ -291,10 +300,11 @@ class Saver:
         return f"{version.lineage.version}-files" if version else "none"
 
     def _reuse_copy(self, copies: list[SavedCopy], number: int, how: Save) -> bool:
-        """Return whether one of `copies` can serve as the saved copy of version `number`.
+        """Return whether one of `copies` makes a new saved copy of version `number` unnecessary.
 
-        The copy must have the version's content, and at least the level of concern that `how` asks
-        for. Such a copy is added to `saved`.
+        The copy must have the version's content, and must be marked as at least as serious as `how`
+        asks for. For example, a copy without an alarm cannot stand in for one with an alarm. The
+        copy that is found is added to `saved`.
         """
         for copy in copies:
             is_enough = saving.is_enough(copy.concern, how) and copy.series is not Series.PRECAUTION
@@ -312,10 +322,11 @@ class Saver:
     def _save(
         self, source: Callable[[], Source], how: Save, cause: BreakCause | None = None
     ) -> bool:
-        """Make a saved copy of `source`. Raises NoRoomToSaveError if there is no room for it.
+        """Make a saved copy of the files that `source` returns, and return True if that succeeds.
 
-        An unreadable file raises the same error, because only an operator may decide to lose that
-        file. If the operator has allowed that, return False instead of raising.
+        Raises NoRoomToSaveError if there is no room. An unreadable file raises the same error,
+        because only an operator may decide to lose that file. If the operator has allowed the work
+        without a saved copy, return False instead of raising.
         """
         try:
             copy = self._copies.save(source(), how, cause)

@@ -142,10 +142,11 @@ class Shadow:
     # --- Preserve the blocks that older versions need ---
 
     def preserve(self, packs: Packs, has_room: Callable[[int], bool]) -> None:
-        """Copy the blocks that the update will overwrite to a pack file, for the older versions.
+        """Store the blocks that the update of the shadow copy overwrites and older versions need.
 
-        Commit the transaction before calling patch(). `has_room` says whether the pack may grow to
-        so many bytes. If it may not, the older versions can no longer be restored.
+        The blocks go into a file of `packs`. `has_room` says whether that file may grow to so many
+        bytes. If it may not, the older versions can no longer be restored. Commit the transaction
+        before calling patch().
         """
         if self.have == NOTHING:
             return
@@ -202,13 +203,18 @@ class Shadow:
     def patch(self, fill: Fill, copies: EarlyCopies | None = None) -> None:
         """Write all that differs from the new version into the shadow copy. Raises OSError.
 
-        `fill` supplies the blocks. Call finish() afterwards.
+        `fill` supplies the blocks. `copies` has large new files that a snapshot has copied already,
+        and that only need their names. Call finish() afterwards.
         """
         for _ in self.steps(fill, copies):
             pass
 
     def steps(self, fill: Fill, copies: EarlyCopies | None = None) -> Generator[None, None, None]:
-        """Write the differences into the shadow copy, yielding after each MiB or each entry."""
+        """Write all that differs from the new version into the shadow copy, in short steps.
+
+        The generator yields after each MiB and each entry. `fill` supplies the blocks. `copies` has
+        large new files that a snapshot has copied already.
+        """
         for root, path, _ in self.unwanted():
             tree = self.trees[root]
             with (
@@ -240,10 +246,10 @@ class Shadow:
         return self._is_many and row.size <= BLOCK and bool(row.path)
 
     def create_small(self, row: Row, content: bytes | memoryview) -> bool:
-        """Create a file of at most one block with its content and metadata, using one open().
+        """Create a file of at most one block in the shadow copy, with content and metadata at once.
 
-        This shortcut applies only if the update writes many entries. Return False, and write
-        nothing, if the shortcut does not apply or the file exists. Raises OSError.
+        This shortcut applies only if the update writes more than 64 entries. Return False, and
+        write nothing, if the shortcut does not apply or the file exists. Raises OSError.
         """
         if not self._is_small(row):
             return False
@@ -352,10 +358,11 @@ class Shadow:
     def _current_digests(
         self, row: Row, fd: int, known: Row | None
     ) -> Generator[None, None, Callable[[int], bytes]]:
-        """Return a function that gives the block digests which the open file has now, by chunk.
+        """Find the block digests that the open file `fd` of the shadow copy has before its update.
 
-        If the catalog cannot be trusted for this file, hash the file first, and yield after each
-        piece.
+        The generator returns a function that gives them for one chunk of 1024 blocks. `known` is
+        the catalog's row for the file's present content. If it is None or the file is marked as
+        possibly damaged, the file is hashed, with a yield after each 4 MiB.
         """
         if known is not None and not self.doubted(row.root, row.path):
             return lambda chunk: self.rows.chunk(known.file, self.have, chunk)
@@ -398,9 +405,10 @@ class Shadow:
             self._sync_directories()
 
     def _to_finish(self) -> Iterator[Row]:
-        """Yield the written entries whose mode, owner and time can be set at once.
+        """Yield the entries that the update has written, to set their mode, owner and time.
 
-        A directory whose mode would forbid us to enter it is left for _lock_directories().
+        A directory whose mode would forbid this process to read or enter it is not yielded.
+        _lock_directories() sets that mode at the end.
         """
         for row in self._touched():
             if row.kind == Kind.DIRECTORY and row.mode & _READ_AND_ENTER != _READ_AND_ENTER:
@@ -473,7 +481,8 @@ def _set_header(row: Row, fd: int) -> bytes:
 def _make_hole(fd: int, first: int, digests: bytes, old_size: int) -> bool:
     """If the blocks with these digests are all zeros, make them a hole in the open file.
 
-    Return whether they are a hole now, so that their content need not be read from anywhere.
+    The blocks begin at block `first`, and `old_size` is the file's size before the update. Return
+    whether they are a hole now, so that their content need not be read from anywhere.
     """
     count = len(digests) // DIGEST
     if digests != ZERO_DIGEST * count:
@@ -506,10 +515,11 @@ class RotCheck:
         self._added: tuple[dict[EntryPath, bool], ...] = {}, {}
 
     def add(self, side: int, entry: EntryPath, *, is_rot: bool) -> None:
-        """Remember an entry that differs from its version, in copy 0 or 1 of the state.
+        """Remember an entry that differs from its version, so that it is repaired later.
 
-        The entry is repaired when that copy is the shadow copy. `is_rot` means that the content
-        differs although stat() shows no change.
+        `side`, 0 or 1, says whether the entry is in the live files or in the shadow copy, which
+        swap their parts. The repair is made while that side is the shadow copy. `is_rot` means that
+        the content differs although stat() shows no change.
         """
         self._added[side][entry] = is_rot
 
@@ -517,9 +527,11 @@ class RotCheck:
         return bool(self._added[side])
 
     def doubt_added(self, shadow: Shadow) -> None:
-        """Mark the entries of the shadow copy that add() has recorded, if they still differ.
+        """Mark the shadow copy's entries that were found to differ from their version for repair.
 
-        The next update checks and repairs their content. Call this within a transaction.
+        These are the entries that add() has remembered. An entry is marked if its content was
+        damaged, or if its stat() still differs. The next update checks and repairs the marked
+        entries. Call this within a transaction.
         """
         added = self._added[shadow.side]
         rotten = sorted(entry for entry, is_rot in added.items() if is_rot)

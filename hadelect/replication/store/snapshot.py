@@ -91,10 +91,11 @@ class Collector:
     def __init__(
         self, pending: PendingVersion, side: int, trees: list[Tree], fresh: OnNewBlock
     ) -> None:
-        """Prepare to read from `trees` into the version `pending`.
+        """Prepare to read changed files from `trees` into the version `pending`.
 
-        `side` says which of the state's two copies is live. `fresh` is called for each new block of
-        a small file.
+        `side` is the side, 0 or 1, of the live files, for which their stat() results are recorded.
+        `fresh` is called with the digest and the content of each changed block, if at most 4 MiB of
+        the file are read.
         """
         self.pending = pending
         self.side = side
@@ -118,7 +119,7 @@ class Collector:
         self._seed: int = pending.catalog.get("seed")
 
     def collect(self, found: Found) -> bool:
-        """Bring one entry of the pending version up to date with the disk. Raises OSError.
+        """Update one entry of the version that is being built from the disk. Raises OSError.
 
         Return True if the entry has changed, or if it was removed or replaced while it was read.
         """
@@ -146,10 +147,10 @@ class Collector:
             raise
 
     def _leave_out(self, found: Found, why: str) -> bool:
-        """Record why this file cannot be copied, and return whether the pending version changed.
+        """Record `why` this file cannot be copied, for a warning, and leave its new content out.
 
-        If the version already has a file at this path, that older content stays. An entry of
-        another kind is removed.
+        If the version that is being built already has a file at this path, that older content
+        stays. An entry of another kind is removed. Return whether an entry was removed.
         """
         self.unreadable[found.root, found.path] = why
         row = self.pending.at(found.root, found.path)
@@ -211,7 +212,7 @@ class Collector:
         return self.side, None
 
     def read_growing(self, found: Found) -> None:
-        """Read a growing file into the pending version, up to the size that `found` gives."""
+        """Read a file that is being appended to into the new version, up to the size in `found`."""
         # If the file has gone or cannot be read, the next round notices that.
         with contextlib.suppress(FileNotFoundError, NotADirectoryError, PermissionError):
             self._file(found, None)
@@ -252,7 +253,10 @@ class Collector:
         return b"".join(digests for _, digests in chunks)
 
     def _known(self, file: int) -> KnownBlocks:
-        """Return a lookup of the digests and checksums that the pending version has for a file."""
+        """Return a lookup of the block digests and checksums that the new version has for a file.
+
+        `file` is the file's key in the catalog, Row.file.
+        """
 
         def known(first: int) -> tuple[bytes, bytes]:
             chunk, at = divmod(first, CHUNK)
@@ -413,10 +417,11 @@ class Snapshot:
         early_copies: EarlyCopies | None = None,
         trees: list[Tree] | None = None,
     ) -> None:
-        """Begin a pending version. Raises StoreError if a path in STATE_FILE cannot be replicated.
+        """Begin a new version in the catalog, with the entries of the held version.
 
         `early_copies` receives large new files while they are read. If `trees` is given, the
-        snapshot reads these file trees of a saved copy instead of the live files.
+        snapshot reads these file trees of a saved copy instead of the live files. Raises StoreError
+        if a path in STATE_FILE cannot be replicated.
         """
         self.parts = parts
         for root in parts.roots:
@@ -439,11 +444,17 @@ class Snapshot:
         self.growing: frozenset[EntryPath] = frozenset()
 
     def read_only_ends(self) -> None:
-        """Let this snapshot skip the middle of append-only files, where that is safe."""
+        """Let this snapshot read only the end of an append-only file that has just grown.
+
+        The file must have been read whole before. watching/journals.py lists all conditions.
+        """
         self._collector.watches = self.parts.watches
 
     def collect(self, to_check: PathsToCheck) -> bool:
-        """Read the changed entries into the pending version. Return whether there were any."""
+        """Read the entries of `to_check` that have changed into the version that is being built.
+
+        Return whether any entry has changed.
+        """
         changed = False
         self._linked = False
         for found in self._found(to_check):
@@ -466,8 +477,9 @@ class Snapshot:
     def settle(self, to_check: PathsToCheck) -> bool:
         """Read the changed files in rounds, until a round finds that nothing has changed again.
 
-        Return False if the first round found no change at all. Raises UnstableError if the files do
-        not stop changing.
+        The first round checks `to_check`, and each later round checks what was written meanwhile.
+        Return True, or False if the first round found no change at all. Raises UnstableError if the
+        files do not stop changing.
         """
         healed = to_check.paths is EVERYWHERE and self._collector.drop_orphans()
         if not self.collect(to_check) and not self.pending.retimed and not healed:
@@ -663,10 +675,11 @@ def _attempt(parts: StoreParts, order: Order) -> SnapshotResult | None:
 
 
 def _make_pending_version(parts: StoreParts, order: Order) -> SnapshotResult:
-    """Record the live files as the next version, and prepare the shadow copy to receive it.
+    """Record the live files as the next version in the catalog, without copying them yet.
 
-    If nothing has changed and `order.always` is false, no version is made, and the result has no
-    lineage.
+    The blocks that this version replaces are stored for the older versions. The result's `shadow`
+    then does the copying to the shadow copy. If nothing has changed and `order.always` is false, no
+    version is made, and the result has neither a lineage nor a `shadow`.
     """
     snapshot = Snapshot(parts, parts.early_copies)
     snapshot.read_only_ends()

@@ -101,7 +101,7 @@ class StoreParts:
     extended: set[int]
 
     def survey(self, number: int, *, everywhere: bool = False) -> Shadow:
-        """Check the shadow copy for changes, and return the Shadow that updates it to `number`.
+        """Check the shadow copy for changes, and return an updater that makes it version `number`.
 
         Changed entries are marked to be hashed again. If `everywhere` is true, all entries are
         checked, and not only those that inotify reported. Call this within a transaction, and call

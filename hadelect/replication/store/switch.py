@@ -116,9 +116,11 @@ class Switch:
         self._watches = parts.watches
 
     def plan(self) -> Plan:
-        """Record in the catalog that the shadow copy is about to become live, and return the plan.
+        """Record in the catalog that the shadow copy is about to become the live files.
 
-        Call this within a transaction. Raises GoneError if a part of the shadow copy is missing.
+        Return the inode that will be live for each path in STATE_FILE, with None where the new
+        version has nothing. Call this within a transaction. Raises GoneError if a part of the
+        shadow copy is missing.
         """
         number = self.catalog.shadow_number
         plan = [self._planned(number, index) for index in range(len(self.roots))]
@@ -203,10 +205,11 @@ class Switch:
             self.catalog.put("switching", None)
 
     def _update_signatures(self, index: int, root: Root, side: int) -> None:
-        """Record the new change time of a single file in STATE_FILE, and of its shadow copy.
+        """Record the new stat() results after a file and its shadow copy were swapped.
 
-        Exchanging the two files has changed that time. Without this update they would look
-        modified.
+        The swap alters the change time of both files, so they would otherwise look modified. `root`
+        is the path with this `index` in STATE_FILE, and `side` is the side that is live now. Do
+        nothing for a directory, or for a file that differs in more than that time.
         """
         for tree, its_side in ((root.live, side), (root.shadow, 1 - side)):
             row = self.rows.at(self.catalog.version_of(its_side), index, b"")
@@ -227,7 +230,8 @@ class Switch:
 def restore_version(parts: StoreParts, old: VersionRow, lineage_of: LineageOf) -> Lineage:
     """Replace the live files by the content of the version `old`, as a new version.
 
-    The caller must have locked state.lock. Raises GoneError and OSError.
+    Return the new version's lineage, which `lineage_of` makes from its digest. The caller must have
+    locked state.lock. Raises GoneError and OSError.
     """
     with parts.catalog.transaction():
         pending = PendingVersion(parts.catalog)
@@ -242,8 +246,9 @@ def restore_version(parts: StoreParts, old: VersionRow, lineage_of: LineageOf) -
 def restore_files(parts: StoreParts, trees: list[Tree], lineage_of: LineageOf) -> Lineage:
     """Replace the live files by the content of a saved copy's file trees, as a new version.
 
-    The caller must have locked state.lock. Raises EmptyStateError if the saved copy has only
-    directories. Also raises GoneError and OSError.
+    Return the new version's lineage, which `lineage_of` makes from its digest. The caller must have
+    locked state.lock. Raises EmptyStateError if the saved copy has only directories. Also raises
+    GoneError and OSError.
     """
     found = (one for tree in trees for _, one in tree.walk())
     if all(stat.S_ISDIR(one.st_mode) for one in found):

@@ -276,7 +276,11 @@ class Store:
         return store
 
     def __init__(self, parts: StoreParts, lock: int, directory: Path, options: Options) -> None:
-        """Take ownership of the parts and the lock that open_parts() has returned."""
+        """Set up a store from its opened `parts`. Use open() instead of calling this directly.
+
+        `lock` is the descriptor of the lock on the store's directory. close() closes it and the
+        parts.
+        """
         self.warnings = ()
         self._parts, self._lock, self._options = parts, lock, options
         self.keep = options.keep
@@ -316,10 +320,12 @@ class Store:
         return self._parts.catalog.number
 
     def _end_unfinished_work(self, *, shadow: bool = True) -> None:
-        """Finish or abandon all interrupted work, so that the next work begins in a clean state.
+        """Clean up after interrupted work, so that the next work begins in a clean state.
 
-        If `shadow` is true, also stop a background update of the shadow copy. Raises
-        ParentReplacedError if a directory that the store has open was deleted or replaced.
+        A half-done exchange of the live files is finished, and versions that are half received or
+        half built are abandoned. If `shadow` is true, a background update of the shadow copy is
+        stopped too. Raises ParentReplacedError if a directory that the store has open was deleted
+        or replaced.
         """
         with store_errors("STATE_FILE"):
             if hidden := [
@@ -376,9 +382,11 @@ class Store:
         self.received = received.lineage if received is not None and whole else None
 
     def _after_new_version(self, *, seen: bool = True) -> None:
-        """Update the records about the held version, and drop the old versions that are surplus.
+        """Update `held`, `received` and the list of files that a scheduler needs for its start.
 
-        `seen` means that the live files are known to match the held version now.
+        Then delete the old versions that are no longer to be kept. `seen` means that the live files
+        are known to match the held version now. Then the directory that contains them is recorded
+        too.
         """
         self._read_held()
         self.expected_files.write(seen=seen)
@@ -450,9 +458,9 @@ class Store:
         None without calling `lineage_of`. Use mark() to make a version in that case.
 
         Only the files that were reported as written, or whose stat() has changed, are read. If
-        `exact` is true, all files are read. `gap` says why the files do not continue the held
-        version, which is then saved first. `unsaved` allows the snapshot even without room for that
-        saved copy.
+        `exact` is true, all files are read. `gap` says why the files are not just the held version
+        plus the scheduler's writes, for example after an edit. The held version then becomes a
+        saved copy first. `unsaved` allows the snapshot even without room for that saved copy.
 
         Raises UnstableError if the files keep changing, and NoRoomToSaveError. Raises
         EmptyStateError if the files are missing or empty, unless `accept_empty` is true.
@@ -493,19 +501,23 @@ class Store:
             raise EmptyStateError("STATE_FILE is another directory, not written by the scheduler")
 
     def compare_early(self) -> None:
-        """Compare all entries by stat() before the scheduler is stopped in a planned move.
+        """Find the live entries whose stat() changed, before a planned move stops the scheduler.
 
-        The last snapshot, for which the next scheduler waits, then takes less time.
+        The snapshot after the scheduler's exit then reads them without this search. So the next
+        scheduler can start sooner. Errors are ignored.
         """
         # After an error, last_snapshot() tries again and reports the error.
         with contextlib.suppress(OSError, StoreError):
             self._last_writes.compare()
 
     def last_snapshot(self, lineage_of: LineageOf, *, unsaved: bool = False) -> Lineage | None:
-        """Take the final snapshot after the scheduler has exited. Return None if nothing changed.
+        """Make the live files a new version after the scheduler has exited, and return its lineage.
 
-        To save time, it reads only the files that may have changed (last_writes.py). If these are
-        not known, it reads all files.
+        Return None if nothing has changed. `lineage_of` makes the lineage from the version's
+        digest. `unsaved` allows the snapshot even without room for a saved copy that is due.
+
+        To save time, only the files that may have changed are read (last_writes.py). If these are
+        not known, all files are read.
         """
         self._end_unfinished_work(shadow=False)
         self._comparison = None  # The reports of the periodic comparison would only delay the move.
@@ -578,10 +590,11 @@ class Store:
         return more
 
     def scan_ahead(self, *, again: bool = False) -> None:
-        """Scan the changed parts of both copies now, so that the next version need not wait for it.
+        """Check the written paths of the shadow copy and the live files by stat(), in idle time.
 
-        Call this when idle. If `again` is true, scan the whole shadow copy, to find the writes that
-        cause no inotify event. Raises OSError.
+        The next version then has fewer paths to check. This is done only where there are many such
+        paths. If `again` is true, check the whole shadow copy, to find the writes that cause no
+        inotify event. Raises OSError.
         """
         parts = self._parts
         number = parts.catalog.shadow_number
@@ -661,11 +674,12 @@ class Store:
     ) -> None:
         """Replace the live files by the received version, or repair them to match the held version.
 
-        First the live files are saved as `save_live` says, and the held version as `save_held`
-        says. No scheduler can start meanwhile. `unsaved` allows the installation even without room
-        for these saved copies.
+        `lineage` says which of these two versions is meant. If `save_live` or `save_held` is given,
+        a saved copy of the live files or of the held version is made first, with that reason and
+        alarm level. `unsaved` allows the installation even without room for these copies.
 
-        Raises LockedError if a scheduler runs. The received version then stays ready.
+        No scheduler can start meanwhile. Raises LockedError if a scheduler runs. The received
+        version can then be installed later.
         """
         self._refuse_obstacle(replaces=True)
         self._end_unfinished_work()
@@ -702,8 +716,8 @@ class Store:
     def _replacing(self, what: str, *, unsaved: bool) -> Iterator[None]:
         """Run a `with` block that may replace the live files, while no scheduler can start.
 
-        Afterwards, writes that reached the replaced files meanwhile are saved. Error messages begin
-        with `what`.
+        Afterwards, writes that reached the replaced files meanwhile are saved. `unsaved` lets the
+        block go on if there is no room for a saved copy. Error messages begin with `what`.
         """
         side = self._parts.catalog.live
         with (
@@ -723,7 +737,10 @@ class Store:
     # --- Old versions and saved copies ---
 
     def versions(self) -> list[KeptVersion]:
-        """Return the restorable versions, newest first, except those about to be dropped."""
+        """Return the versions that an operator can restore, newest first.
+
+        Versions beyond the limit REPLICATION_KEEP that are merely not deleted yet are left out.
+        """
         live = self._parts.catalog.live_number
         taken = self._parts.whole_versions()
         kept = versions_to_keep(taken, self.keep, time.time())
@@ -744,10 +761,11 @@ class Store:
     def restore(
         self, source: Version | str, lineage_of: LineageOf, *, unsaved: bool = False
     ) -> Lineage:
-        """Replace the live files by an old version or a saved copy, as a new version.
+        """Replace the live files by an old version or a named saved copy, as a new version.
 
-        The replaced state is saved first. The new version is marked as one that does not continue
-        the version before it. Raises GoneError, LockedError and NoRoomToSaveError.
+        Return the new version's lineage, which `lineage_of` makes from its digest, marked as a
+        restore. The replaced state becomes a saved copy first. `unsaved` allows the restore even
+        without room for that copy. Raises GoneError, LockedError and NoRoomToSaveError.
         """
         self._refuse_obstacle(replaces=True)
         self._end_unfinished_work()
@@ -767,10 +785,12 @@ class Store:
         return lineage
 
     def adopt(self, lineage_of: LineageOf, *, unsaved: bool = False) -> Lineage:
-        """Make the live files a new version as they are, after saving the held version.
+        """Make the live files a new version as they are, for `hadelect state adopt`.
 
-        The new version is marked as one that does not continue the version before it. Raises
-        EmptyStateError, LockedError, NoRoomToSaveError and UnstableError.
+        Return the new version's lineage, which `lineage_of` makes from its digest, marked as
+        adopted. A held version with other content becomes a saved copy first. `unsaved` allows the
+        work even without room for that copy. Raises EmptyStateError, LockedError, NoRoomToSaveError
+        and UnstableError.
         """
         self._refuse_obstacle(replaces=False)
         self._end_unfinished_work()
@@ -804,17 +824,17 @@ class Store:
             return self._saver.for_drill(held, because)
 
     def second_copy_was_written(self) -> bool:
-        """Return whether another process has written to the hidden second copy of the state.
+        """Return whether another process has written to the shadow copy.
 
-        Raises StoreError.
+        Only content that is stored nowhere else counts. Raises StoreError.
         """
         with store_errors("the second copy of STATE_FILE"):
             return late_writes.has_late_write(self._parts, frozenset())
 
     def save_other_files(self, source: Source, how: Save) -> SavedCopy:
-        """Make a saved copy of files that are neither the live files nor a version.
+        """Make a saved copy of `source`, which is neither the live files nor a stored version.
 
-        Raises NoRoomToSaveError and OSError.
+        `how` gives the copy's reason and alarm level. Raises NoRoomToSaveError and OSError.
         """
         return self._copies.save(source, how)
 
@@ -828,7 +848,11 @@ class Store:
 
     @property
     def just_lost(self) -> str:
-        """Return a warning if the last operation replaced writes that it could not save, or ""."""
+        """Return a warning if writes were lost when the live files were last replaced, or else "".
+
+        Such writes arrived during the replacement, and no saved copy of them could be made. The
+        next snapshot, installation or restore clears the warning.
+        """
         return self._saver.lost
 
     def saved_copies(self) -> list[SavedCopy]:
@@ -837,7 +861,10 @@ class Store:
 
     @property
     def copies(self) -> SavedCopies:
-        """Return the directory of saved copies, which named_copy.py reads in another thread."""
+        """Return the object that lists, reads and writes the saved copies.
+
+        named_copy.py uses it in another thread.
+        """
         return self._copies
 
     def saved_copy(self, name: str) -> SavedCopy:
@@ -869,10 +896,11 @@ class Store:
         )
 
     def _is_preferred_to_version(self, copy: SavedCopy, version: Version) -> bool:
-        """Return whether a restore should use this saved copy instead of the version of its name.
+        """Return whether a restore should prefer this saved copy to the version of the same name.
 
-        It should, with two exceptions. A copy that an earlier release saved has other files than
-        its version. And a copy of this very version may have lost a file.
+        Return False if the copy has no recorded digest, because an earlier release saved other
+        files under such a name. Also return False if the copy was made of this very version, but no
+        longer has all of its content. Otherwise return True.
         """
         if copy.digest != version.digest:
             return bool(copy.digest)

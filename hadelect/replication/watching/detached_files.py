@@ -113,9 +113,10 @@ class OriginsFile:
         return {}
 
     def keep(self, origins: Origins) -> None:
-        """Write `origins` to the file, unless only their times have changed since the last write.
+        """Store where in STATE_FILE the scheduler's open files were last seen, for a later daemon.
 
-        An outdated time is safe, because it only makes more writes look detached.
+        Nothing is written if only the times in `origins` have changed. An outdated time is safe,
+        because it only makes more writes look as if they went to a replaced file.
         """
         places = {(*key, origin.path) for key, origin in origins.items()}
         if places == self._written:
@@ -201,10 +202,11 @@ class DetachedFiles:
         place: tuple[int, str] | None,
         former: dict[Inode, Origin],
     ) -> Origin | None:
-        """Return where in STATE_FILE a file belongs that is no longer there, or None if unknown.
+        """Return where in STATE_FILE the file of `handle` was before it was moved or replaced.
 
-        `place` is the location that the file's name suggests, if any. `former` has the directories
-        that STATE_FILE named earlier in this run.
+        Return None if that is not known. `place` is the location that the file's name suggests, if
+        any: the index of a path in STATE_FILE, and a path below it. `former` has the directories
+        that STATE_FILE named earlier in this run of the scheduler.
         """
         known = self._origins.get((handle.label, inode))
         if place is not None:
@@ -227,7 +229,7 @@ class DetachedFiles:
 
 
 def _place_among(tops: Sequence[str], handle: Handle) -> tuple[int, str] | None:
-    """Return which path in `tops` contains the handle's file, and the file's path below it.
+    """Return the index of the path in `tops` that has the handle's file, and the path below it.
 
     Only the names are compared. Return None if the file is below none of `tops`.
     """

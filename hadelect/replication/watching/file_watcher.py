@@ -101,14 +101,18 @@ class SnapshotTrigger:
     # --- Writes ---
 
     def begin(self) -> None:
-        """Note that work on the live files begins, so that the next write is reported at once.
+        """Make the next write to the live files submit a Changed event at once, without waiting.
 
-        The result of that work may lack what is written from now on.
+        Call this before a comparison, a snapshot or an installation begins, because its result may
+        lack what is written from now on.
         """
         self._reported = False
 
     def cost(self, seconds: float) -> None:
-        """Set the pause before the next snapshot, given that the last snapshot took `seconds`."""
+        """Delay the next snapshot by four times the `seconds` that the last one took, up to 5 s.
+
+        A write to an append-only file may cause a snapshot sooner.
+        """
         now, pause = self._loop.time(), min(PAUSE_FACTOR * seconds, MAX_PAUSE)
         self._not_before = now + pause
         self._line_not_before = now + min(pause, max(seconds, JOURNAL_PAUSE))
@@ -173,9 +177,11 @@ class SnapshotTrigger:
             await asyncio.sleep(max(pause, cpu_seconds / CHECK_SHARE - cpu_seconds))
 
     async def check(self) -> float:
-        """Look for unreported writes, and tell the policy up to when all writes are reported.
+        """Look for writes that inotify has not reported, and schedule a snapshot if there are any.
 
-        Return the CPU seconds that the next check is expected to take.
+        If a scheduler may be running and the search succeeds, submit the event Checked. That event
+        says that all writes before the search are reported. Return the CPU seconds that the next
+        check is expected to take.
         """
         at = Millis(boottime_ms() - TICK_MS)
         result = await asyncio.to_thread(self._watch.check, may_run=self._may_run())
@@ -298,7 +304,8 @@ class LiveWatch:
         """Check whether the live files were written without a report from inotify.
 
         `may_run` means that a scheduler may be running. Only then does the check look for writes
-        through mapped memory and hard links.
+        through mapped memory and hard links. The result says whether a write was found, whether all
+        kinds of writes were looked for, and how much CPU time that took.
         """
         began = time.thread_time()
         if self._switches != self._watches.switches:  # The store has replaced the live files.

@@ -50,10 +50,11 @@ class Handle:
 
 
 def handles_of(pids: Sequence[int], state: StatePaths) -> Iterator[Handle]:
-    """Yield the descriptors, working directories and views of the state that these processes have.
+    """Yield the ways in which these processes can reach a file.
 
-    Only /proc is read. The files themselves are not touched, because a log may lie on a file server
-    that hangs.
+    These are their descriptors, their working directories, their writable mounts of the state, and
+    the paths of STATE_FILE in their own mount namespace or chroot. Only /proc is read. The files
+    themselves are not touched, because a log may lie on a file server that hangs.
     """
     views: dict[tuple[str, str], list[tuple[str, str]]] = {}
     for pid in pids:

@@ -90,9 +90,9 @@ class LivePaths:
         return path.startswith(self._prefixes) or path in self.roots
 
     def entry(self, path: bytes) -> EntryPath | None:
-        """Return which entry of STATE_FILE contains this absolute path, and the path below it.
+        """Return the index of the path in STATE_FILE that contains `path`, and the rest of `path`.
 
-        Return None if the path is outside the state, or is too long for a version.
+        `path` is absolute. Return None if it is outside the state, or is too long for a version.
         """
         for index, prefix in enumerate(self._prefixes):
             if (path + b"/").startswith(prefix):
@@ -210,9 +210,10 @@ class SilentFiles:
         self._sweep = None
 
     def were_reported(self, paths: set[bytes], new_directories: Iterable[bytes]) -> None:
-        """Note that inotify has reported these paths, so that changed() does not report them again.
+        """Store the present stat() of the open or hard-linked files among `paths`.
 
-        The paths and the new directories are also searched for hard links.
+        inotify has reported these paths, so changed() must not report the same writes again. The
+        paths, and all files in `new_directories`, are also searched for hard links.
         """
         if self._sweep is None:
             return
@@ -223,9 +224,10 @@ class SilentFiles:
                 self._fingerprints[path] = _fingerprint(found)
 
     def was_written_while_open(self, path: bytes) -> bool:
-        """Return whether a file that was just closed has changed during the last few checks.
+        """Return whether a file that was just closed has changed since the third-last check began.
 
-        If the file was open for longer, changed() has already seen its earlier writes.
+        A check is a call of changed(). If the file was open for longer, these checks have already
+        seen its earlier writes.
         """
         return _changed_since(_lstat(path), self._checks_ns[0])
 

@@ -44,15 +44,15 @@ MANY_PATHS = 200  # To scan so many paths takes about 10 ms.
 
 
 def is_small(entries: int) -> bool:
-    """Return whether a state with so many entries is small enough to be scanned for each version.
+    """Return whether a state with so many entries, at most 1000, is scanned whole for each version.
 
-    Such a state is scanned whole, whatever inotify reports.
+    For a larger state, only the paths that were reported as written are scanned.
     """
     return entries <= FEW
 
 
 def is_slow_to_scan(paths: Paths) -> bool:
-    """Return whether `paths` stands for all paths, or has so many that a scan takes long."""
+    """Return whether `paths` stands for all paths (EVERYWHERE), or has more than 200 paths."""
     return paths is EVERYWHERE or len(paths) > MANY_PATHS
 
 
@@ -121,7 +121,7 @@ class Places:
 
 
 class Side:
-    """A Side has the inotify watches on all directories of one copy of the state.
+    """A Side has the inotify watches on all directories of the live files, or of the shadow copy.
 
     Its methods raise OSError.
     """
@@ -159,7 +159,8 @@ class Side:
         """Return the inotify events that were queued for these file trees since the last call.
 
         If there are no watches yet, or events were lost, or the top of a file tree is another
-        directory now, set new watches and mark the result as lost.
+        directory now, set new watches. The result then has `lost` set, which means that any path
+        may have been written.
         """
         events = Events(lost=self.fd < 0 or self.tops != _directories_of(trees))
         try:
@@ -399,10 +400,10 @@ class Watches:
         self._shadow.taken = set()
 
     def needs_long_survey(self) -> bool:
-        """Return whether the next check of the shadow copy must scan many paths.
+        """Return whether all or over 200 paths of the shadow copy wait to be checked by stat().
 
-        Return False if the shadow copy is not watched, because then every check is long, and an
-        early check gains nothing.
+        The store can then check them early, while it is idle. Return False if the shadow copy is
+        not watched, because then every check scans all paths, and an early check gains nothing.
         """
         return is_slow_to_scan(self.since_survey()) and self._shadow.fd >= 0
 
