@@ -94,7 +94,10 @@ def get_ready(arguments: Arguments) -> tuple[Prepared, int]:
 
 
 def read_again(arguments: Arguments, running: Address) -> Config:
-    """Read the configuration again, for a reload. Raises ConfigError."""
+    """Read the configuration again for a reload, and return it. Raises ConfigError.
+
+    `running` is the entry in HAD_LIST or HAD_WITNESS_LIST under which this member runs.
+    """
     return load_again(
         running, arguments.config, arguments.sets, port=arguments.port, member=arguments.member
     )
@@ -131,8 +134,8 @@ class Process:
     async def live(self, stand_in_command: tuple[str, ...]) -> NoReturn:
         """Start the member, run it until it has stopped, and then exit this process.
 
-        `stand_in_command` starts a temporary replication daemon, in case the leader needs one for
-        its last copy.
+        `stand_in_command` starts a temporary replication daemon. A leader that resigns uses it to
+        copy the scheduler's last writes to a standby, if the real daemon does not answer.
         """
         self._loop.set_exception_handler(self._unexpected)
         deps = MemberDeps(self._crashed, self._systemd, read=self._read, stand_in=stand_in_command)
@@ -216,10 +219,10 @@ class Process:
         end(1)
 
     def _lost(self) -> None:
-        """Handle the loss of the supervisor: resign, tell the other members, and exit.
+        """Resign, tell the other members, and exit, because the supervisor is gone.
 
-        At this point, the scheduler's process tree is verified to be dead. Or else this process
-        does not know the process tree, which is then killed at its deadline.
+        The daemon has killed the scheduler's process tree before this call. If the daemon does not
+        know that process tree, the process tree is killed at its deadline instead.
         """
         assert self._member is not None
         self._is_lost = True
@@ -253,7 +256,10 @@ class Process:
         end(BUG)
 
     def _unexpected(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        """Handle an exception that the event loop has caught. Exit if it is a bug of hadelect."""
+        """Exit with 70 if an exception that the event loop has caught is a bug of hadelect.
+
+        Any other such error comes from gRPC, and is only written to the debug log.
+        """
         if (error := bug_in(context)) is None:
             if self._member is not None:
                 words = f"{context.get('message')}: {context.get('exception')!r}"

@@ -48,7 +48,10 @@ class Stage(Enum):
 
 @frozen_struct
 class Activation:
-    """An Activation holds a member's stage of activation, as it is stored and sent."""
+    """An Activation says how far `hadelect activate` or `deactivate` has got on a member.
+
+    It holds the Stage with its details, in the form that is stored on disk and sent.
+    """
 
     stage: Stage = Stage.ACTIVE
     # In the stage DEACTIVATED, `home` is the only member that may start the scheduler's own unit.
@@ -157,8 +160,8 @@ def cancel_adoption(state_dir: Path) -> None:
 def take_adoption_order(state_dir: Path) -> bool:
     """Return whether the replication daemon must take this machine's files as the state.
 
-    That is so if `order_adoption` was called since the last boot, and the member is still WAITING.
-    The order is removed, even if it is not valid.
+    That is so if `order_adoption` was called since the last boot, and the member still waits for
+    the cut-over of `hadelect activate`. The order is removed, even if it is not valid.
     """
     try:
         is_ours = (state_dir / ADOPT_AT_START).read_text(errors="replace") == boot_id()
@@ -177,7 +180,11 @@ class Activator:
         self._turn = asyncio.Lock()
 
     def tell_core(self) -> None:
-        """Tell the core the stage that was found at the start, unless that stage is ACTIVE."""
+        """Tell the core at the daemon's start that this member must not lead, if that is so.
+
+        It is so if the member waits for the cut-over, or is deactivated. Nothing is sent in the
+        stage ACTIVE.
+        """
         if self.current.stage is not Stage.ACTIVE:
             self._driver.hear(self.current.event())
 

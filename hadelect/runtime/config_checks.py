@@ -138,7 +138,12 @@ def findings(subject: Subject, among: Iterable[Check]) -> list[Finding]:
 
 
 def record(subject: Subject) -> Iterable[str]:
-    """Check that the member's record is intact, and that its voters' list lets this member run."""
+    """Check that the member's record on disk is intact, and that the member may start with the list
+    of members in that record.
+
+    Raises StoreError if not. The result is always empty. The list is stored in
+    `subject.membership`.
+    """
     if subject.is_here:
         subject.read_membership()
     return ()

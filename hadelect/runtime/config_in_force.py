@@ -58,11 +58,15 @@ class ConfigInForce:
         return self.facts.rules
 
     def follow(self, rules: Rules) -> None:
-        """Use these rules from now on."""
+        """Replace `rules`, which the status and the warnings of this member are based on."""
         self.facts = replace(self.facts, rules=rules)
 
     def replace_config(self, config: Config) -> None:
-        """Use this configuration, and remember the one that the running scheduler started with."""
+        """Put a reloaded configuration in force.
+
+        The configuration that the running scheduler was started with is remembered, so that the
+        changes that need a restart of the scheduler can be listed.
+        """
         controllee = self._driver.state.controllee
         if not same_run(self._runs_with[0], controllee):
             self._runs_with = (controllee, self.config)
@@ -74,10 +78,10 @@ class ConfigInForce:
         return config.controllee.stop_timeout + config.hooks_take + 3 * config.lease + 5
 
     def still_true(self, warnings: Iterable[str]) -> list[str]:
-        """Return those warnings about the file that also apply to the pool.
+        """Return the `warnings` about this member's hadelect.conf that also apply to the pool.
 
-        The warning about only two voters is dropped if the list in force has more voters
-        than the file.
+        The warning that there are only two voters is dropped if the pool really has more voters
+        than the file lists.
         """
         is_outdated = len(self.rules.voters) > len(self.facts.file.voters)
         return [
@@ -85,16 +89,17 @@ class ConfigInForce:
         ]
 
     def file_difference(self) -> str:
-        """Return how the file differs from the lists and the lease that the pool has agreed on.
+        """Return how hadelect.conf differs from the lists of members and the lease that the pool
+        has agreed on.
 
         Return "" if the file does not differ, or if the pool has agreed on nothing yet.
         """
         return own_file_difference(self.facts, self._driver.state)
 
     def warning_about_file(self) -> str:
-        """Return a warning with a remedy if the file differs from the lists or the lease in force.
+        """Return a warning if hadelect.conf differs from the pool's lists of members or its lease.
 
-        Return "" if there is no such difference, and this member is on the list in force.
+        Also return a warning if this machine is not a member of the pool. Otherwise return "".
         """
         differs = self.file_difference()
         return self.warning_about_list() or (
@@ -102,9 +107,10 @@ class ConfigInForce:
         )
 
     def warning_about_list(self) -> str:
-        """Return a warning if this machine is not on the list of members in force, or else "".
+        """Return a warning if this machine is not on the pool's list of members, or else "".
 
-        Until the pool has agreed on a list, also warn if the file has another list than the disk.
+        Until the pool has agreed on a list, also warn if hadelect.conf lists other members than
+        this member's record on disk did at the start.
         """
         if not self.rules.is_voter:
             return stranger(self.rules.me)
@@ -114,7 +120,7 @@ class ConfigInForce:
         return warning_if_lists_differ(Voters(file.members, file.witnesses), self.voters_at_start)
 
     def file_has_lists_in_force(self) -> bool:
-        """Return whether the file lists the head nodes and witnesses that are in force."""
+        """Return whether hadelect.conf lists the head nodes and witnesses that the pool uses."""
         config, file = self._driver.state.record.config, self.facts.file
         now = config.now if config else file
         same = (file.members, file.witnesses) == (now.members, now.witnesses)

@@ -96,37 +96,58 @@ class ActionPort(Protocol):
 
 
 class Observer:
-    """An Observer is told of the core's events and decisions.
+    """An Observer follows the core's events and decisions, for example to log or to record them.
 
-    A subclass overrides the methods that it needs.
+    The driver calls its methods. They do nothing by default, and a subclass overrides those that it
+    needs.
     """
 
     def booted(
         self, rules: Rules, found: Record | None, decision: Decision, *, same_boot: bool
     ) -> None:
-        """React to the start of the core. `found` is the record that was on disk,
-        if there was one.
+        """Let a subclass see the core's first decision, before its effects are carried out.
+
+        The flight recorder begins its recording here. `found` is the record that was on disk, or
+        None. `same_boot` says that it is the newest record that was written since this machine
+        booted. The default does nothing.
         """
 
     def hears(self, rules: Rules, state: State, event: Event, now: Millis) -> None:
-        """React to an event before the core handles it."""
+        """Let a subclass see each event, and the core's state, before the core gets that event.
+
+        The flight recorder stores the event here. The default does nothing.
+        """
 
     def decided(self, event: Event, decision: Decision) -> None:
-        """React to a decision of the core before its effects are carried out."""
+        """Let a subclass act on the core's decision about `event`, before its effects are carried
+        out.
+
+        For example, a new leader takes the service address here, before its scheduler is started.
+        The default does nothing.
+        """
 
     def emit(self, effect: effects.Emit, operator: str) -> None:
-        """React to a report of the core for the log and the history.
+        """Let a subclass write a report of the core, such as a change of role, to the log or
+        history.
 
-        `operator` is the user whose command caused the report, or "" if there is none.
+        `operator` is the user whose command caused the report, or "" if there is none. The default
+        does nothing.
         """
 
     def stepped(self, old: State, new: State) -> None:
-        """React to a step of the core from state `old` to `new`,
-        after its effects are carried out.
+        """Let a subclass compare the core's states before and after an event, and act on a change.
+
+        The driver calls this after each event, when its effects have been carried out. The default
+        does nothing.
         """
 
     def late(self, seconds: float) -> None:
-        """React to a wake-up of the core by its timer, which came `seconds` after it was due."""
+        """Let a subclass measure the event loop's delay, or do regular work when the core's timer
+        fires.
+
+        The driver calls this each time that timer fires, before the core gets its Tick. `seconds`
+        is how long after its due time the timer has fired, and may be 0. The default does nothing.
+        """
 
 
 @frozen_struct
@@ -235,7 +256,11 @@ class Driver:
             self._drain()
 
     def reloaded(self, event: Reloaded, operator: str) -> None:
-        """Tell the core of a reload, so that the resulting reports name this operator."""
+        """Pass a reloaded configuration to the core.
+
+        `operator` is the user who asked for the reload. The resulting lines in the history name
+        that user.
+        """
         self._reload_operator = operator
         self.hear(event)
         self._reload_operator = ""
@@ -284,7 +309,11 @@ class Driver:
             self.hear(PersistFailed(newest, because))
 
     def _drain(self) -> None:
-        """Handle all queued events, set the timer, and schedule the reports for the observers."""
+        """Let the core handle all queued events, and then set the timer for its next wake-up.
+
+        The core's reports for the log and the history go to the observers in the next turn of the
+        event loop.
+        """
         self._busy = True
         try:
             while self._inbox:
@@ -315,9 +344,10 @@ class Driver:
                 found.set_result(decision.state)
 
     def _follow_rules(self) -> None:
-        """Update `rules` from the core's state, and call `follow` if they have changed.
+        """Put the members and the lease that the pool has agreed on into `rules`.
 
-        This must happen before the effects are carried out, because they may name new members.
+        If that changes `rules`, pass them to the callback `follow`. This must happen before the
+        effects of a step are carried out, because they may name new members.
         """
         rules = rules_in_force(self.own, self.state)
         if rules is not self.rules:
@@ -332,8 +362,9 @@ class Driver:
                 observer.emit(effect, operator)
 
     def _end_if_busy(self) -> None:
-        """Crash the daemon if an exception has interrupted a step.
-        Pass on earlier reports first.
+        """Make the daemon exit if an exception has interrupted a step of the core.
+
+        The reports that still wait for the log and the history are passed to the observers first.
         """
         if self._busy:
             self._report()
@@ -433,9 +464,10 @@ class Driver:
             self._loop.call_soon_threadsafe(self._written, serial, failed)
 
     def _written(self, serial: int, failed: str) -> None:
-        """Send the messages that waited for this record, and tell the core that it is on disk.
+        """Tell the core that its record with the number `serial` is on disk.
 
-        If `failed` is not "", drop these messages and tell the core why the write has failed.
+        The messages that had to wait for that write are sent first. If `failed` is not "", drop
+        these messages instead, and tell the core that the write has failed for that reason.
         """
         then = self._sends_after_write.pop(serial, ())
         if failed:
@@ -457,9 +489,10 @@ PATIENCE = 1.25
 
 
 class Pulse(Observer):
-    """A Pulse calls `look` about every `seconds`, which also proves that the event loop runs.
+    """A Pulse calls the function `look` about every `seconds`, for the daemon's regular checks.
 
-    Create it inside a running event loop.
+    The time of the last call also shows whether the event loop still runs. Create a Pulse inside a
+    running event loop.
     """
 
     def __init__(
@@ -481,9 +514,10 @@ class Pulse(Observer):
         return self._loop.time() - self._at < DEAD_AFTER
 
     def beat(self) -> None:
-        """Run the regular checks now, and set the timer for the next ones.
+        """Have the event loop call the function `look` next, and set the timer for the next call.
 
-        Warn if the event loop has not run for DEAD_AFTER seconds.
+        `look` does the daemon's regular checks. Warn if the last call was DEAD_AFTER seconds ago or
+        more, because the daemon was then frozen.
         """
         self.stop()
         now = self._loop.time()
@@ -501,8 +535,11 @@ class Pulse(Observer):
             self._timer.cancel()
 
     def late(self, seconds: float) -> None:
-        """Run the regular checks if they are due. The driver calls this whenever it
-        wakes the core.
+        """Start the daemon's regular checks (`look`), if their interval has passed since the last
+        ones.
+
+        The driver calls this whenever the core's timer fires, so that the checks need no wake-up of
+        their own. `seconds`, the delay of that timer, is not used.
         """
         if self._loop.time() - self._at >= self._seconds:
             self.beat()

@@ -262,9 +262,10 @@ class ForeignWatch:
 
 
 def scheduler_of(config: Config) -> ControlleeSpec:
-    """Return the description of the scheduler to search for.
+    """Return the scheduler's settings, by which the search for a foreign scheduler recognises it.
 
-    A witness runs no scheduler, but gets the command line that its configuration names.
+    A witness runs no scheduler, but searches too. Its result has the command line that its
+    configuration names for the scheduler.
     """
     spec = config.controllee
     return replace(spec, argv=config.witnessed_argv) if config.witness else spec
@@ -277,15 +278,17 @@ def scheduler_of(config: Config) -> ControlleeSpec:
 
 
 class RivalWarner(Observer):
-    """A RivalWarner warns when this member begins to lead while condor_had or the like runs
-    on a peer.
+    """A RivalWarner warns if this member becomes the leader while a peer runs another failover
+    daemon, such as HTCondor's condor_had.
     """
 
     def __init__(
         self, found: Callable[[], Mapping[Name, str]], warn: Callable[[str], None]
     ) -> None:
-        """Create the observer. `found` returns a warning for each peer where such
-        a rival answers.
+        """Create an observer that calls `warn` when this member becomes the leader.
+
+        `found` returns a warning for each peer at whose port another failover daemon, such as
+        condor_had, answers. `warn` is called once for each of these peers.
         """
         self._found = found
         self._warn = warn

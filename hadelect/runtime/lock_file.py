@@ -176,7 +176,8 @@ class LockDirectory:
     def create(self, why: str) -> None:
         """Carry out `hadelect lock create`: make a lock if there is none, and store the lock's id.
 
-        Raises LockError if the directory exists but has no complete lock.
+        `why` is written into the file that has the id of a new lock. Raises LockError if the
+        directory exists, but lacks the lock's file or does not have exactly one file with an id.
         """
         self.make(why)
         lock = id_in(self.names())
@@ -210,10 +211,12 @@ class RollCall:
         self._has_called = False
 
     def waits_for(self) -> list[str]:
-        """Rewrite this member's file, and return the head nodes for which the new lock must wait.
+        """Return the head nodes for which this member must wait before it makes a new pool's lock.
 
-        An empty list means that this member may make the lock. Only the first head node in HAD_LIST
-        makes it, so that this head node becomes the leader.
+        Each call rewrites this member's test file on the shared disk. The result has the head nodes
+        whose test files were not seen to change, because they may see another directory. If there
+        are none, it has the first head node in HAD_LIST, which makes the lock and so becomes the
+        leader. That head node itself then gets an empty list.
         """
         self._has_called = True
         self._files[self._me].write_text(secrets.token_hex(8))
@@ -230,7 +233,10 @@ class RollCall:
         return self._first_seen.setdefault(name, content) != content
 
     def end(self) -> None:
-        """Remove this member's file of the roll call, because the lock exists."""
+        """Remove the test file with which this member showed that it sees the shared directory.
+
+        Call this when the lock exists, because the file is needed only to make the lock.
+        """
         if self._has_called:
             self._files[self._me].unlink(missing_ok=True)
             self._has_called = False
@@ -384,12 +390,12 @@ class LockFiles:
         return True
 
     def _store_mark(self, old: LockState, new: LockState) -> None:
-        """Store the state mark of `new` in the name of its file beside the lock.
+        """Store the state mark of `new` on the shared disk, in the name of a file beside the lock.
 
-        The file is renamed, which needs no free space. If there is no such file yet, it is created.
-        If there is no space for it, every holder of the lock is assumed to have started a
-        scheduler, as with an earlier release. Raises FileNotFoundError if the lock is no longer in
-        the state `old`.
+        The file with the mark of `old` is renamed, which needs no free space. If there is no such
+        file, a new one is created, or FileNotFoundError is raised if the lock is not in the state
+        `old` any more. If the disk is too full for a new file, no mark is stored. The members then
+        assume that every holder of the lock has started a scheduler.
         """
         if old.marked_by:
             with contextlib.suppress(FileNotFoundError):

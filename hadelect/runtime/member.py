@@ -390,8 +390,8 @@ class Member:
     def hear(self, event: Event) -> None:
         """Pass an event to the core.
 
-        The end of a hook is held back if the scheduler's module has a step to run after that hook.
-        The core is then told after that step.
+        The end of a hook is delayed if hadelect's support for this scheduler (HAD_SCHEDULER) has
+        work of its own to do after that hook. The core is then told after that work.
         """
         actions = self._service.actions if self._service else None
         if not (actions and isinstance(event, ActionFinished) and actions.takes(event)):
@@ -497,7 +497,7 @@ class Member:
         return self._supervisor is not None and self._supervisor.fence_kind == "subreaper"
 
     def _on_started(self) -> None:
-        """Make the gRPC health service answer SERVING, because the member has left role PRE."""
+        """Make the gRPC health service answer SERVING, because the member has finished starting."""
         self._start_task(self._server.health(serving=True))
 
     def _start_task(self, part: Any) -> None:

@@ -110,8 +110,9 @@ def in_force(config: Config, store: Store | Preview) -> Membership:
 def own_rules(config: Config, record: Record | None, voters: Voters) -> Rules:
     """Return the rules with which the core is started or reloaded.
 
-    Until the pool has agreed on a voters' list, the rules have `voters`, the list from the disk.
-    After that, they have the list from the file, and the core itself adds the agreed list.
+    `voters` is the list of members that is stored on this member's disk. The rules have that list
+    as long as `record` has no list that the pool has agreed on. After that, they have the list from
+    hadelect.conf, and the core itself puts the agreed list in its place.
     """
     if record is not None and record.config is not None:
         rules = rules_of(config)
@@ -206,8 +207,9 @@ def rules_of(
 def actions_of(config: Config) -> tuple[ActionKind, ...]:
     """Return the hooks and probes that the core must ask for under this configuration.
 
-    With HAD_SCHEDULER, some are included even if no command is configured. The steps of the
-    scheduler's module run as parts of them (service/actions.py).
+    These are the ones with a configured command. A head node with HAD_SCHEDULER always gets the
+    probe, and the hooks before a start, before a stop and after a stop. hadelect's own work for
+    that scheduler runs as a part of them (service/actions.py).
     """
     kinds = [ActionKind(key) for key, _ in config.actions]
     if config.scheduler and not config.witness:

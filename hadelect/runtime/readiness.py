@@ -36,7 +36,8 @@ HandOver = Callable[[str, str], Awaitable[bool]]
 class Readiness:
     """A Readiness collects the reasons why this member is not ready, from several of its parts.
 
-    It tells the core only the gravest reason, and only when that reason changes.
+    It tells the core only one reason, and only when that reason changes. A reason that prevents a
+    planned move to this member is preferred to the others.
     """
 
     def __init__(self, hear: Callable[[Event], None]) -> None:
@@ -79,8 +80,10 @@ async def keep_asking(
 ) -> None:
     """Check again and again whether this head node is ready, until the task is cancelled.
 
-    Each result goes to `tell`: why the head node is not ready, or "". On the leader, only the check
-    of the scheduler's module runs, and it may call `hand_over`.
+    Each result goes to `tell`: why the head node is not ready, or "". The command <X>_READY runs
+    only on a standby. The leader only checks whether its scheduler lacks data that another head
+    node has, as with an empty HTCondor collector. If so, it calls `hand_over` with that head node
+    and the reason.
     """
     if _is_asked(config()):
         tell(UNKNOWN)
@@ -101,10 +104,11 @@ async def keep_asking(
 
 
 async def _leave_if_cold(config: Config, tell: Tell, hand_over: HandOver) -> None:
-    """Hand over if the scheduler lacks data on this leader that another head node has.
+    """Hand over if this leader's scheduler lacks data that it would have on another head node.
 
-    The check is made twice, because a user's first jobs reach one HTCondor collector a moment
-    before the other.
+    An example is a negotiator whose own HTCondor collector knows no slots or no idle jobs. `tell`
+    gets the reason, or "". The check is made twice, because a user's first jobs reach one collector
+    a moment before the other.
     """
     better, because = await _warmer_members(config)
     if better:
@@ -117,8 +121,11 @@ async def _leave_if_cold(config: Config, tell: Tell, hand_over: HandOver) -> Non
 
 
 async def _warmer_members(config: Config) -> tuple[list[Address], str]:
-    """Return the head nodes that have data which the scheduler lacks here,
-    and the reason as text.
+    """Return the head nodes on which the scheduler would have data that it lacks here, and why.
+
+    An example is a head node whose HTCondor collector knows slots and idle jobs, while the
+    collector here does not. The list is empty if the scheduler lacks nothing, or if the check
+    fails.
     """
     ask = partial(program_of(config.controllee).warmer_members, config.me, config.members)
     try:

@@ -65,10 +65,10 @@ def outcome(change: Change) -> str:
 
 
 def remedy(change: Change) -> str:
-    """Return the end of the sentence that tells an operator how to put this kind of
-    change in force.
+    """Return the advice on how an operator puts a changed variable of this kind in force.
 
-    The text continues the words from `outcome`. It is "" for a change that is applied at once.
+    The text is the second half of a sentence, whose first half comes from `outcome(change)`. It is
+    "" for a change that a reload applies at once.
     """
     match change:
         case Change.LIVE:
@@ -333,9 +333,10 @@ class Reloader:
 
 
 def read_all(read: Callable[[], Config], old: Config, *, alone: bool) -> Found:
-    """Read and check the new configuration, its certificate and its log. Raises ConfigError.
+    """Read and check the new configuration of a reload, with its certificate and its log file.
 
-    `alone` says that the pool has no other member. This function may block, so call it in a thread.
+    `read` loads the new configuration, and `old` is the one in force. `alone` says that the pool
+    has no other member. Raises ConfigError. This function may block, so call it in a thread.
     """
     new = read()
     changes = differences(old, new)

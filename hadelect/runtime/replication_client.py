@@ -151,10 +151,11 @@ class ReplicationClient(Observer):
         self._follow_leaving(new)
 
     def _follow_leaving(self, state: State) -> None:
-        """Get a replication daemon for the last copy while this member leaves its leadership.
+        """Start a temporary replication daemon if this leader resigns and no daemon answers.
 
-        If the lease is running out, stop waiting for the comparison of the files, so that the
-        scheduler can be stopped at once.
+        A daemon must copy the scheduler's last writes to a standby. If the leader has also lost its
+        majority, stop waiting for the daemon's comparison of the state files (COMPARE_STATE), so
+        that the scheduler is stopped before the lease ends.
         """
         needed = planned_stop.needs_daemon(state)
         if self._deps.stand_in is not None:
@@ -210,17 +211,21 @@ class ReplicationClient(Observer):
         return self._envelope(prepare=message)
 
     def _too_late(self, number: int) -> None:
-        """Cancel the last copy of a planned move, and report it as failed for lack of time."""
+        """Cancel the request `number`, and report it to the core as failed for lack of time.
+
+        The request is to copy the scheduler's last writes in a planned move, and has exceeded
+        REPLICATION_FLUSH_TIMEOUT.
+        """
         self._send(self._envelope(cancel=pb.Cancel(id=number)))
         limit = f"not done in {self._deps.flush_seconds:g} s (REPLICATION_FLUSH_TIMEOUT)"
         self._end(number, Outcome.FAILED, limit)
 
     def _uncompared(self, number: int) -> None:
-        """Give up on a comparison of the files that the replication daemon has not
-        finished in time.
+        """End the overdue request `number` with an unknown outcome, so that a planned stop goes on.
 
-        A temporary replication daemon gets STAND_IN_SECONDS more. If it missed the scheduler's
-        exit, it would have to save a copy.
+        The request asks the replication daemon to compare the state files before the scheduler is
+        stopped. If a temporary replication daemon is starting or running, wait STAND_IN_SECONDS
+        more. If that daemon missed the scheduler's exit, it would have to make a saved copy.
         """
         give_up = partial(self._end, number, Outcome.UNKNOWN, "not done in time")
         if self._deps.stand_in is not None and self._deps.stand_in.is_coming:
@@ -325,7 +330,12 @@ class ReplicationClient(Observer):
         return pb.FromHad(pool=pool, member=rules.me, protocol=PROTOCOL, **message)
 
     def _take(self, message: pb.ToHad) -> None:
-        """Handle one message of the replication daemon. Raises ProtocolError if it is invalid."""
+        """Pass one message of the replication daemon on to the core, or its counters to the
+        metrics.
+
+        The core gets the report on this member's copy, the result of a request, or a line for the
+        log. Raises ProtocolError if the message is invalid.
+        """
         if message.HasField("replica"):
             self._reported = take_replica(message.replica)
         self._changed(self._reported)  # Any message renews the last report.
@@ -351,9 +361,10 @@ class ReplicationClient(Observer):
             self._hear(ReplicaChanged(replica, silent))
 
     def _lost(self) -> None:
-        """Handle the end of the stream: tell the core that the replication daemon does not answer.
+        """Tell the core that the replication daemon does not answer, because the stream has ended.
 
-        Unanswered requests are sent again if the next stream is opened soon.
+        Unanswered requests are sent again on the next stream. They end with an unknown outcome if
+        no daemon answers after SILENT_SECONDS, unless a temporary daemon is starting.
         """
         loop = asyncio.get_running_loop()
         if self._answers:

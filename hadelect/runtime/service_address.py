@@ -152,9 +152,12 @@ class KernelAddress:
             self.place = None
 
     def _extend(self, place: Place, authority: tuple[int, int]) -> None:
-        """Give the address a new lifetime in the kernel, unless its present lifetime is better.
+        """Add the service address at `place`, or renew the time after which the kernel removes it.
 
-        Raises OSError.
+        `authority` holds the time until which the leader may lead, and the lease, in milliseconds.
+        Nothing changes if the present lifetime is longer than the new one and still ends in time,
+        or if somebody else has added the address permanently. Raises OSError, also if the address
+        has expired and too little time is left to add it again.
         """
         if place.is_fixed:  # A renewal would give the machine's own address a lifetime.
             return
@@ -171,7 +174,9 @@ class KernelAddress:
 
 
 class NoOwner(Enum):
-    """A NoOwner says why no other member is named as the owner of the service address."""
+    """A NoOwner says that the service address is no other member's own address, or that this is not
+    known yet.
+    """
 
     NOBODY = auto()  # The service address is not the own address of another member.
     NOT_KNOWN_YET = auto()  # The members' host names have not been looked up yet.
@@ -189,7 +194,11 @@ class AddressHolder:
     """
 
     def __init__(self, address: ServiceAddress, owner: Callable[[], str | NoOwner]) -> None:
-        """Create the holder. `owner` returns the other member that uses the address as its own."""
+        """Create the holder of the service address `address`.
+
+        `owner` returns the name of the other member that uses this address as its own, or else a
+        NoOwner.
+        """
         self._address = address
         self._owner = owner
         self._changed = threading.Condition()  # Nobody calls the kernel while holding its lock.
@@ -235,8 +244,9 @@ class AddressHolder:
         self._wants_announcement = True
 
     def wake(self) -> None:
-        """Have the thread carry out the present order again. Start the thread if it
-        does not run.
+        """Have the thread add or remove the service address again, whichever was asked for last.
+
+        Start the thread if it does not run. Do not wait for it.
         """
         self._order(self._wanted, 0)
 
@@ -258,9 +268,10 @@ class AddressHolder:
         return self._has_thread
 
     def _work(self) -> None:
-        """Carry out orders and renew the address, as the main function of the holder's thread.
+        """Add, renew or remove the service address, as `take` and `release` have last asked.
 
-        The thread ends when it has removed the address and has no new order.
+        This is the main function of the holder's thread. It returns when it has removed the
+        address, and nothing new has been asked for.
         """
         while True:
             with self._changed:

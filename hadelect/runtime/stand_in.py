@@ -44,9 +44,10 @@ def command_for(arguments: Arguments, member: str) -> tuple[str, ...]:
 
 
 class StandIn:
-    """A StandIn starts and stops a temporary replication daemon for the leader's last copy.
+    """A StandIn starts and stops a temporary replication daemon.
 
-    Create it inside a running event loop.
+    That daemon copies the scheduler's last writes to a standby, if the leader resigns while the
+    real daemon does not answer. Create a StandIn inside a running event loop.
     """
 
     def __init__(self, command: Sequence[str], note: Callable[[str], None]) -> None:
@@ -69,11 +70,11 @@ class StandIn:
         return self._run is not None
 
     def follow(self, *, needed: bool, answers: bool) -> None:
-        """Start or stop the temporary replication daemon. Call this whenever an
-        argument may change.
+        """Start a temporary replication daemon if one is `needed`, and no daemon `answers` HAD.
 
-        `needed` says that the leader is leaving and must still copy the last writes. `answers` says
-        that some replication daemon answers HAD.
+        `needed` says that the leader is resigning, and must still copy the scheduler's last writes.
+        The temporary daemon is stopped LINGER_SECONDS after that need has ended. Call this whenever
+        an argument may have changed.
         """
         if answers or not needed:
             self._attempts_left = ATTEMPTS

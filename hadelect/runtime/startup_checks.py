@@ -64,7 +64,10 @@ class Attempts:
         self.failed: list[Exception] = []
 
     def __call__(self, make: Callable[[], Made]) -> Made | None:
-        """Return the result of `make`. If it raises one of the collected errors, return None."""
+        """Call `make`, which is one step of the daemon's start, and return its result.
+
+        If it raises an error of a class in `kinds`, add that error to `failed` and return None.
+        """
         try:
             return make()
         except self._kinds as error:

@@ -101,8 +101,11 @@ class LastWrite:
         return _sum(slot) in (self._told, self._begun)
 
     def forget(self) -> None:
-        """Erase both checksums, because this process has started from another record.
-        Raises OSError.
+        """Erase the checksums of the last written record, so that no record is taken for the
+        newest.
+
+        Call this if the record that was found on disk is not the newest of this boot. Raises
+        OSError.
         """
         self._told = self._begun = b""
         self._put()
@@ -115,7 +118,10 @@ class LastWrite:
         self._put()
 
     def finish(self, slot: Slot) -> None:
-        """Note that the record in `slot` is on disk, before the core is told so. Raises OSError."""
+        """Store the checksum of the record in `slot` as the only one that is taken for the newest.
+
+        Call this when the record is on disk, and before the core is told so. Raises OSError.
+        """
         self._told = self._begun = _sum(slot)
         self._put()
 
@@ -183,7 +189,9 @@ class Store:
     def _begin(self, proposed: Voters, voters: Voters | None) -> None:
         """Read the record's file, choose the list of members in force, and store it if it changed.
 
-        `voters`, if it is given, replaces the stored list. Raises OSError or StoreError.
+        `proposed` is the list in hadelect.conf, which is used if this member has never voted or
+        seen a leader. `voters`, if it is given, replaces the stored list in any case. Raises
+        OSError or StoreError.
         """
         try:
             self.found = self._read()
@@ -217,7 +225,8 @@ class Store:
     def persist(self, record: Record, written: Written) -> None:
         """Queue a record to be written to disk.
 
-        After the write, `written` is called in the writer's thread, in the order of the requests.
+        After the write, `written` gets the record's serial number and an error text, which is ""
+        after a success. It is called in the writer's thread, in the order of the requests.
         """
         self._pending.put((record, written))
 
@@ -332,10 +341,10 @@ class Store:
 
 @frozen_struct
 class Preview:
-    """A Preview holds what a Store would find in the record's file, without having opened a Store.
+    """A Preview holds the member's record and list of members, as read without locking their file.
 
-    Unlike in a Store, `current` is also true for a restored copy that was written since
-    the last boot.
+    `current` says that the record was written since the last boot. Unlike a Store, a Preview cannot
+    tell whether the record is the newest one, or a restored older copy.
     """
 
     found: Memory

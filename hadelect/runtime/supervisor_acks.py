@@ -44,14 +44,15 @@ class AckTracker:
         self._unacknowledged: deque[tuple[int, int]] = deque()
 
     def expect(self, deadline: int) -> None:
-        """Note that `deadline` is sent to the supervisor now, and that it must be acknowledged."""
+        """Set the scheduler's deadline, and begin to wait for the supervisor to acknowledge it.
+
+        Call this when `deadline` is sent to the supervisor. The answer is due within `patience_ms`.
+        """
         self.deadline = deadline
         self._unacknowledged.append((deadline, boottime_ms()))
 
     def acknowledge(self, deadline: int) -> None:
-        """Note that the supervisor has acknowledged `deadline`,
-        and with it all earlier deadlines.
-        """
+        """Stop waiting for the supervisor to acknowledge `deadline`, or any earlier deadline."""
         while self._unacknowledged and self._unacknowledged[0][0] <= deadline:
             self._unacknowledged.popleft()
 

@@ -100,9 +100,11 @@ class Actions:
         self._send({"do": "cancel", "id": effect.id})
 
     def hear(self, body: Body) -> None:
-        """Handle the supervisor's report that a command has exited: log its output, tell the core.
+        """Log the output of a hook, probe or fence command that has ended, and tell the core its
+        outcome.
 
-        Raises JunkError if the report is invalid.
+        `body` is the supervisor's report. It is ignored if the core has been told of that end
+        already. Raises JunkError if the report is invalid.
         """
         action, because = number(body, "id"), prose(body, "because")
         if action not in self._running:
@@ -135,14 +137,19 @@ class Actions:
         return [list(pair) for pair in variables.items()]
 
     def _arm(self, run: Run, seconds: float, act: Callable[[int], Any]) -> None:
-        """Note `run` as running, and call `act` with its id after `seconds` unless
-        it ends before.
+        """Add the action `run` to the running ones, with a timer.
+
+        The timer calls `act` with the action's id after `seconds`, unless the action ends before.
         """
         timer = asyncio.get_running_loop().call_later(seconds, act, run.id)
         self._running[run.id] = (run, timer)
 
     def _on_overdue(self, action: int) -> None:
-        """Wait a last moment for the supervisor's report of a command, which is overdue."""
+        """Give the supervisor READ_FIRST_SECONDS more to report the end of an overdue command.
+
+        `action` is the command's id. If no report comes, the core is told that the outcome is
+        unknown.
+        """
         run, _ = self._running[action]
         because = "the supervisor does not say how it ended"
         self._arm(run, READ_FIRST_SECONDS, lambda number: self._end_as_unknown(number, because))
@@ -162,10 +169,11 @@ class Actions:
 
 
 def outcome_of(end: str, code: int) -> Outcome:
-    """Return whether a command has succeeded, has failed, or has an unknown outcome.
+    """Return the Outcome of a hook, probe or fence command: DONE, FAILED or UNKNOWN.
 
-    `end` is the supervisor's word for how the command ended, such as "exit" or "limit" (the time
-    limit). After "exit", `code` is the exit code.
+    `end` is the supervisor's word for how the command ended. After "exit", `code` is the exit code:
+    0 is DONE, 3, 126 and 127 are UNKNOWN, and any other code is FAILED. "limit" (the time limit) is
+    FAILED. Any other end is UNKNOWN.
     """
     if end == "exit" and code == 0:
         return Outcome.DONE

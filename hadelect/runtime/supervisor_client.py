@@ -93,7 +93,8 @@ def fence_around(packet: Packet, external: "External | None") -> "Fence | None":
     """Return an object with which the daemon itself can kill the scheduler's process tree.
 
     `packet` is the supervisor's announcement of the init process that will start the scheduler.
-    Return None if the packet announces no init process.
+    Return None if it announces no init process. `external` has the commands for a scheduler that
+    another service manager runs, or is None.
     """
     if not packet.fds:
         return None
@@ -327,10 +328,10 @@ class SupervisorClient:
         self._ending.check()
 
     def _on_killed(self, because: str) -> None:
-        """Go on after the daemon has killed the scheduler: wait briefly for
-        the supervisor's answer.
+        """Wait SECRET_WAIT_S for the supervisor to confirm that the scheduler is dead.
 
-        If the supervisor is gone, report the scheduler as stopped at once.
+        This is called when the daemon itself has killed the scheduler, for the reason `because`. If
+        the supervisor is gone, report the scheduler as stopped at once, and call `on_lost`.
         """
         if self._is_lost:
             self._finish_lost(because)
@@ -371,8 +372,9 @@ class SupervisorClient:
     # --- The loss of the supervisor ---
 
     def _lost(self) -> None:
-        """Handle the loss of the supervisor: report its commands as ended,
-        and kill the scheduler.
+        """Kill the scheduler, because the supervisor is gone.
+
+        Running hooks and probes are reported to the core with an unknown outcome.
         """
         self._is_lost = True
         self._loop.remove_reader(self._sock.fileno())
@@ -431,9 +433,10 @@ class SupervisorClient:
                 self._on_error(prose(body, "because"))
 
     def _hear_init(self, packet: Packet) -> None:
-        """Handle the supervisor's message that a new init process is ready to start the scheduler.
+        """Store the pid of a new init process, and the means to kill whatever that process starts.
 
-        From now on, the daemon itself can kill whatever this init process starts.
+        `packet` is the supervisor's message that this init process is ready to start the scheduler.
+        The previous init process is forgotten.
         """
         if self._ending:
             # Check the previous process tree a last time, while its pidfd is open.

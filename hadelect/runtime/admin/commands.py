@@ -111,7 +111,9 @@ class CommandDeps:
 
 @frozen_struct
 class Leases:
-    """A Leases holds the lease in this member's file, and the lease that the pool uses."""
+    """A Leases holds two durations of the lease: in this member's hadelect.conf, and in the
+    pool.
+    """
 
     # `file` is the lease as this member would use it: a lease that is too long is shortened.
     file: Millis
@@ -185,8 +187,11 @@ class Commands:
         return await self._forward_to_leader(forwarded, self._deps.patience())
 
     async def hold(self, request: HoldRequest) -> CommandReply:
-        """Begin or end a pause or a disable, or forward that command to the member that
-        must do so.
+        """Begin or end a pause or a disable, and return the reply for the operator.
+
+        The command is forwarded to the leader. Without a leader, it goes to the head node that
+        shall keep the scheduler (`request.holder`). If `request.lost` says that this head node is
+        gone for good, this member carries the command out itself.
         """
         if request.lost or self._leader == self.me:
             return await self._hold(request)
@@ -322,19 +327,22 @@ class Commands:
         return self._reply(False, f"{failed}: {text}; `{HADELECT} status` says why", late=True)
 
     async def _wait_for_replication_daemons(self, to: Name | None, wait: float) -> None:
-        """Wait a few seconds for a replication daemon that a planned move to `to` needs.
+        """Wait a few seconds while a replication daemon's problem would prevent a move to `to`.
 
-        The daemon may just have been restarted, and the move would be refused without it.
+        The daemon may just have been restarted. If `to` is None, the move goes to the head node
+        that the leader would choose. `wait` is the command's time limit in seconds, of which this
+        call uses at most half.
         """
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(min(RESTART_SECONDS, wait / 2)):
                 await self._driver.until(lambda state: not lacks_daemon(self._rules, state, to))
 
     async def _objection_to_successor(self, named: Name | None, override: str) -> str:
-        """Ask the successor now whether it could serve users. Return why it could not, or "".
+        """Ask the target of a planned move whether it could serve users. Return why not, or "".
 
-        The successor's last report may be a minute old. `named` is the successor that the operator
-        chose, if any. The returned text advises `override` as the way to move anyway.
+        That head node's last report may be a minute old, so it is asked anew. `named` is the target
+        that the operator chose, if any. `override` is the option that the returned text advises for
+        moving anyway.
         """
         state, service = self._driver.state, self._deps.service
         to = named or successor(self._rules, state)
@@ -447,8 +455,10 @@ class Commands:
         return self._answered(answer)
 
     def _dry_run_of_force(self, asked: ForcePool) -> CommandReply:
-        """Reply whether the pool could be forced to go on without the lost members.
-        Change nothing.
+        """Return the reply to a dry run of `hadelect member force`, and change nothing.
+
+        The reply says whether the pool would go on without the members in `asked.lost`, or why the
+        command would be refused.
         """
         state = replace(self._driver.state, now=self._driver.now)
         if refusal := force_refusal(self._rules, state, asked):
@@ -456,9 +466,10 @@ class Commands:
         return self._reply(True, f"would go on without {' '.join(asked.lost)}")
 
     async def _hold(self, request: HoldRequest) -> CommandReply:
-        """Begin or end a pause or a disable on this member.
+        """Begin or end a pause or a disable on this member, and return the operator's reply.
 
-        While a restore is unfinished, refuse to end it, unless the operator names a lost holder.
+        Ending it is refused while a `hadelect state restore` is unfinished. The exception is a
+        request whose `lost` says that the head node that keeps the scheduler is gone for good.
         """
         if not (request.begin or request.lost) and (refusal := self._deps.restorer.unfinished):
             return self._reply(False, refusal)
@@ -514,9 +525,10 @@ class Commands:
         return [name for name in self._rules.others if name not in there]
 
     async def end_hold_in_time(self) -> None:
-        """End a pause or a disable when its time limit has passed, if this member leads under it.
+        """End each pause or disable whose time limit has passed, until the task is cancelled.
 
-        This runs until the task is cancelled. If the core refuses, it is asked again.
+        A member does this only while it is the leader that keeps the scheduler during that pause or
+        disable. If the core refuses, it is asked again.
         """
         while True:
             await asyncio.sleep(HOLD_SECONDS)
@@ -555,8 +567,10 @@ class Commands:
         )
 
     async def _wait_for_lease(self, lease: ReloadedVariable, wanted: Millis) -> None:
-        """Wait briefly for the pool to agree on the lease `wanted`,
-        and write the result to `lease`.
+        """Wait at most AGREE_SECONDS for the pool to agree on `wanted` as the lease's duration.
+
+        `lease` is the entry for the lease in the reply to `hadelect reload`. This call writes into
+        it how many members have agreed, or that the new duration is only proposed so far.
         """
 
         def is_agreed(state: State) -> bool:
@@ -586,8 +600,10 @@ class Commands:
         return await self._forward(leader, request, wait)
 
     async def _forward(self, to: Name, request: OperateRequest, wait: float) -> CommandReply:
-        """Send a command to the member `to`, and return its reply, or a reply that says
-        why none came.
+        """Send a command to the member `to`, and return its reply.
+
+        `wait` is how many seconds the command may take there. If no reply comes, return a failed
+        reply that says why.
         """
         wire, rules = self._deps.wire, self._rules
         request.pool, request.sender = rules.identity.pool, self.me

@@ -111,10 +111,11 @@ class ControlService(ControlServicer):
         )
 
     def _count_history(self, context: Any) -> None:
-        """Count one more history reply as being sent, until the call in `context` has ended.
+        """Limit how many replies to `hadelect history` are being sent over TCP at the same time.
 
-        Raises Busy if too many replies are being sent over TCP. Calls through the Unix socket are
-        not counted.
+        Raises Busy if the limit for this caller's address, or for all callers, is reached.
+        Otherwise the call in `context` takes up one place until it has ended. Calls through the
+        Unix socket have no limit.
         """
         if is_local(context):
             return

@@ -167,8 +167,10 @@ class Drill(Observer):
         return (check.because if counts else "") or self._deps.address_trouble()
 
     def _interruption(self, state: State) -> str:
-        """Return why this member's test cannot go on, such as another operator's pause,
-        or else "".
+        """Return why the drill cannot go on testing this member as the leader, or "" if it can.
+
+        It cannot if the pool is paused or disabled, if this member hands over, or if it does not
+        lead.
         """
         if hold := self._driver.rules.hold:
             return held(hold)
@@ -177,7 +179,11 @@ class Drill(Observer):
         return "" if state.leading else "it does not lead"
 
     def _early_end(self, state: State) -> CommandReply | None:
-        """Return the reply for a test that has failed or was interrupted, or None if it goes on."""
+        """Return the reply that ends this member's test in a drill early, or None if it goes on.
+
+        The test ends early if the member has failed, or if it was interrupted, for example by a
+        pause. Only the reply for an interruption has `late` set.
+        """
         failure = self._failure(state)
         text = failure or self._interruption(state)
         return CommandReply(ok=False, text=text, late=not failure) if text else None
@@ -198,7 +204,11 @@ class Drill(Observer):
         return CommandReply(ok=True) if reply is None else reply
 
     async def _watch(self, is_done: Callable[[State], bool], seconds: float) -> State:
-        """Wait until `is_done` is true, the test ends early or `seconds` pass. Return the state."""
+        """Wait until the core's state meets `is_done`, and return the state at the end of the wait.
+
+        The wait also ends after `seconds`, and when this member fails the drill or is interrupted
+        in it, for example by a pause.
+        """
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 return await self._driver.until(

@@ -42,9 +42,10 @@ class DrillResults:
         ]
 
     async def add(self, passed: Mapping[str, int], failed: Mapping[str, int]) -> str:
-        """Store the times at which members have passed or failed a drill.
+        """Store when members have passed or failed a drill.
 
-        Return why the file could not be written, or "" after a success.
+        Both arguments map a member's name to seconds since 1970. A pass erases the member's earlier
+        failure. Return why the file could not be written, or "" after a success.
         """
         if not (passed or failed):
             return ""

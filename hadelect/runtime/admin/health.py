@@ -81,8 +81,10 @@ class Health:
 
 
 def judge_pool(view: StatusReply) -> Health:
-    """Return whether the pool in this status is well, degraded or without a single leader, and list
-    its faults.
+    """Return the verdict on the pool in this status, with a summary line and its faults.
+
+    The verdict is that the pool is well, is degraded, has no single leader, or that no member has
+    answered.
     """
     found = leaders(view)
     if not view.answered_by:
@@ -111,8 +113,10 @@ def judge_pool(view: StatusReply) -> Health:
 
 
 def leaders(view: StatusReply) -> list[MemberStatus]:
-    """Return each member that says that it leads, or that the answering member reaches and
-    follows.
+    """Return the rows of the status whose members lead. A healthy pool has exactly one.
+
+    A member leads if its role is LEADER, or if it is reachable and the status names it as the
+    leader.
     """
     return [
         row
@@ -122,9 +126,10 @@ def leaders(view: StatusReply) -> list[MemberStatus]:
 
 
 def add_warnings(view: StatusReply, warnings: Iterable[str | TaggedWarning]) -> None:
-    """Append these warnings to the status.
+    """Append these warnings to the status `view`.
 
-    A tagged warning is added to `warnings` and to `tagged`.
+    Each text goes into `view.warnings`. A TaggedWarning, which also has a kind for programs to
+    read, goes into `view.tagged` too.
     """
     for one in warnings:
         view.warnings.append(one if isinstance(one, str) else one.text)
@@ -222,8 +227,9 @@ def _waits_for_lock(view: StatusReply) -> bool:
 
 
 def _needed_for_majority(view: StatusReply) -> int:
-    """Return the size of a majority if too few members are reachable for one in mode majority, and
-    otherwise 0.
+    """Return how many members make a majority, if fewer than that are reachable.
+
+    Return 0 if enough members are reachable, or if the pool is not in mode majority.
     """
     needed = len(view.members) // 2 + 1
     few = sum(row.reachable for row in view.members) < needed

@@ -48,7 +48,7 @@ class WebView:
 
 @frozen_struct
 class HttpView:
-    """An HttpView holds the functions that make the content of the pages.
+    """An HttpView holds the functions that compute the answers of a member's HTTP server.
 
     Each function reads a snapshot of the member's state.
     """
@@ -298,8 +298,9 @@ TEXT = "{{text}}"  # The status in plain text replaces this, for browsers withou
 
 
 def _digest(tag: str) -> str:
-    """Return the directive of the Content-Security-Policy that allows only the <style> or <script>
-    of the page, by its hash.
+    """Return the Content-Security-Policy directive for the web page's own style or script.
+
+    `tag` is "style" or "script". The directive allows only that element of the page, by its hash.
     """
     found = re.search(f"<{tag}>(.*?)</{tag}>", TEMPLATE, re.DOTALL)
     assert found is not None

@@ -221,9 +221,10 @@ class Restorer:
         )
 
     async def _go_on(self, order: Order, noted: UnfinishedRestore, done: str) -> Outcome:
-        """Mark the restore as finished, and start the scheduler unless an operator paused the pool.
+        """Mark the restore as finished, start the scheduler, and return the operator's result.
 
-        `done` says what the restore did. It begins the text for the operator.
+        The scheduler is not started if the pool was paused by an operator, and not by the restore
+        `noted` itself. `done` says what the restore did, and begins the text for the operator.
         """
         await self._note(None)
         rules = self._driver.rules
@@ -290,9 +291,11 @@ class Restorer:
     # --- The note on disk ---
 
     async def _note(self, restore: UnfinishedRestore | None) -> None:
-        """Store the note of an unfinished restore, or remove it if `restore` is None.
+        """Write `restore` to the file that marks a restore as unfinished, or delete that file if
+        `restore` is None.
 
-        Raises StepFailed if the disk cannot be written.
+        While the file exists, no scheduler starts on this member. Raises StepFailed if the disk
+        cannot be written.
         """
         home = self._config.state_dir
 

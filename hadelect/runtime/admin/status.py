@@ -105,7 +105,10 @@ class Facts:
 
 
 def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> StatusReply:
-    """Return the status of the pool as this member sees it, with one row for each member."""
+    """Return the status of the pool as this member sees it, with one row for each member.
+
+    `digests` maps each peer to the hash of its configuration, as the peer has sent it.
+    """
     rules, hold = facts.rules, _shown_hold(facts.rules, state, now)
     leader = state.leader if leads_or_follows(state, now) else None
     rows = {peer.name: _peer_row(facts, digests, state, peer, now) for peer in state.peers}
@@ -130,10 +133,10 @@ def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> Stat
 
 
 def _shown_hold(rules: Rules, state: State, now: Millis) -> vocabulary.Hold | None:
-    """Return the pause or `disable` that the status shows, or None.
+    """Return the pause or `disable` that the status shows, or None if there is none.
 
-    A timed pause that has expired on this member is still shown while the paused leader leads and
-    has not ended it.
+    A pause whose time limit has passed on this member is still shown while the head node that it
+    left the scheduler on still leads, and has not ended the pause.
     """
     agreed = state.record.config.hold if state.record.config else None
     is_kept = agreed and agreed.holder == state.leader and leader_lives(state, now)
@@ -191,8 +194,10 @@ def _proposal(settings: PoolSettings) -> PoolProposal:
 
 
 def file_difference(file: PoolProposal, now: PoolProposal) -> str:
-    """Return in a few words how the lists and the lease in `file` differ from the agreed ones in
-    `now`, or "".
+    """Return in a few words how a member's hadelect.conf differs from what the pool agreed on.
+
+    `file` and `now` hold the head nodes, the witnesses and the lease: those of the file, and the
+    agreed ones. Return "" if they are equal.
     """
     ours, theirs = ([*one.members, *one.witnesses] for one in (file, now))
     lacks = [name for name in theirs if name not in ours]
@@ -207,18 +212,19 @@ def file_difference(file: PoolProposal, now: PoolProposal) -> str:
 
 
 def own_file_difference(facts: Facts, state: State) -> str:
-    """Return in a few words how this member's file differs from the agreed lists and lease.
+    """Return in a few words how this member's hadelect.conf differs from what the pool agreed on.
 
-    Return "" if they are equal, or if the pool has not agreed on any yet.
+    The lists of members and the lease are compared. Return "" if they are equal, or if the pool has
+    not agreed on any yet.
     """
     agreed = _agreement(facts, state)
     return file_difference(agreed.file, agreed.now) if agreed else ""
 
 
 def file_warning(names: Iterable[Name], differs: str, rules: Rules) -> str:
-    """Return the warning that the files of these members differ from the agreed lists and lease.
+    """Return the warning that hadelect.conf on these members differs from what the pool agreed on.
 
-    `differs` says how.
+    `differs` says how the lists of members or the lease differ.
     """
     return (
         f"the file of {', '.join(names)} differs from the lists and the lease"
@@ -246,7 +252,8 @@ def _own_row(facts: Facts, state: State, now: Millis) -> MemberStatus:
 def _check(rules: Rules, check: Check) -> CheckStatus:
     """Return the status of the scheduler's probe on this member.
 
-    A probe with an unknown outcome does not reset the number of failures before it.
+    Its `state` is "passing", "failing" or "unknown", or "none" if no probe is configured, due or
+    running. After a failure, it stays "failing" even if the next probe's outcome is unknown.
     """
     if ActionKind.CHECK not in rules.actions or (check.due is None and not check.id):
         return CheckStatus(state="none")
@@ -354,8 +361,10 @@ def _other_configurations(
 ) -> Iterator[str]:
     """Yield warnings about reachable members whose configurations differ.
 
-    All members yield the same texts. A digest also covers the lists and the lease. So digests are
-    compared only among files that agree in these.
+    One kind of warning names the members whose hadelect.conf has other lists of members, or another
+    lease, than the pool has agreed on. The other kind names the members whose hash of the
+    configuration (`digests`) differs. That hash covers the lists and the lease too, so it is
+    compared only among members whose files agree in these. All members yield the same texts.
     """
     rules = facts.rules
     there = {rules.me, *reached(rules, state, now)}
@@ -372,8 +381,10 @@ def _other_configurations(
 
 
 def _other_digests(names: list[Name], digests: Digests) -> Iterator[str]:
-    """Yield one warning that names all these members whose configuration digest differs from the
-    most common one.
+    """Yield one warning if the members in `names` do not all have the same configuration.
+
+    `digests` maps a member to the hash of its configuration. The warning names the members whose
+    hash differs from the most common one.
     """
     groups: dict[str, list[Name]] = {}
     for name in names:
@@ -404,11 +415,11 @@ def outdated_program(rules: Rules, controllee: Controllee) -> Iterator[str]:
 
 
 def _probe_warning(rules: Rules, check: Check) -> Iterator[str]:
-    """Yield a warning if the last probe of the scheduler has failed, or if no probe has passed
-    although one has run.
+    """Yield a warning if the last probe of the scheduler has not passed, or if none has so far.
 
-    A failure during <X>_START_GRACE is not stored. It shows only in that the next probe is due
-    later than the first one.
+    Yield nothing before the first probe has run. The core does not store a failure during
+    <X>_START_GRACE, so such a failure is recognised by the next probe being due later than the
+    first.
     """
     first_due = check.grace_until - rules.start_grace_ms
     if check.because:
@@ -552,7 +563,7 @@ def _check_dict(check: CheckStatus) -> dict[str, Any]:
 
 
 class Situation(StrEnum):
-    """A Situation selects the headline of the web page."""
+    """A Situation is the pool's overall condition, which selects the headline of the web page."""
 
     TWO_LEADERS = auto()
     NO_LEADER = auto()
@@ -572,10 +583,11 @@ class BannerLine:
 
 
 def _page_dict(reply: StatusReply) -> dict[str, Any]:
-    """Return the headline's situation, the lines of the banner, and what stands below the banner.
+    """Return the part of the status JSON that tells the web page which texts to show where.
 
-    `below_stale` replaces `below` when the member stops answering, because the page then has
-    another banner.
+    `situation` selects the headline. `banner` has the lines right below the headline, such as
+    faults. `below` has the warnings that the banner does not already state. `below_stale` has all
+    warnings, and replaces `below` when the member stops answering the browser.
     """
     situation, faults = _situation(reply), judge_pool(reply).details
     banner = _banner(reply, situation, faults)
@@ -613,7 +625,10 @@ def _situation(reply: StatusReply) -> Situation:
 
 
 def _banner(reply: StatusReply, situation: Situation, faults: Iterable[Fault]) -> list[BannerLine]:
-    """Return the lines below the headline, without the faults that the headline itself states."""
+    """Return the lines that the web page shows below its headline: faults, and what to do.
+
+    `situation` selects the headline. Faults that the headline itself states are left out.
+    """
     if situation is Situation.NO_LEADER:
         return list(_why_nobody_leads(reply))
     if situation is Situation.TWO_LEADERS:
@@ -647,7 +662,7 @@ def _why_nobody_leads(reply: StatusReply) -> Iterator[BannerLine]:
 
 
 def _banner_dicts(banner: Iterable[BannerLine]) -> Iterator[dict[str, str | None]]:
-    """Yield the lines of the banner as JSON.
+    """Yield as JSON the lines that the web page shows below its headline.
 
     The `id` of a fault stays the same while a count or an age in its text changes. Faults that
     differ only in their texts, such as two alarms of one member, are numbered in their order.
@@ -667,7 +682,11 @@ def _banner_dicts(banner: Iterable[BannerLine]) -> Iterator[dict[str, str | None
 
 
 def _quoted_causes(reply: StatusReply, above: list[str]) -> list[str]:
-    """Return the causes that the members' rows leave out, because a text in `above` quotes them."""
+    """Return the reasons that the web page must not repeat in its table of members.
+
+    A reason says, for example, why a member is unfit. It is returned if it is a part of a text in
+    `above`, which holds the warnings that the page shows elsewhere.
+    """
     causes = [one.because for one in reply.tagged]
     causes += [text for row in reply.members for text in (row.unfit_because, row.replica.problem)]
     return [cause for cause in causes if cause and _is_quoted(cause, above)]
@@ -758,8 +777,9 @@ def explain_reply(rules: Rules, state: State, name: Name, now: Millis) -> Explai
 
 
 def _redundancy(rules: Rules, left: int) -> ReasonLine:
-    """Return the last line of an explanation: what the pool guarantees, and that it survives `left`
-    more failures.
+    """Return the last line of `hadelect explain`, which says what the pool guarantees.
+
+    `left` is how many more failures the pool survives at present.
     """
     text = f"promise: {promise_in_words(rules, left)}"
     return ReasonLine(topic="redundancy", text=text, facts=[_fact("count", left)])
@@ -872,11 +892,11 @@ def replica_words(copy: ReplicaStatus) -> str:
 
 
 def replica_warnings(rules: Rules, state: State) -> Iterator[str]:
-    """Yield warnings about the copies of the state: a problem on the leader, a high lag, a broken
-    link, or a conflict.
+    """Yield the warnings about the head nodes' copies of the state.
 
-    The problem of a standby's copy is not among them, because the status shows it as the reason why
-    that standby is unfit.
+    They report a problem with the leader's copy, a lag above the limit, two replication daemons
+    that cannot talk to each other, and two copies whose versions conflict. The problem of a
+    standby's copy is left out, because the status shows it as the reason why that standby is unfit.
     """
     copies = [(peer.name, copy) for peer, copy in replicas(rules, state)]
     leading = [peer.name for peer in state.peers if leads(rules, peer, state.now)]

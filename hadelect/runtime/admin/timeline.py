@@ -131,8 +131,10 @@ def timeline_dict(
 def _of_the_day(
     known: Mapping[Name, ReadHistory], now: float
 ) -> Iterator[tuple[float, Entry, Source]]:
-    """Yield the entries of the last 24 hours from all histories, each with its time by this
-    machine's clock, and its source.
+    """Yield (time, entry, source) for each entry of the last 24 hours in the members' histories.
+
+    The time is in seconds since 1970, corrected to this machine's clock. The source names the
+    member that wrote the entry.
     """
     for name, one in known.items():
         source = Source(name, now, one.ahead)
@@ -143,10 +145,12 @@ def _of_the_day(
 
 
 def _is_shown(entry: Entry) -> bool:
-    """Return whether this entry of a history belongs in the page's list of changes.
+    """Return whether the web page's timeline lists this entry of a history as a change.
 
-    The list has the commands of operators, and what a leader has written while it led, except the
-    usual steps of a move.
+    An entry is listed if an operator's command caused it, or if a leader wrote it. But it is not
+    listed if it records a change of the member's role, or if its kind is in ROUTINE. Those kinds
+    are a resignation, the handover of the state, the steps of the scheduler's start, and a reload
+    that changed nothing.
     """
     is_notable = entry.get("operator") or entry["role"] == Role.LEADER.value
     return entry.get("was") is None and bool(is_notable) and event_of(entry)[0] not in ROUTINE
@@ -257,8 +261,11 @@ class PoolHistory:
         return known
 
     async def _piece(self, name: Name, cursor: str, since: str) -> tuple[Excerpt, float]:
-        """Return the next lines of this member's history after `cursor`, and by how many seconds
-        its clock is ahead of ours.
+        """Read the next lines of the history of the member `name`.
+
+        Return them, and by how many seconds that member's clock is ahead of this machine's.
+        `cursor` is where the previous read ended. `since` is the time of the oldest wanted line.
+        Raises Unresolvable if that member is not reachable.
         """
         deps, rules = self._deps, self._deps.driver.rules
         if name == rules.me:

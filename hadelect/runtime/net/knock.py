@@ -26,7 +26,11 @@ OPTIONS = (("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1))
 
 
 class Found(Enum):
-    """A Found says what answers at a member's port: no hadelect, or one with which TLS setting."""
+    """A Found says what answers at a member's port.
+
+    That is no hadelect, a hadelect without TLS, or a hadelect whose certificate is from this
+    member's certificate authority or from another one.
+    """
 
     NOBODY = auto()  # The port is closed or silent, or another program uses it.
     WITHOUT_TLS = auto()
@@ -36,10 +40,12 @@ class Found(Enum):
 
 
 def knock(endpoint: Endpoint, authority: bytes | None, seconds: float) -> Found:
-    """Connect to a member's port, and return whether a hadelect answers and how it uses TLS.
+    """Connect to a member's port, and return what answers there, as a Found.
 
-    `authority` is the content of HAD_TLS_CA, or None if this member uses no TLS. The function makes
-    up to three attempts with a timeout of `seconds` each, and blocks meanwhile.
+    The result tells whether that is a hadelect, whether it uses TLS, and whether `authority` has
+    signed its certificate. `authority` is the content of HAD_TLS_CA, or None if this member uses no
+    TLS. The function makes up to three attempts with a timeout of `seconds` each, and blocks
+    meanwhile.
     """
     try:
         if _speaks_grpc_with_tls(endpoint, None, seconds):

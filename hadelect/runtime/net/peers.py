@@ -97,7 +97,10 @@ OTHER_TLS = {
 
 
 class Trouble(Enum):
-    """A Trouble is the kind of reason why a peer is not connected. Each change of it is logged."""
+    """A Trouble is the kind of reason why a peer is not connected, such as a failure of TLS.
+
+    A new reason is logged only if its kind differs from the last one.
+    """
 
     DOWN = auto()
     UNRESOLVABLE = auto()
@@ -189,15 +192,18 @@ class Link:
 
     @property
     def _dial_delay(self) -> float:
-        """Return the seconds that the higher-priority member waits for its peer to dial first."""
+        """Return how many seconds this member waits for the peer to dial, before it dials itself.
+
+        Of two members, only the one that comes earlier in the list of voters waits.
+        """
         return min(self._local.rules.lease_ms / 2000, LONGEST_PAUSE)
 
     async def _wait_to_dial(self) -> None:
         """Wait until this member should dial the peer.
 
-        If there is no stream, the member with the lower priority dials at once, and the other
-        member dials after `_dial_delay`. If there is a stream that has fallen silent, both members
-        dial at once.
+        If there is no stream, the member that comes later in the list of voters dials at once, and
+        the other member dials after `_dial_delay`. If there is a stream that has fallen silent,
+        both members dial at once.
         """
         await self.wanted.wait()
         while self._has_higher_priority and self.session is None:
@@ -426,17 +432,20 @@ class Link:
                 self._report_down(Trouble.DOWN, why)
 
     def _loses_simultaneous_dial(self, *, is_dialled: bool) -> bool:
-        """Return whether a new stream must be dropped because both members dialled
-        at the same time.
+        """Return whether a new stream must be dropped because both members dialled at the same
+        time.
 
-        Both members then use the stream that the member with the lower priority dialled.
+        That means that the present stream is younger than STEADY_SECONDS, and has the other
+        direction. Both members then use the stream that was dialled by the member that comes later
+        in the list of voters. `is_dialled` is true if this member opened the new stream.
         """
         if self.session is None or self.session.is_dialled == is_dialled:
             return False
         return self.session.age < STEADY_SECONDS and is_dialled == self._has_higher_priority
 
     def hear(self, session: Session, opened: Opened) -> None:
-        """Note that the peer has sent a message, and pass the message to the core.
+        """Pass a message of the peer to the core, and store its time, from which silence is
+        measured.
 
         The message is ignored if a newer stream has replaced `session`. Raises ProtocolError if the
         message names another sender than this peer.
@@ -460,10 +469,10 @@ class Link:
     # --- 4. notice silence ---------------------------------------------------------------------
 
     def check_silence(self, sent: Message) -> None:
-        """Arrange for a second connection to the peer if its heartbeats
-        or acknowledgements are overdue.
+        """Have the peer dialled again if its heartbeats, or its answers to heartbeats, are overdue.
 
-        Call this after each message that is queued for the peer. `sent` is that message.
+        The silence is first checked once more, a moment later. The present stream stays open
+        meanwhile. Call this after each message that is queued for the peer. `sent` is that message.
         """
         loop = asyncio.get_running_loop()
         now, heartbeat = loop.time(), self._heartbeat
@@ -495,7 +504,8 @@ class Link:
         self._was_silent = silence >= patience
 
     def refresh(self) -> None:
-        """Close the present stream, and dial the peer again without the usual pause.
+        """Close the present stream, and dial the peer again at once, even during a pause between
+        attempts.
 
         Do nothing if the present stream is younger than FRESH_SECONDS.
         """
@@ -613,11 +623,11 @@ class Peers:
         return {link.name: link.because for link in links if link.trouble is Trouble.RIVAL}
 
     async def accept(self, _requests: Any, context: Any) -> None:
-        """Handle a peer's incoming gRPC call: exchange Hello messages,
-        then serve the stream to its end.
+        """Accept a peer's incoming gRPC call, and pass its messages to the core until the stream
+        ends.
 
-        This implements the method Connect of the Election service. Its messages are undecoded
-        bytes.
+        Both sides first exchange Hello messages, after which the caller may be refused. This
+        implements the method Connect of the Election service, whose messages are undecoded bytes.
         """
         address = transport.caller(context)
         if not address or self._local.is_closing:

@@ -33,7 +33,10 @@ from hadelect.runtime.telemetry.metrics import Metrics
 
 
 class StreamListener(Protocol):
-    """A StreamListener receives the core's events and the log lines that come from the network."""
+    """A StreamListener is the object to which the connections to peers pass what has happened.
+
+    `hear` gets the events for the core, and `note` gets the lines for the log.
+    """
 
     def hear(self, event: Event) -> None: ...
     def note(self, text: str, *, warning: bool = False) -> None: ...
@@ -225,7 +228,8 @@ class Outbox:
     def put(self, message: Message) -> None:
         """Append a message to the queue. Raises Overflow if the queue is full.
 
-        An Alive or a Report replaces a waiting message of the same type.
+        A heartbeat (Alive) or a member's regular report about itself (Report) replaces a waiting
+        message of the same type.
         """
         if isinstance(message, Alive | Report):
             self._drop_older(type(message))

@@ -161,7 +161,8 @@ class AddressBook:
     def everywhere(self) -> list[Endpoint]:
         """Return every known IP address of every peer, each with its port.
 
-        This serves messages that may be lost and that need no answer.
+        A message that needs no answer can be sent to all of them, without knowing which address
+        works.
         """
         return [
             Endpoint(ip, self._peers[name].port)

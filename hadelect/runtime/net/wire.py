@@ -204,7 +204,11 @@ def bounded(number: int, what: str, most: int) -> int:
 
 
 def digits(secret: str, what: str) -> str:
-    """Return `secret` if it is empty or 64 hexadecimal digits. Raises ProtocolError otherwise."""
+    """Check a secret or a hash from a peer, and return it.
+
+    Raises ProtocolError about the field `what` unless `secret` is empty or has 64 hexadecimal
+    digits.
+    """
     if secret and not HEX_256.fullmatch(secret):
         raise ProtocolError(f"{what}: 64 hexadecimal digits are needed")
     return secret
@@ -425,7 +429,10 @@ def put(envelope: pb.Envelope, message: core.Message) -> None:
 def put_short(
     envelope: pb.Envelope, message: core.AskHandover | core.Goodbye | core.Probe | core.ProbeReply
 ) -> None:
-    """Store one of the four small messages in the envelope's field for its type."""
+    """Convert `message` to protobuf, and store it in the envelope's field for its type.
+
+    `put` leaves these four small types of messages to this function.
+    """
     match message:
         case core.AskHandover(term, because):
             envelope.ask_handover.CopyFrom(pb.AskHandover(term=term, because=put_words(because)))
@@ -588,7 +595,7 @@ def put_peer_state(peer_state: core.PeerState) -> pb.Standing:
 
 
 def put_service(report: core.ServiceReport) -> pb.ServiceReport:
-    """Convert a member's report on whether users are served to protobuf.
+    """Convert a ServiceReport, which says whether the scheduler serves its users, to protobuf.
 
     The report's faults are left out, because the peer state carries them with the member's other
     faults.
@@ -629,7 +636,11 @@ class UnknownMessage(ProtocolError):
 def enum_by_number(
     prefix: str, numbers: Iterable[tuple[str, int]], kind: type[EnumValue]
 ) -> dict[int, EnumValue]:
-    """Return a map from the numbers of a protobuf enum to the values of the core's enum `kind`."""
+    """Return a map from the numbers of a protobuf enum to the values of the core's enum `kind`.
+
+    `numbers` has the protobuf enum's names and numbers. The name `<prefix>_X` stands for `kind.X`.
+    Names that `kind` lacks are left out.
+    """
     known = {f"{prefix}_{member.name}": member for member in kind}
     return {number: known[name] for name, number in numbers if name in known}
 
@@ -682,10 +693,10 @@ def take(envelope: pb.Envelope) -> core.Message:
 
 
 def take_short(envelope: pb.Envelope) -> core.Message:
-    """Convert the types of messages that `take` does not handle itself, and return the message.
+    """Check a small message in a protobuf envelope, such as a Goodbye, and return it for the core.
 
-    Raises UnknownMessage if this release does not know the type, and ProtocolError if a field is
-    invalid.
+    `take` calls this for every type that it does not convert itself. Raises UnknownMessage if this
+    release does not know the type, and ProtocolError if a field is invalid.
     """
     match envelope.WhichOneof("message"):
         case "ask_handover":
