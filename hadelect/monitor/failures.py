@@ -106,7 +106,11 @@ class Present:
 
 @frozen_struct
 class Limits:
-    """A Limits object holds the thresholds above which `hadelect monitor` reports a failure."""
+    """A Limits object holds the thresholds above which `hadelect monitor` reports a failure.
+
+    They are in seconds: for a time without a scheduler, a missing member, clocks that differ, and
+    the lag.
+    """
 
     bound: float  # A failover may leave the pool without a scheduler for this many seconds.
     missing: float  # A member that is missing for this many seconds is a failure.
@@ -115,7 +119,11 @@ class Limits:
 
 
 def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[Failure]:
-    """Return every failure that the milestones and the present answers show, the oldest first."""
+    """Return every failure of the pool, the oldest first.
+
+    `events` are the milestones from the histories of all members. `present` is what the members
+    have just reported.
+    """
     ordered = in_order(events)
     answers = Answers(present.now, present.answered, present.running, present.last_seen)
     runs = scheduler_runs(ordered, answers)
@@ -165,9 +173,11 @@ def no_scheduler(
 
 
 def _led_without_scheduler(lost: Milestone, runs: Sequence[Span]) -> bool:
-    """Return whether the leader that a candidate has lost had failed to start its scheduler.
+    """Return whether a leader that went silent had failed to start its scheduler.
 
-    The heartbeats of such a leader do not prove that a scheduler ran.
+    `lost` is the milestone in which a candidate reports that it has lost this leader. `runs` are
+    the times in which schedulers ran. The heartbeats of such a leader do not prove that a scheduler
+    ran.
     """
     place = bisect_right(runs, lost.at, key=lambda run: run.begin)
     last = runs[place - 1] if place else None
@@ -224,7 +234,7 @@ def _is_starting(
     """Return whether the pool has started so recently that it may still lack a scheduler.
 
     This applies to the first start of a pool, and to a start after an operator stopped the whole
-    pool.
+    pool. `last` is the last run of a scheduler, or None if none is known.
     """
     started = max((e.at for e in events if e.kind is Mark.STARTED), default=0.0)
     soon = Span("", 0, present.now, present.now, cold=True)
@@ -233,11 +243,12 @@ def _is_starting(
 
 
 def _last_heard(last: Span | None, lost: Sequence[Milestone], until: float) -> Span | None:
-    """Return the last known run of a scheduler before the time `until`.
+    """Return the last time span before `until` in which a scheduler is assumed to have run.
 
-    That is the run `last`, unless a candidate heard from a leader after `last` had ended. The
-    result is then an empty span at the time when that leader was last heard. That time is on the
-    candidate's clock, as is the start of the candidate's own scheduler.
+    That is `last`, the last recorded run of a scheduler, which may be None. But `lost` has the
+    milestones in which a candidate says when it last heard from a leader. If such a time is later
+    than the end of `last`, return an empty span at that time. That time is on the candidate's
+    clock, as is the start of the candidate's own scheduler.
     """
     place = bisect_right(lost, until, key=lambda event: event.at)
     if place == 0 or (last is not None and lost[place - 1].at <= last.end):
@@ -247,10 +258,13 @@ def _last_heard(last: Span | None, lost: Sequence[Milestone], until: float) -> S
 
 
 def _pool_was_stopped(last: Span, run: Span, events: Sequence[Milestone]) -> bool:
-    """Return whether an operator had stopped the whole pool between the runs `last` and `run`.
+    """Return whether an operator had stopped the whole pool between two runs of a scheduler.
 
-    That is so if `last` ended with a clean stop, `run` followed a cold start, and every member with
-    a milestone in between has also started in between.
+    That is so if all of these are true:
+
+    1. The run `last` ended with a clean stop of HAD.
+    2. The member of the next `run` had seen no leader since its HAD started.
+    3. Every member with a milestone between the two runs has also started its HAD in that time.
     """
     if not (last.planned_end and run.cold):
         return False
@@ -357,7 +371,11 @@ def _unordered_changes(events: Sequence[Milestone]) -> Iterator[Milestone]:
 
 
 def handovers(events: Sequence[Milestone]) -> Iterator[Failure]:
-    """Yield a failure for each planned move that broke off, or that ended on another head node."""
+    """Yield a failure for each planned move that did not go as planned.
+
+    Either the leader lost its role before it could hand over, or another head node than the chosen
+    successor took over.
+    """
     for place, named in enumerate(events):
         if named.kind is not Mark.NAMED:
             continue
@@ -465,7 +483,7 @@ def forgotten_pause(present: Present) -> Iterator[Failure]:
 
 
 def old_copies(present: Present, limits: Limits) -> Iterator[Failure]:
-    """Yield a failure for each member whose copy of the state has too large a lag.
+    """Yield a failure for each member whose lag is above both `limits.lag` and STATE_PATIENCE.
 
     The member itself reports no problem while it still fetches the state, however long that takes.
     So the lag is checked here.
@@ -480,7 +498,8 @@ def old_copies(present: Present, limits: Limits) -> Iterator[Failure]:
 def warned_copies(present: Present) -> Iterator[Failure]:
     """Yield a failure for each warning that a member reports about its copy of the state.
 
-    Each warning gets a subject of its own, so that a member's second warning is announced, too.
+    The failure's `subject` includes a checksum of the warning. So two warnings of one member are
+    not joined into one failure, and both are announced.
     """
     for member, warning in present.warnings:
         subject = f"{member} warning {zlib.crc32(warning.encode()):08x}"
@@ -532,6 +551,9 @@ def length(failure: Failure) -> float:
 
 
 def lasting(failure: Failure, now: float, quiet: float) -> Failure:
-    """Return the failure as still going on, unless it ended more than `quiet` seconds ago."""
+    """Return the failure with its end removed, so that it is reported as still going on.
+
+    If it ended more than `quiet` seconds before `now`, return it unchanged.
+    """
     over = failure.end is not None and now - failure.end > quiet
     return failure if over else replace(failure, end=None)

@@ -52,8 +52,9 @@ class Reading:
 
 @frozen_struct
 class Known:
-    """A Known is a failure that was found, with whether its begin and its
-    end have been announced.
+    """A Known is a failure that `hadelect monitor` has found and remembers.
+
+    It also says whether the administrator has been told of the failure, and of its end.
     """
 
     failure: Failure
@@ -133,8 +134,8 @@ def load(path: Path) -> Memory | None:
 def in_order(memory: Memory, now: float) -> Memory:
     """Return `memory`, or a reset memory if this machine's clock was set back since the last run.
 
-    The stored times are useless in that case. Only the cursors stay, so that the histories are not
-    read again.
+    The stored times are useless in that case. A reset memory has only the positions up to which the
+    members' histories were read, so that they are not read again.
     """
     if memory.looked_at <= now + SAME:
         return memory
@@ -212,10 +213,12 @@ def mark_announced(known: Iterable[Known], announced: Sequence[Known]) -> tuple[
 
 
 def pruned(memory: Memory, listed: Iterable[str], now: float) -> Memory:
-    """Return `memory` without the milestones, failures and members that are not needed any more.
+    """Return `memory` without old milestones, old failures, and the members that are not in
+    `listed`.
 
-    `listed` has the members in HAD_LIST. Old milestones are stored longer only for the sake of
-    those members.
+    `listed` has the members in HAD_LIST. "Old" usually means more than a day before the last time
+    at which the histories of all these members were read. An old failure stays until it is
+    announced. The newest milestone of each listed member and kind stays, too.
     """
     readings = {name: memory.members[name] for name in listed if name in memory.members}
     oldest = min((one.read_until for one in readings.values()), default=now)

@@ -5,7 +5,9 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class IdRange:
-    """An IdRange is the `size` job ids from `first` on, which a scheduler gives in a circle."""
+    """An IdRange is the `size` job ids from `first` on. After the last id, the scheduler gives
+    `first` again.
+    """
 
     first: int
     size: int
@@ -16,10 +18,11 @@ class IdRange:
         return (end - start) % self.size
 
     def later(self, one: int, other: int) -> int:
-        """Return `other` if it is less than half of the circle ahead of `one`. Otherwise return
-        `one`.
+        """Return the one of two job ids that the scheduler gives later, although the ids wrap
+        around.
 
-        If `other` is outside the range, it is from before a change of the range, so `one` wins.
+        That is `other` if it is less than half of the range ahead of `one`. If `other` is outside
+        the range, it is from before a change of the range, so `one` is returned.
         """
         is_ahead = 0 <= other - self.first <= self.size and self.steps(one, other) < self.size // 2
         return other if is_ahead else one

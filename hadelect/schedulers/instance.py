@@ -55,11 +55,12 @@ class PoolScheduler:
         return found
 
     def is_run_by(self, process: Process) -> bool:
-        """Return whether this process is an instance of this pool's scheduler.
+        """Return whether this process is this pool's scheduler, and not another instance of the
+        program.
 
         The answer is False only if the process does not use this pool's state, and names another
-        configuration. For a program with `is_known_by_state`, the state alone decides if STATE_FILE
-        is set.
+        configuration. If several instances may share a configuration, as schedds do, and STATE_FILE
+        is set, the answer is whether the process has a file of the state open.
         """
         program = self._program
         if program.is_known_by_state and self._state:

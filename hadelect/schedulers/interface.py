@@ -77,7 +77,7 @@ class Program:
         """Return whether this class is responsible for a program with this file name.
 
         Daemons and commands call this on every member, also on the event loop, so it must not
-        block. The first module in table.py that returns True is used.
+        block. The first module in table.py that returns True is used. The default returns False.
         """
         return False
 
@@ -86,7 +86,8 @@ class Program:
         """Return the option that keeps the program with this file name in the foreground, or "".
 
         `hadelect check config` asks every module, in its main thread, so return "" at once for
-        another module's program. The command warns if <X>_ARGS lacks the option.
+        another module's program. The command warns if <X>_ARGS lacks the option. The default
+        returns "".
         """
         return ""
 
@@ -96,7 +97,8 @@ class Program:
         return {**os.environ, **dict(self.spec.environment)}
 
     def advice(self) -> Iterable[str]:
-        """Return sentences about settings that work, but could be better.
+        """Return advice about the scheduler's settings that work, but could be better. The default
+        is none.
 
         `hadelect check config` calls this in its main thread, and prints each sentence as advice,
         which does not change its exit code. This method may read files.
@@ -104,7 +106,10 @@ class Program:
         return ()
 
     def conflicts(self, config: Config) -> Iterable[str]:
-        """Return a sentence for each setting of the scheduler's own that breaks this pool.
+        """Return a sentence for each setting in the scheduler's own configuration that breaks this
+        pool.
+
+        The default finds none.
 
         `hadelect check config` calls this in its main thread, on the member that it checks, and
         prints each sentence as a warning. Each sentence must include the remedy. No daemon calls
@@ -114,11 +119,12 @@ class Program:
 
     @staticmethod
     def advice_on_manager(start: str) -> str:
-        """Return the harm that is known to come from this <X>_START command, or "".
+        """Return a warning if starting the scheduler with the <X>_START command `start` is known to
+        do harm.
 
-        `start` is the command with which another manager, such as systemd, starts the scheduler. If
-        <X>_START is set, `hadelect check config` asks every module in its main thread, and prints
-        the first answer as advice. This method must only look at the text.
+        Return "" otherwise, as the default does. With <X>_START, another manager, such as systemd,
+        starts the scheduler. If it is set, `hadelect check config` asks every module in its main
+        thread, and prints the first answer as advice. This method must only look at the text.
         """
         return ""
 
@@ -126,7 +132,10 @@ class Program:
 
     @staticmethod
     def default_environment(spec: ControlleeSpec) -> dict[str, str]:
-        """Return the variables that the scheduler gets unless the administrator has set them.
+        """Return the environment variables that the scheduler gets unless the administrator has set
+        them.
+
+        The default returns {}.
 
         HAD calls this on every member when it starts, and at a reload that changes the scheduler's
         command. This may run on the event loop, and must not block. Every module is asked, because
@@ -136,7 +145,8 @@ class Program:
         return {}
 
     def built_in_probe(self) -> tuple[ActionSpec, CheckSpec] | None:
-        """Return a probe command and its schedule, or None if the program has no such probe.
+        """Return a probe command and its schedule, or None (the default) if the program has no such
+        probe.
 
         HAD calls this on every member when it starts and at each reload, also on the event loop, so
         it must not block. The leader runs the command in place of <X>_CHECK, but only if neither
@@ -148,7 +158,8 @@ class Program:
 
     @property
     def asks_a_tool(self) -> bool:
-        """Return whether `state_place` starts a process, and so should be called rarely.
+        """Return whether finding the state's path (`state_place`) starts a process. The default is
+        False.
 
         The replication daemon reads this once, on its event loop, so it must not block. If the
         answer is True, that daemon calls `state_place` every 60 s instead of every 9 s.
@@ -156,7 +167,8 @@ class Program:
         return False
 
     def state_place(self) -> StatePlace | None:
-        """Return where the scheduler's own configuration puts the state, or None if unknown.
+        """Return where the scheduler's own configuration puts the state, or None (the default) if
+        unknown.
 
         The replication daemon of each head node calls this in a separate thread, every 9 s or every
         60 s (see `asks_a_tool`). `hadelect check config` calls it if the pool replicates. The
@@ -166,7 +178,8 @@ class Program:
         return None
 
     def ports(self) -> list[int]:
-        """Return the ports that the scheduler's arguments name.
+        """Return the ports at which the scheduler listens according to its arguments. The default
+        is [].
 
         `hadelect init` calls this in its main thread, for each pool in which this machine is a head
         node. It refuses to give two pools the same port. This method should only look at `argv`.
@@ -174,7 +187,8 @@ class Program:
         return []
 
     def discarding_option(self) -> str:
-        """Return the option in `argv` that makes the scheduler discard its state, or "".
+        """Return the option in `argv` that makes the scheduler discard its state, or "" (the
+        default).
 
         The replication daemon and `hadelect check config` call this together with `state_place`, in
         the same thread, so it may block. If there is such an option, `check config` reports an
@@ -199,7 +213,8 @@ class Program:
         """Return the advice on how to stop, for good, a scheduler that hadelect did not start.
 
         HAD reads this on the member where it has found such a process, and adds the text to its
-        report. This runs on the event loop, and must not block.
+        report. This runs on the event loop, and must not block. The default advises to stop the
+        scheduler and to disable its own service.
         """
         return "stop it, and disable its own service"
 
@@ -207,20 +222,27 @@ class Program:
         """Return the names or uids of the users to which the scheduler switches by itself.
 
         The search for a second scheduler ignores a process unless it belongs to one of these users,
-        to root, to HAD's own user or to <X>_USER.
+        to root, to HAD's own user or to <X>_USER. The default returns [].
         """
         return []
 
     def named_configuration(self, argv: Sequence[str], environ: Mapping[str, str]) -> str:
-        """Return the configuration that a process with these arguments and variables names.
+        """Return the path of the configuration that these arguments and environment variables
+        select.
 
-        The answer is the path of a file or directory, or "" if the process names none. A process
-        that names none is taken for this pool's scheduler.
+        They belong to a process of the scheduler's program. The path may be a file or a directory.
+        Return "" if they select none, as the default does. Such a process is taken for this pool's
+        scheduler.
         """
         return ""
 
     def usual_configurations(self) -> list[Path]:
-        """Return the places where the program looks for its configuration if none is named."""
+        """Return the paths where the scheduler looks for its configuration if no option or variable
+        names one.
+
+        They serve to tell this pool's scheduler from other instances of the program. The default
+        returns [].
+        """
         return []
 
     def configurations(self) -> list[Path]:
@@ -233,10 +255,12 @@ class Program:
         return [Path(named)] if named else self.usual_configurations()
 
     def states_in(self, configuration: Path) -> list[Path]:
-        """Return where this configuration puts the state, or [] if only a tool could tell.
+        """Return the paths at which the scheduler stores its state if it reads this configuration
+        file.
 
-        A process with another configuration is still taken for this pool's scheduler if both
-        configurations have the same state.
+        Return [] if that cannot be told without starting a tool, as the default does. A process
+        with another configuration is still taken for this pool's scheduler if both configurations
+        have the same state.
         """
         return []
 
@@ -246,6 +270,9 @@ class Program:
     def needs_warm_up(self) -> bool:
         """Return whether the scheduler is useless until a daemon beside it has collected data.
 
+        An example is HTCondor's negotiator, which needs the ads of its collector. The default is
+        False.
+
         HAD reads this again and again on each head node, on the event loop, so it must not block.
         If the answer is True and <X>_READY is not set, HAD calls `warm_up_lacks` on standbys and
         `warmer_members` on the leader.
@@ -253,7 +280,11 @@ class Program:
         return False
 
     def warm_up_lacks(self, me: Address, members: Sequence[Address]) -> str:
-        """Return why the scheduler would be useless on this standby, or "" if it would work.
+        """Return which data a daemon on this standby has yet to collect before the scheduler would
+        work here.
+
+        An example is the collector beside HTCondor's negotiator. Return "" if nothing is missing,
+        as the default does.
 
         HAD calls this on each standby in a separate thread, every 30 s, or every 5 s while there is
         a reason. The method may block. `members` are the head nodes. A reason or an OSError makes
@@ -262,12 +293,15 @@ class Program:
         return ""
 
     def warmer_members(self, me: Address, members: Sequence[Address]) -> tuple[list[Address], str]:
-        """Return the head nodes on which the scheduler would work, if it is useless on this leader.
+        """Return the head nodes to move to, if the scheduler on this leader lacks data that they
+        have.
 
-        The second value is the reason. Return no head nodes if the scheduler works here. HAD calls
-        this on the leader in a separate thread, every 3 s. The method may block, and an OSError is
-        taken for an empty list. If two calls in a row return head nodes, the leader tries to hand
-        over to each of them in turn.
+        An example is a negotiator whose collector is empty. The second value is the reason. Return
+        no head nodes if the scheduler works here, as the default does.
+
+        HAD calls this on the leader in a separate thread, every 3 s. The method may block, and an
+        OSError is taken for an empty list. If two calls in a row return head nodes, the leader
+        tries to hand over to each of them in turn.
         """
         return [], ""
 
@@ -275,7 +309,9 @@ class Program:
 
     @staticmethod
     async def check_machines(pool: PoolView, seconds: float) -> Findings:
-        """Check how the cluster's machines are configured, and return within `seconds`.
+        """Return what is wrong in the scheduler's configuration on the cluster's machines.
+
+        The check must end within `seconds`. The default checks nothing.
 
         `hadelect check pool` awaits this on the machine where the command is typed, so the method
         must not block that event loop. Every module is asked, and the first answer that is not
@@ -290,6 +326,7 @@ class Program:
         An example of such a daemon is condor_had. Any member's HAD asks every module when something
         at a peer's port breaks off the handshake. The method runs on the event loop, must not block
         it, and must return within `seconds` (0.25). The log and `hadelect status` show the warning.
+        The default returns "".
         """
         return ""
 

@@ -131,7 +131,8 @@ class Recipe:
         has a `Service`. `init` itself adds the members, TLS, the service address and STATE_FILE.
 
         `guard` is a command that must succeed before each start, or "". It checks that a shared
-        state is mounted. End the text with `guard_lines(guard)`.
+        state is mounted. End the text with `guard_lines(guard)`. The default starts the program
+        under the name SCHEDULER.
         """
         return f"""\
 # It must stay in the foreground. A probe: SCHEDULER_CHECK = COMMAND.
@@ -146,7 +147,7 @@ SCHEDULER_ARGS = {self._arguments}
         """Return instructions for moving the state into a directory of its own, as lines of text.
 
         `init` calls this on a head node whose state contains files of other programs, and adds the
-        lines to its refusal.
+        lines to its refusal. The default has no instructions.
         """
         return []
 
@@ -154,7 +155,8 @@ SCHEDULER_ARGS = {self._arguments}
         """Return the steps that the administrator must do before `hadelect activate`.
 
         `init` calls this on each head node, and prints the steps. The old scheduler still runs
-        while the administrator does them. The steps should include those of `hindrances`.
+        while the administrator does them. The steps should include those of `hindrances`, without
+        which `activate` refuses. The default returns only those.
         """
         return self.hindrances(pool)
 
@@ -162,7 +164,7 @@ SCHEDULER_ARGS = {self._arguments}
         """Return what must change in the scheduler's files here before hadelect can run it.
 
         `activate` calls this on each head node that is not active yet. If there is any step,
-        `activate` prints the steps, and refuses.
+        `activate` prints the steps, and refuses. The default returns no steps.
         """
         return []
 
@@ -170,7 +172,8 @@ SCHEDULER_ARGS = {self._arguments}
         """Return what must change on the cluster's other machines after the cut-over.
 
         `init` prints these steps on each head node. `activate` prints them again on the head node
-        where the cut-over has succeeded. Nothing checks that they were done.
+        where the cut-over has succeeded. Nothing checks that they were done. The default returns no
+        steps.
         """
         return []
 
@@ -179,6 +182,7 @@ SCHEDULER_ARGS = {self._arguments}
 
         `deactivate` calls this on the head node that gets the scheduler back. If there is any step,
         `deactivate` prints the steps, and refuses. `activate` prints them after a failed cut-over.
+        The default returns no steps.
         """
         return []
 
@@ -186,7 +190,7 @@ SCHEDULER_ARGS = {self._arguments}
         """Return what must change on the other machines when the scheduler runs without hadelect.
 
         `deactivate` prints these steps at its end, on the head node that has got the scheduler
-        back.
+        back. The default returns no steps.
         """
         return []
 
@@ -199,7 +203,8 @@ SCHEDULER_ARGS = {self._arguments}
         """Return the shell commands that stop the scheduler so that it saves its state.
 
         `activate` runs them on a machine where the scheduler runs without hadelect, and then waits
-        up to 180 s for the scheduler to exit. If the list is empty, `activate` refuses there.
+        up to 180 s for the scheduler to exit. If the list is empty, `activate` refuses there. The
+        default stops the scheduler's own systemd unit, if that is known.
         """
         return self._systemctl("stop")
 
@@ -207,7 +212,8 @@ SCHEDULER_ARGS = {self._arguments}
         """Return the shell commands that keep the scheduler from starting without hadelect.
 
         The commands may also prepare this machine in other ways. `activate` runs them on each head
-        node before it starts hadelect there, and after `stop` if the scheduler was running.
+        node before it starts hadelect there, and after `stop` if the scheduler was running. The
+        default disables and masks the scheduler's own systemd unit, if that is known.
         """
         return self._systemctl("disable --now", "mask")
 
@@ -216,12 +222,14 @@ SCHEDULER_ARGS = {self._arguments}
 
         `deactivate` runs them on the head node that gets the scheduler back, and `activate` runs
         them after a failed cut-over. Both then wait up to 150 s for the scheduler's process. If the
-        list is empty, the administrator must start the scheduler.
+        list is empty, the administrator must start the scheduler. The default unmasks, enables and
+        starts the scheduler's own systemd unit, if that is known.
         """
         return self._systemctl("unmask", "enable --now")
 
     def _systemctl(self, *verbs: str) -> list[str]:
-        """Return one `systemctl` command for each verb, or [] if the scheduler's unit is unknown.
+        """Return `systemctl VERB UNIT` for each verb and the scheduler's own unit, or [] if that is
+        unknown.
 
         `mask` is left out if the unit's own file is in /etc/systemd/system, because systemd cannot
         mask such a unit.

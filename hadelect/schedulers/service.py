@@ -75,7 +75,9 @@ class Obstacle:
 
 @dataclass(frozen=True, slots=True)
 class Counter:
-    """A Counter is the id that the scheduler's saved state gives to the next job."""
+    """A Counter holds the id of the next new job as the scheduler has written it to disk, and when
+    it did so.
+    """
 
     next_id: int
     # `saved_at` is when the scheduler wrote `next_id` to disk, in seconds since 1970.
@@ -100,7 +102,10 @@ class LostJob:
 
 @dataclass(frozen=True, slots=True)
 class StartPlan:
-    """A StartPlan says what must happen before the scheduler starts, and what was lost."""
+    """A StartPlan says how the state is repaired before the scheduler starts.
+
+    It also says which job ids are skipped, and which jobs a crash or a failover has lost.
+    """
 
     next_id: int  # `next_id` is the id that the first new job gets, or 0 if that is unknown.
     # `repair` is a command that the supervisor runs in the scheduler's process tree, just before
@@ -135,7 +140,10 @@ class Service(ABC):
         self.is_in_daemon = False
 
     def environment(self) -> dict[str, str]:
-        """Return the variables that the scheduler gets unless the administrator has set them.
+        """Return the environment variables that the scheduler gets unless the administrator has set
+        them.
+
+        The default returns {}.
 
         HAD calls this on every member when it starts, and at a reload that changes the scheduler's
         command. The call goes to a new Service, and may run on the event loop. So this method must
@@ -144,7 +152,10 @@ class Service(ABC):
         return {}
 
     def tend(self) -> None:  # noqa: B027 - Most schedulers need nothing.
-        """Do regular work that users need beside the scheduler.
+        """Do the periodic work that this kind of scheduler needs from its leader. The default does
+        nothing.
+
+        For example, the negotiator's module sends the users' priorities to the collectors.
 
         The leader calls this every 20 s while users are served, and waits without a time limit. An
         error is ignored and is not logged.
@@ -152,7 +163,10 @@ class Service(ABC):
 
     @abstractmethod
     def ask(self, *, leads: bool) -> Answer:
-        """Ask the scheduler as a user would, and return whether it has answered.
+        """Query the scheduler as a user would, and return an Answer with the outcome.
+
+        The outcome is DONE if the scheduler has answered, FAILED if it does not answer, and UNKNOWN
+        if the query has failed for another reason.
 
         While the pool runs a scheduler, every member calls this every 10 s, or 5 s after a failure.
         `leads` is True on the leader. HAD sets no time limit for these calls, so give up after
@@ -196,7 +210,10 @@ class Service(ABC):
 
     @abstractmethod
     def difference(self, own: Facts, leaders: Facts, leader: str) -> str:
-        """Return why a head node with the facts `own` must not take over, or "" if it may.
+        """Compare a head node's set-up with the leader's, and return why it must not take over, or
+        "".
+
+        `own` has that head node's result of `facts`, such as its release of the scheduler.
 
         `leaders` are the facts of the leader, and `leader` is its name. Either set may be empty.
         Each standby calls this every 5 s, after `facts` and within the same 25 s. A text that has
@@ -209,7 +226,9 @@ class Service(ABC):
         """
 
     def before_stop(self) -> None:  # noqa: B027 - Most schedulers need nothing.
-        """Prepare for a planned stop, while the scheduler still runs.
+        """Prepare for a planned stop, while the scheduler still runs. The default does nothing.
+
+        For example, Slurm's module blocks new connections, so that `sbatch` tries again.
 
         The leader calls this after HAD_PRE_STOP and before `shut_down`, and waits 10 s. An error is
         logged, and the stop goes on. This method is not called if the scheduler must be killed at
@@ -225,12 +244,15 @@ class Service(ABC):
         The leader calls this after `before_stop`, and when a probe's answer has `is_ending`. HAD
         waits 10 s for each call, and logs an error. In a planned stop, the scheduler gets
         <X>_STOP_SIGNAL when this method has returned True or has failed, and after 10 s at the
-        latest.
+        latest. The default does nothing, and returns True.
         """
         return True
 
     def after_stop(self) -> None:  # noqa: B027 - Most schedulers need nothing.
-        """Undo what `before_stop` did. This must also work if `before_stop` was not called.
+        """Undo what `before_stop` did to prepare the scheduler's stop, such as adding a firewall
+        rule.
+
+        This must also work if `before_stop` was not called. The default does nothing.
 
         The head node on which the scheduler ran calls this when the process tree has ended, before
         HAD_POST_STOP. The leader also calls it before each `plan_start`, because an earlier HAD may
@@ -238,7 +260,9 @@ class Service(ABC):
         """
 
     def counter(self) -> Counter | None:
-        """Return the next job id in the saved state, or None if that id cannot be read.
+        """Return the id of the next new job, as the scheduler has written it into its state.
+
+        Return None if that id cannot be read, as the default does.
 
         While its scheduler runs, the leader calls this every 5 s, after `obstacles` and within the
         same 25 s. All members store the id, and the next `plan_start` gets it as `given`. If the id
@@ -254,12 +278,16 @@ class Service(ABC):
         """Return the one of two job ids that the scheduler gives later. 0 stands for no id.
 
         Override this if the scheduler begins again at a low id after its highest id. HAD calls this
-        on the event loop after `counter`, so it must not block, and must not raise an error.
+        on the event loop after `counter`, so it must not block, and must not raise an error. The
+        default returns the higher id.
         """
         return max(one, other)
 
     def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
-        """Return what must be repaired before the scheduler starts. Do not change the state here.
+        """Return how the state must be repaired before the scheduler starts, and which job ids to
+        skip.
+
+        Do not change the state here. The default plans no repair, and skips no ids.
 
         The pool knows that all job ids before `given` were used. `given` is 0 if none is known.
         `is_unplanned` means that the state may lack the last changes of the previous run.
@@ -275,12 +303,15 @@ class Service(ABC):
         The directory `copy` has one entry for each path of STATE_FILE. For a day after a start that
         has skipped ids, each head node calls this once for each of its saved copies, and waits
         without a time limit. HAD writes the first 500 jobs into the history, for `hadelect lost`.
-        An error is ignored.
+        An error is ignored. The default finds no jobs.
         """
         return ()
 
     def clean_up(self, lost_at: float, *, is_first: bool) -> str:
-        """Repair what earlier trouble has left in the running scheduler. Return what failed, or "".
+        """Repair the running scheduler after trouble, such as a job that has ended but is shown as
+        running.
+
+        Return what has failed, or "". The default does nothing.
 
         Trouble is a start after an unplanned end, an answer of `ask` that is not DONE, or a new
         `Answer.generation`. For ten minutes after trouble, the leader calls this twice a minute

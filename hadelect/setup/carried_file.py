@@ -33,7 +33,11 @@ CHECKSUM_BYTES = 32
 
 
 class Purpose(Enum):
-    """A Purpose says what the machine that receives a carried file is to the pool."""
+    """A Purpose says why a machine gets a file for `hadelect init --from`.
+
+    The machine is a member of a new pool, a member of a running pool, a member yet to be added, or
+    only a client.
+    """
 
     FOUNDER = "founder"  # The machine is a head node or a witness of a new pool.
     MEMBER = "member"  # The machine is a member of a pool that runs already.
@@ -62,10 +66,10 @@ class CarriedFile:
         return _as_file({"format": FORMAT, "note": note, "content": [BEGIN, *lines, END]})
 
     def packed_for_old_release(self) -> bytes:
-        """Return the bytes of the file in format 1, which release 0.3.0 can read.
+        """Return the bytes of the file in format 1, which hadelect 0.3.0 can read.
 
-        Release 0.3.0 ignores the checksum, and later releases verify it. Raises SetupError if the
-        pool has a name, or if the file is too large.
+        That release ignores the checksum, and later releases verify it. Raises SetupError if the
+        pool has a name from --pool-name, or if the file is too large.
         """
         if self.pool_name:
             raise SetupError("release 0.3.0 cannot run a pool with a name; upgrade that machine")
@@ -90,11 +94,14 @@ def _checksum_of(body: dict[str, Any]) -> str:
 
 
 class _Damaged(Exception):
-    """A _Damaged error means that a carried file cannot be understood. Its text gives the cause."""
+    """A _Damaged error means that a file for `init --from` cannot be understood. Its text gives the
+    cause.
+    """
 
 
 def read_carried_file(path: Path) -> CarriedFile:
-    """Read and verify the carried file at `path`.
+    """Read and verify the file at `path`, which gives this machine its hadelect.conf and
+    certificates.
 
     Raises SetupError if the file cannot be read, is damaged, or is from a newer release.
     """
@@ -134,8 +141,9 @@ def _body_of(text: str) -> dict[str, Any]:
 
 
 def _between_marks(text: str) -> str:
-    """Decode the base64 between the two marks of format 3, and verify its checksum. Raises
-    _Damaged.
+    """Decode and return the base64 between the marks BEGIN and END of a file for `init --from`.
+
+    The checksum at its start is verified and removed. Raises _Damaged.
     """
     if text.count(BEGIN) > 1:
         raise _Damaged("it holds more than one carried file")

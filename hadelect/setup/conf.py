@@ -91,7 +91,8 @@ def choose(request: InitRequest) -> Choice:
 def _sharing(request: InitRequest) -> tuple[bool, str]:
     """Return whether all head nodes see the same state files, and a sentence that explains this.
 
-    Raises SetupError if the state's file system is not mounted, or does not settle the question.
+    The option --state-is decides, or else the type of the state's file system. Raises SetupError if
+    that file system is not mounted, or if --state-is is needed but missing.
     """
     if not request.state:
         return False, "nothing is replicated; --state PATH would name the scheduler's files"

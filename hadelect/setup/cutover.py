@@ -69,25 +69,33 @@ class Survey:
 
     @property
     def heads(self) -> list[Voter]:
-        """Return the other head nodes."""
+        """Return what the head nodes other than this machine have reported."""
         return [one for one in self.others if not one.is_witness]
 
     @property
     def sent_elsewhere(self) -> list[Voter]:
-        """Return the other members which have stored that `deactivate` gave the scheduler away.
+        """Return the other members that are deactivated in favour of a head node other than this
+        machine.
 
-        A member is left out if the scheduler was given to this machine.
+        `deactivate` makes each member store the one head node that may run the scheduler without
+        hadelect.
         """
         return [one for one in self.others if one.home not in {"", self.me.name}]
 
     @property
     def missing(self) -> list[Voter]:
-        """Return the other members that do not answer, and that were not declared lost."""
+        """Return the other members that do not answer, except those that the option --lost
+        names.
+        """
         return [one for one in self.others if one.stage is None and one.name not in self.lost]
 
 
 class Act(Enum):
-    """An Act is what `hadelect activate` does on this machine."""
+    """An Act is what `hadelect activate` does on this machine.
+
+    It does nothing, starts hadelect to wait for the cut-over, joins an active pool, or does the
+    cut-over.
+    """
 
     NOTHING = "nothing"  # This member is active already.
     WAIT = "wait"  # Start hadelect, but do not let this head node lead before the cut-over.
@@ -108,7 +116,9 @@ class Plan:
 def plan_activation(survey: Survey, *, as_standby: bool, begins_here: bool) -> Plan:
     """Decide what `hadelect activate` does on this machine. Raises SetupError to refuse.
 
-    `as_standby` is the option --standby, and `begins_here` is the option --here.
+    `as_standby` is the option --standby, which only prepares this machine, without a cut-over.
+    `begins_here` is the option --here, which insists that the pool begins with this machine's
+    state.
     """
     me = survey.me
     _require_lost_to_be_silent(survey)
@@ -176,9 +186,11 @@ def _where_it_runs(survey: Survey) -> Plan:
 
 
 def _where_it_does_not_run(survey: Survey, *, as_standby: bool, begins_here: bool) -> Plan:
-    """Decide whether a head node without a running scheduler waits, or does the cut-over itself.
+    """Plan `activate` for a head node that does not run the scheduler, or that got --standby.
 
-    Raises SetupError if the administrator has given --here, but the pool cannot begin here yet.
+    The head node does the cut-over itself if the other members are prepared, and if it has a state
+    or no head node has one. Otherwise, or with --standby, it waits for the cut-over on another head
+    node. With --here (`begins_here`), an unmet condition raises SetupError instead.
     """
     me = survey.me
     holders = [one for one in (me, *survey.heads) if one.state_changed]
@@ -206,8 +218,11 @@ def _where_it_does_not_run(survey: Survey, *, as_standby: bool, begins_here: boo
 
 
 def _not_prepared(survey: Survey) -> Iterator[str]:
-    """Yield a message for each reason why the other members are not prepared for a cut-over
-    here.
+    """Yield a message for each reason why the other members are not prepared for a cut-over here.
+
+    A member is not prepared if it does not answer, is deactivated, is in a cut-over of its own, or
+    runs the scheduler without hadelect. A pool that has no majority without the members in --lost
+    is not prepared either.
     """
     for one in survey.others:
         if one in survey.missing:
@@ -248,7 +263,11 @@ def _require_lost_to_be_silent(survey: Survey) -> None:
 
 
 class WayBack(Enum):
-    """A WayBack is what `hadelect deactivate` does on this machine."""
+    """A WayBack is what `hadelect deactivate` does on this machine.
+
+    It only stops hadelect here, or it also starts the scheduler's own service, after deactivating
+    the other members if they are still active.
+    """
 
     LEAVE = "leave"  # Only stop hadelect on this machine.
     STOP_POOL = "stop_pool"  # Deactivate all members, then start the scheduler's own unit here.

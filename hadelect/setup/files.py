@@ -58,7 +58,11 @@ class File:
 
     @property
     def change(self) -> Change:
-        """Return whether writing this file would create, replace or keep it. Raises SetupError."""
+        """Return NEW, REPLACED or UNCHANGED, by comparing `content` with the file that is at
+        `path`.
+
+        Raises SetupError if that file cannot be read.
+        """
         found = content_of(self.path)
         if found is None:
             return Change.NEW
@@ -119,7 +123,11 @@ def write_all(files: Sequence[File], home: Path) -> list[str]:
 
 
 def finish_writing(home: Path) -> None:
-    """Turn the links of an interrupted `write_all` into plain files. Raises SetupError."""
+    """Clean up after a `write_all` that was killed, if the directory `home` has traces of one.
+
+    `write_all` replaces each file by a symbolic link for a moment. Such links become plain files
+    again, with either all the old or all the new contents. Raises SetupError.
+    """
     if os.path.lexists(home / SWITCH):
         with _locked(home) as switch, _writing(switch.directory):
             switch.settle()
@@ -136,9 +144,10 @@ class _Switch:
         self._now, self._next = directory / "now", directory / "next"
 
     def prepare(self, files: Sequence[File]) -> None:
-        """Write each new file beside its final path, and make that path a link through the switch.
+        """Write each new file under a hidden name, and replace its final path by a symbolic link.
 
-        Readers still get the old content. These are steps 1 and 2. Raises SetupError.
+        All these links lead through one common link to the old content, until `turn` changes that
+        link. Raises SetupError.
         """
         places = [file.path.resolve() for file in files]
         with _writing(self.directory):
@@ -155,9 +164,12 @@ class _Switch:
             _sync(place.parent for place in places)
 
     def _list(self, places: Sequence[Path]) -> None:
-        """Make the switch's directory, with links to the old and the new file beside each path.
+        """Make the temporary directory `.writing`, which lists the files that are about to be
+        replaced.
 
-        This comes before any file is written, so that the next command finds every leftover key.
+        For each path in `places`, it has links to the hidden files for the old and the new content.
+        This comes before any file is written, so that after a kill the next command finds every
+        leftover file, which may contain a private key.
         """
         self.directory.mkdir()
         for side in (NEW, OLD):
@@ -169,16 +181,20 @@ class _Switch:
         _sync([self.directory / OLD, self.directory / NEW, self.directory, self.directory.parent])
 
     def turn(self) -> None:
-        """Make all links lead to the new files, with one rename. This is step 3. Raises
-        SetupError.
+        """Give all prepared files their new content at once, by renaming the link through which
+        they lead.
+
+        Raises SetupError.
         """
         with _writing(self.directory):
             self._next.replace(self._now)
 
     def settle(self) -> None:
-        """Replace each link by the file that it leads to, and remove the switch. This is step 4.
+        """Turn each path that `prepare` made a symbolic link into a plain file with the same
+        content.
 
-        If this is interrupted, it may be called again. Raises OSError.
+        Then remove the hidden files and the temporary directory. If this is interrupted, it may be
+        called again. Raises OSError.
         """
         if not _exists(self.directory):
             return
@@ -208,9 +224,10 @@ class _Switch:
 
 @contextlib.contextmanager
 def _locked(home: Path) -> Iterator[_Switch]:
-    """Lock the directory `home`, and yield its switch. Raises SetupError if it is locked already.
+    """Lock the directory `home`, and yield the _Switch that replaces several files at once there.
 
-    The lock keeps a second command from taking our switch for an abandoned one.
+    Raises SetupError if `home` is locked already. The lock keeps a second command from cleaning up
+    temporary files that are still in use.
     """
     with contextlib.ExitStack() as stack:
         with _writing(home):
@@ -271,7 +288,10 @@ def _beside(place: Path, suffix: str) -> Path:
 
 
 def _place_of(entry: Path) -> Path:
-    """Return the final path of the file for which this link in the switch's directory stands."""
+    """Return the final path of a file, given the link `entry` to its hidden temporary copy.
+
+    For example, a link to tls/.key.pem.new gives tls/key.pem.
+    """
     beside = entry.readlink()
     return beside.with_name(beside.stem.removeprefix("."))
 
@@ -283,8 +303,10 @@ def _remove_those_beside(place: Path) -> None:
 
 
 def _stage(file: File, place: Path, way: Path) -> None:
-    """Make three hidden files beside the path `place`: the new content, the old one, a link to
-    `way`.
+    """Make the three hidden files that are needed to replace the file at `place`.
+
+    .NAME.new has the content of `file`. .NAME.old is a hard link to the present file, if there is
+    one. .NAME.link is a symbolic link to the path `way`, and later takes the file's name.
     """
     _remove_those_beside(place)
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
@@ -301,7 +323,7 @@ def _stage(file: File, place: Path, way: Path) -> None:
 def _set_rights(fd: int, path: Path, mode: int) -> None:
     """Give the open file `fd` the owner and mode of the file at `path`, or `mode` if there is none.
 
-    A secret file keeps the rights of its group, but other users never get any.
+    If `mode` is SECRET, the old rights of the group are kept, but other users get none.
     """
     if _exists(path):
         old = path.stat()

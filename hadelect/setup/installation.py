@@ -62,9 +62,10 @@ class Installation:
 
     @property
     def precautions(self) -> list[Step]:
-        """Return the steps that are needed even if the new files have a mistake.
+        """Return the steps that the administrator must do even if the new files have a mistake.
 
-        These steps stop conflicting members and back up the authority's key. They start nothing.
+        They stop the running members that cannot work with the new files, and back up the key of
+        the certificate authority. They start nothing.
         """
         return [*steps.stop(self.running), *filter(None, [self.backup])]
 
@@ -76,8 +77,9 @@ class Installation:
 def first_machine(conf: str, layout: Layout, units: Path) -> Installation:
     """Plan the files for the head node on which `init` sets up the pool. Raises SetupError.
 
-    `conf` is the text of hadelect.conf. Besides its own files, this machine gets the certificate
-    authority, and a file to carry to each other member.
+    `conf` is the text of hadelect.conf, and `units` is the directory for systemd units. Besides its
+    own files, this machine gets the certificate authority, and for each other member a file for
+    `init --from`.
     """
     settings = settings_in(conf, layout.conf)
     pool, issuer = Pool.of(settings), Issuer(layout, settings.text("HAD_POOL"))
@@ -174,7 +176,11 @@ class Issuer:
 
 
 def _existing_identity(layout: Layout, host: str) -> Identity | None:
-    """Return the certificate that an earlier `init` wrote, if it still fits this host."""
+    """Return the certificate and key that an earlier `init` wrote on this machine.
+
+    Return None unless the certificate is for `host`, matches the key, and is signed by the stored
+    authority.
+    """
     paths = (layout.tls.cert, layout.tls.key, layout.tls.ca)
     identity = Identity(*(content_of(path) or b"" for path in paths))
     return identity if identity.is_whole_for(host) else None
@@ -192,11 +198,10 @@ def own_entry_among(entries: tuple[Address, ...]) -> Address:
 
 
 def other_machine(carried: CarriedFile, layout: Layout, units: Path) -> Installation:
-    """Plan the files and steps for a machine from the file that was carried to it. Raises
-    SetupError.
+    """Plan the files and steps of `init --from FILE`, where `carried` is the content of FILE.
 
-    The machine may be a head node, a witness or a client. `first_machine` uses this for itself,
-    too.
+    The machine may be a head node, a witness, or a client that only sends commands. `units` is the
+    directory for systemd units. `first_machine` uses this for itself, too. Raises SetupError.
     """
     settings = settings_in(carried.conf, layout.conf)
     cert, key, ca = (settings.path(f"HAD_TLS_{name}") for name in ("CERT", "KEY", "CA"))

@@ -20,8 +20,11 @@ HOMES = ("/root", "/home")
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """A Layout gives the paths of a pool's certificates and carried files, beside its
+    """A Layout gives the paths that `init` and `certs` write, which are beside the pool's
     hadelect.conf.
+
+    These are the certificates, the keys, and the files that are carried to other machines for `init
+    --from`.
     """
 
     conf: Path
@@ -67,10 +70,11 @@ class Layout:
         return File(self.record_of(host), identity.cert, is_disposable=True)
 
     def to_carry(self, carried: CarriedFile, *, old_format: bool = False) -> list[File]:
-        """Return the file to carry to another machine, and the record of its certificate that stays
-        here.
+        """Return two files to write: the one for `init --from` on another machine, and a copy of
+        its certificate.
 
-        Raises SetupError.
+        The copy stays here as a record of what was issued. With `old_format`, hadelect 0.3.0 can
+        read the first file. Raises SetupError.
         """
         content = carried.packed_for_old_release() if old_format else carried.packed()
         packed = File(self.carried_file_of(carried.host), content, SECRET, is_disposable=True)
@@ -107,7 +111,7 @@ def unit_files(units: Path) -> list[File]:
     """Return hadelect's systemd units as files for the directory `units`. Raises SetupError.
 
     The list is empty if hadelect was installed as a package, which brings its own units. A pool
-    with a name gets the template units.
+    with a name from --pool-name gets systemd's template units.
     """
     texts = {
         unit.name: unit.read_text().replace(UNITS_COMMAND, _in_a_unit(_command()))

@@ -150,18 +150,22 @@ def _local_entries(settings: Settings, entries: Sequence[Address]) -> list[Addre
 
 @dataclass(frozen=True, slots=True)
 class Ports:
-    """Ports are the port of HAD and the HTTP port that `init` has chosen for a pool with a name."""
+    """Ports are the port of HAD and the HTTP port that `init --pool-name` has chosen for a pool."""
 
     had: int  # The port of the replication daemon is derived from `had`.
     http: int
 
 
 def ports_for(root: Path, asked: int | None) -> Ports:
-    """Choose the ports of a pool with a name. Raises SetupError if no port is free.
+    """Choose HAD's port and the HTTP port for `init --pool-name`, avoiding this machine's other
+    pools.
 
-    `asked` is HAD's port, if the administrator has typed one. An existing pool keeps its ports. A
-    new pool first tries ports that are derived from its name. So `init` on a reinstalled head node
-    checks the port at which its pool runs, and does not make a second pool.
+    `root` is the directory of `init --root`. `asked` is HAD's port, if the administrator has typed
+    one. Raises SetupError if no port is free.
+
+    An existing pool keeps its ports. A new pool first tries ports that are derived from its name.
+    So `init` on a reinstalled head node checks the port at which its pool runs, and does not make a
+    second pool.
     """
     name = pool_name.chosen()
     taken = {resource.what for resource in _resources_of_others(root)}

@@ -35,10 +35,11 @@ class OwnScheduler:
     """
 
     def __init__(self, config: Config, unit: str, say: Callable[[str], None]) -> None:
-        """Find the scheduler's recipe. Raises SetupError.
+        """Find out with which commands the configured scheduler is stopped and started without
+        hadelect.
 
         `unit` replaces the usual name of the scheduler's own unit, unless it is "". `say` gets each
-        command just before the command runs.
+        command just before the command runs. Raises SetupError.
         """
         self._config, self._say = config, say
         self._spec = scheduler_of(config)
@@ -55,13 +56,17 @@ class OwnScheduler:
 
     @property
     def is_unknown(self) -> bool:
-        """Return whether this is a head node on which we do not know what else starts the
-        scheduler.
+        """Return whether hadelect cannot tell how this head node starts the scheduler without
+        hadelect.
+
+        That is so for a program that no module knows, unless the administrator has named its unit.
         """
         return not (self._config.witness or self.recipe.unit or self.recipe.example)
 
     def _recipe(self) -> Recipe:
-        """Return the scheduler's recipe, or on a witness a recipe that knows at most the unit.
+        """Return the `Recipe` that has the commands to stop and start the scheduler's own service.
+
+        On a witness, the result has at most the name of that service's unit.
 
         A witness need not have the scheduler installed. If it has, the scheduler's unit must be off
         there, too, unless that unit serves another cluster.

@@ -54,7 +54,11 @@ class Running:
 
     @property
     def conflicting(self) -> list[Daemon]:
-        """Return the running HADs that cannot work beside a member with the new files."""
+        """Return the running HADs that cannot work with a member that has the files which `init`
+        writes.
+
+        For example, such a HAD has another mode or another certificate authority.
+        """
         return [daemon for daemon in self.daemons if daemon.conflict]
 
 
@@ -100,13 +104,19 @@ def _listens(path: str) -> bool:
 
 
 class DaemonFinder:
-    """A DaemonFinder connects to members as a member with the new files would, and notes
-    conflicts.
+    """A DaemonFinder asks the running HADs for their settings, with the certificate that `init`
+    will write.
+
+    For each HAD, it finds out whether that HAD could work with a member that has the new
+    hadelect.conf.
     """
 
     def __init__(self, settings: Settings, identity: Identity, new_lock: Path | None) -> None:
-        """Copy the needed values out of `settings` now, because several threads will share this
-        object.
+        """Prepare to compare running HADs with `settings`, the new hadelect.conf.
+
+        `identity` is the certificate to connect with. `new_lock` is the new HAD_LOCK_FILE if this
+        machine's running HAD cannot be using it, or else None. The values are copied out of
+        `settings` now, because several threads will share this object.
         """
         has_tls = bool(settings.text("HAD_TLS_CA"))
         self._pair = KeyPair(identity.cert, identity.key, identity.ca) if has_tls else None
@@ -131,10 +141,10 @@ class DaemonFinder:
         return None
 
     def at_socket(self, me: Address, path: str) -> Daemon:
-        """Describe this machine's HAD, whose control socket is open although its new port is
-        silent.
+        """Find and describe this machine's HAD through its control socket at `path`.
 
-        Such a HAD hangs, or still listens at its old entry.
+        This is for a HAD that does not answer at `me`, its entry in the new hadelect.conf. Such a
+        HAD hangs, or still listens at its old entry.
         """
         if says := ask_at(f"unix:{path}", ANSWER_SECONDS):
             with suppress(Refused):
@@ -159,10 +169,11 @@ class DaemonFinder:
         )
 
     def _differences(self, says: InForce) -> Iterator[str]:
-        """Yield each difference between a running HAD and the new files that keeps them from
-        cooperating.
+        """Yield a text for each setting in which a running HAD (`says`) differs from the new
+        hadelect.conf.
 
-        These settings must change on all members at the same time.
+        Only HAD_POOL, the mode, HAD_CONTROLLEE and the lock file are compared, because they must
+        change on all members at the same time.
         """
         for name, old, new in (
             ("HAD_POOL", says.pool, self._pool),

@@ -59,8 +59,10 @@ def _end_replication() -> Step:
 
 
 def carry(layout: Layout, hosts: list[str], command: str) -> Step:
-    """Return the step that copies the file of each of these hosts there, installs it with
-    `command`, and deletes it.
+    """Return the instruction that brings each of these hosts its file with hadelect.conf and
+    certificates.
+
+    The commands copy the file with scp, install it with `command`, and delete it on both machines.
     """
     lines = [shlex.join(("cd", str(layout.carried_file_of("").parent)))]
     for host in hosts:
@@ -79,10 +81,10 @@ def back_up(layout: Layout) -> Step:
 
 
 def stop(running: Running) -> list[Step]:
-    """Return the step that stops the running daemons which are incompatible with the new files, or
-    an empty list.
+    """Return the instruction to stop the running members that cannot work with the files that
+    `init` writes.
 
-    Members that already run with the new files need not stop.
+    The list is empty if there are none. Members that already run with the new files need not stop.
     """
     conflicting = running.conflicting
     if not conflicting:
@@ -99,7 +101,10 @@ def stop(running: Running) -> list[Step]:
 
 
 def of_running(me: Address, pool: Pool, running: Running, *, is_changed: bool) -> list[Step]:
-    """Return the steps that put the new files into force on a machine where HAD already runs."""
+    """Return what the administrator must do after `init` on a machine where HAD already runs.
+
+    The steps make the daemons use the new files. `is_changed` says whether `init` changes any file.
+    """
     is_switched = any(daemon.replicates == (not pool.replicates) for daemon in running.daemons)
     if not running.conflicting:
         restart = [_restart()] if is_changed else []
@@ -122,12 +127,19 @@ def _start(pool: Pool) -> tuple[str, ...]:
 
 
 def of_witness(me: Address, purpose: Purpose) -> list[Step]:
-    """Return the steps that follow `init` on a witness."""
+    """Return what the administrator must do after `init` on a witness.
+
+    That is `hadelect activate`, and `hadelect member add` if the witness is new to a running pool.
+    """
     return [_activation(purpose), *_joining(purpose, f"{shlex.quote(me.name)} --witness")]
 
 
 def of_member(me: Address, purpose: Purpose, pool: Pool, scheduler: Recipe) -> list[Step]:
-    """Return the steps that follow `init` on a head node."""
+    """Return what the administrator must do after `init` on a head node.
+
+    The steps prepare the scheduler, activate hadelect, add a new head node to a running pool,
+    change the cluster's other machines, and end with a drill.
+    """
     steps = [*_mounts(pool), *scheduler.preparations(pool), _activation(purpose)]
     return [*steps, *_joining(purpose, shlex.quote(me.name)), *scheduler.clients(pool), drill()]
 
@@ -159,8 +171,10 @@ def _mounts(pool: Pool) -> list[Step]:
 
 
 def _adoption(me: Address, pool: Pool) -> Step:
-    """Return the step that makes the files of the last scheduler the replicated state of the
-    pool.
+    """Return the instruction to run `hadelect state adopt` on the head node where the scheduler ran
+    last.
+
+    Its files then become the state of a pool that begins to replicate.
     """
     where = "On the head node where the scheduler ran last, if it ever ran,"
     if find_foreign(pool.controllee, pool.state, supervisor=0)[1]:
@@ -170,8 +184,10 @@ def _adoption(me: Address, pool: Pool) -> Step:
 
 
 def _joining(purpose: Purpose, arguments: str) -> list[Step]:
-    """Return the step `member add` if this machine joins an existing pool, and otherwise an empty
-    list.
+    """Return the instruction `hadelect member add ARGUMENTS` if this machine is new to a running
+    pool.
+
+    Otherwise return [].
     """
     add = Step("On a member of the pool:", (f"{HADELECT} member add {arguments}",))
     return [add] if purpose is Purpose.NEWCOMER else []

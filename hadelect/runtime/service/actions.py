@@ -45,7 +45,11 @@ LONGEST_TEXT = 300  # A lost job's user, directory and script are cut to this le
 
 
 class Supervisor(Protocol):
-    """A Supervisor is what ServiceActions needs of the process that starts the scheduler."""
+    """A Supervisor is the interface through which ServiceActions uses HAD's supervisor.
+
+    With it, ServiceActions runs hooks, sets a repair command for the scheduler's next start, and
+    learns whether the last scheduler exited with 0.
+    """
 
     prelude: tuple[str, ...]  # The next start runs this command first.
     has_exited_cleanly: bool  # The last scheduler has exited by itself, with exit code 0.
@@ -92,10 +96,11 @@ class ActionDeps:
 
 
 class ServiceActions:
-    """ServiceActions adds the steps of the scheduler's module to the hooks that the core asks for.
+    """ServiceActions runs the core's hooks and probes together with the scheduler-specific steps.
 
-    It passes the administrator's hooks on to the supervisor. It also runs the module's probe,
-    unless the administrator has configured a probe.
+    These steps are the methods of a `Service`, such as the repair of the state before a start, or
+    `qterm` at a stop. The administrator's own hooks are passed on to the supervisor. The probe is
+    `Service.ask`, unless the administrator has configured a probe.
     """
 
     def __init__(self, deps: ActionDeps, supervisor: Supervisor) -> None:
@@ -160,7 +165,10 @@ class ServiceActions:
         self._deps.hear(ServiceLogged(logged(kind, **fields), warning=True))
 
     async def _step(self, what: str, work: Callable[[], T]) -> T | None:
-        """Run `work` in a thread, and return its result. If it fails, log that and return None."""
+        """Run `work` in a thread for at most STEP_SECONDS, and return its result.
+
+        If it fails or takes longer, log a warning that calls the work `what`, and return None.
+        """
         done = await call(work)
         if isinstance(done, Exception):
             self._log(Kind.SERVICE_WARNING, because=f"{what} has failed: {done}")
@@ -205,13 +213,12 @@ class ServiceActions:
         return self._shutting_down
 
     async def _after_stop(self, run: Run) -> None:
-        """Run the scheduler-specific step after a stop of the scheduler,
-        then the hook HAD_POST_STOP.
+        """Call `Service.after_stop` when the scheduler is gone, then start the hook HAD_POST_STOP
+        (`run`).
 
-        In between, mark the ledger of job ids as closed if the scheduler has lost no job ids, so
-        that the next start skips none. That is the case if the scheduler saved its state during the
-        stop. It is also the case if the scheduler failed to start, because it has then given out no
-        ids.
+        In between, record for all members that the next start need not skip job ids, if no job can
+        have been lost. That is the case if the scheduler saved its state during the stop. It is
+        also the case if the scheduler failed to start, because it has then given out no ids.
         """
         service, ledger = self._deps.service, self._deps.ledger
         began, ended, self._stopped_at = self._stopped_at, time.time(), None

@@ -59,7 +59,11 @@ class Comparison:
 
 
 class Findings:
-    """A Findings object records the scheduler's answers, and how long each problem has lasted."""
+    """A Findings object remembers what this member's checks of the scheduler have found.
+
+    It records when the scheduler last answered a query, and how long each problem has lasted, so
+    that a short problem causes no move.
+    """
 
     def __init__(self, timing: Timing) -> None:
         self._timing = timing
@@ -75,8 +79,9 @@ class Findings:
         self.answer: Answer | None = None  # This is the present scheduler's last answer.
 
     def begin_run(self, now: float, *, runs: bool) -> None:
-        """Forget the last answer, because a scheduler has started (`runs` is
-        true) or has stopped.
+        """Forget the scheduler's last answer, because a scheduler has started or stopped.
+
+        If one has started (`runs` is true), the time without an answer is measured from `now`.
         """
         self._served_at, self.answer = now if runs else None, None
 
@@ -106,11 +111,12 @@ class Findings:
     def confirmed(
         self, now: float, obstacles: Sequence[Obstacle], comparison: Comparison, *, others: bool
     ) -> ConfirmedFindings:
-        """Record the problems that were found at `now`,
-        and return those that have lasted long enough.
+        """Record the problems that were found at `now`, and return those that have lasted long
+        enough.
 
+        `Timing` says how long each kind must last. `obstacles` are the faults of this machine.
         `comparison` says whether this member's set-up differs from the leader's. `others` is true
-        if enough other members report that they get no answer from the scheduler.
+        if at least two other members report that they get no answer from the scheduler.
         """
         timing = self._timing
         self._has_fitted |= self._was_served and comparison.match is Match.SAME

@@ -39,8 +39,9 @@ class Ledger:
             warn(f"{self._path} cannot be read ({error}); the other members know its content")
 
     def hear(self, entry: JobIds) -> bool:
-        """Adopt another member's entry if it is newer than ours,
-        and return whether it was adopted.
+        """Store another member's record of the used job ids, if it is newer than this member's.
+
+        Return whether it was newer.
         """
         is_newer = _rank(entry) > _rank(self.newest)
         if is_newer:
@@ -49,11 +50,13 @@ class Ledger:
         return is_newer
 
     def add(self, entry: JobIds) -> None:
-        """Make `entry` the newest entry, under the next serial number."""
+        """Replace the record of the used job ids by `entry`, which gets the next serial number."""
         self.hear(replace(entry, serial=self.newest.serial + 1))
 
     async def keep(self) -> None:
-        """Write the newest entry to the disk whenever it changes, until cancelled."""
+        """Write the record of the used job ids to job-ids.json whenever it changes, until
+        cancelled.
+        """
         has_warned = False
         while True:
             await self._changed.wait()
@@ -87,7 +90,8 @@ class Ledger:
 
 
 def read(path: Path) -> JobIds:
-    """Return the ledger's entry from the file `path`, or an empty entry if the file does not exist.
+    """Return the record of the used job ids in the file `path`, or an empty one if there is no
+    file.
 
     Raises OSError if the file cannot be read. Raises ValueError, KeyError or TypeError if it is
     damaged, or if a newer release wrote it.
@@ -102,7 +106,7 @@ def read(path: Path) -> JobIds:
 
 
 def _rank(entry: JobIds) -> tuple[int, bool, int]:
-    """Return a sort key by which the newer one of two ledger entries is greater.
+    """Return a sort key by which the newer one of two records of the used job ids is greater.
 
     The higher serial number wins. Two sides of a split network may use the same serial number. In
     that case, the entry that makes the next start skip more job ids wins.

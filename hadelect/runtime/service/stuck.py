@@ -128,6 +128,10 @@ class ThreadWatch:
         return thread.state == "S" and (is_inside or thread.place in self._usual)
 
     def _blocked(self, sample: Sample) -> set[Place]:
-        """Return the unusual places at which a thread waits for a lock without a time limit."""
+        """Return the places at which a thread of the scheduler waits for a lock without a time
+        limit.
+
+        A place is left out if threads usually waited there while the scheduler still answered.
+        """
         waiting = (one for one in sample.threads if "futex" in one.waits_in and not one.has_timeout)
         return {thread.place for thread in waiting} - self._usual

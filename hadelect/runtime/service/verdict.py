@@ -31,8 +31,11 @@ UNPROVED = Obstacle(Severity.NOT_READY, "it has had no answer from the scheduler
 
 @frozen_struct
 class ConfirmedFindings:
-    """ConfirmedFindings holds the problems on this member that have lasted long
+    """ConfirmedFindings holds this member's problems with the scheduler that have lasted long
     enough to act on.
+
+    Examples are a scheduler that does not answer, a full disk, or a set-up that differs from the
+    leader's.
     """
 
     unserved: str = ""  # `unserved` says why the scheduler does not answer this member.
@@ -78,8 +81,10 @@ def unserved_peers(rules: Rules, state: State) -> list[Name]:
 
 
 def cannot_reach(leader: Name | None, because: str) -> str:
-    """Return the message that the leader's scheduler answers on the leader,
-    but not on a standby.
+    """Return the message that the scheduler answers queries on `leader`, but not those of a
+    standby.
+
+    `because` is the error that the standby gets.
     """
     return (
         f"the scheduler on {leader} serves there, but not here ({because}); compare the"

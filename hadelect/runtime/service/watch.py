@@ -122,7 +122,11 @@ class ServiceWatch(Observer):
         return self.actions
 
     async def keep(self) -> None:
-        """Check this machine, log lost jobs and store the ledger of job ids, until cancelled."""
+        """Do the watch's background work, until cancelled.
+
+        It checks again and again whether this machine could serve users, logs the lost jobs that
+        saved copies contain, and writes the record of the used job ids to the disk.
+        """
         try:
             await asyncio.gather(
                 self._check_again_and_again(), self._name_lost_jobs(), self.ledger.keep()
@@ -141,8 +145,10 @@ class ServiceWatch(Observer):
         return self._driver.state.leading is not None
 
     def _publish(self) -> None:
-        """Give this member's report to the core if it has changed.
-        The core sends it to the peers.
+        """Give the core this member's `ServiceReport`, if the report has changed.
+
+        The report says whether the scheduler answers here, which faults were found, and which job
+        ids are used. The core sends it to the peers.
         """
         self._report = replace(self._report, ids=self.ledger.newest)
         if self._report != self._published:
@@ -167,11 +173,11 @@ class ServiceWatch(Observer):
         return state.leader if controllee.state is ControlleeState.RUNNING else None
 
     def _begin_run(self, runs_on: Name | None) -> None:
-        """Restart the watching tasks, because the scheduler has started on `runs_on`
-        or has stopped (None).
+        """Restart the tasks that query and watch the scheduler, because it has started or stopped.
 
-        The answers of the previous scheduler are forgotten. Its tasks are cancelled, because a
-        query to that scheduler may hang for half a minute.
+        `runs_on` is the member where the scheduler runs, or None if it has stopped. The answers of
+        the previous scheduler are forgotten. Its tasks are cancelled, because a query to that
+        scheduler may hang for half a minute.
         """
         for task in self._of_run:
             task.cancel()
@@ -264,11 +270,11 @@ class ServiceWatch(Observer):
         return LocalCheck((Obstacle(Severity.NOT_READY, because),), self._report.facts)
 
     def _with_ids(self, checked: LocalCheck) -> LocalCheck:
-        """Record the scheduler's next job id in the ledger,
-        and add any problem with job ids to `checked`.
+        """Record the scheduler's next job id for all members, and return `checked` with any problem
+        added.
 
-        Return the extended result. It gets an obstacle if the scheduler gives out ids that were
-        used before, and a warning if the repair before the last start has failed.
+        An obstacle is added if the scheduler gives out ids that were used before. A warning is
+        added if the repair of the state before the last start has failed.
         """
         known, actions = self.ledger.newest, self.actions
         if actions is not None and actions.unrepaired and self._leads:
@@ -344,19 +350,21 @@ class ServiceWatch(Observer):
     # --- Before a planned move ---
 
     async def own_facts(self) -> Facts:
-        """Return the facts about this member's set-up that must match between leader and standby.
+        """Return the values of this member's set-up that leader and standby compare, such as the
+        scheduler's release.
 
-        If they cannot be read in time, return the facts that were reported last.
+        If they cannot be read within CHECK_SECONDS, return the values that were reported last.
         """
         facts = await call(partial(self._service.facts, leads=self._leads), CHECK_SECONDS)
         return self._report.facts if isinstance(facts, Exception) else facts
 
     async def examine(self, leader: str, leaders: Facts) -> tuple[str, str]:
-        """Check at once whether this standby could take over from `leader`,
-        whose facts are `leaders`.
+        """Check at once whether this standby could take over from `leader` in a planned move.
 
-        Return two texts. The first says why this standby could not serve users. The second says why
-        the scheduler does not answer this standby. Each text is "" if there is no such problem.
+        `leaders` has the values of the leader's set-up to compare with, such as the scheduler's
+        release. Return two texts. The first says why this standby could not serve users. The second
+        says why the scheduler does not answer this standby. Each text is "" if there is no such
+        problem.
         """
         checking = call(partial(self._service.obstacles, leads=False, in_doubt=True), CHECK_SECONDS)
         obstacles, facts, answer = await asyncio.gather(
@@ -371,11 +379,12 @@ class ServiceWatch(Observer):
     async def harm_at(
         self, to: Name, examine: Callable[[Facts], Awaitable[tuple[str, str]]]
     ) -> str:
-        """Return why a planned move to the standby `to` would harm the jobs,
-        or "" if no harm is known.
+        """Return why a planned move to the standby `to` would harm the jobs, or "" if no harm is
+        known.
 
-        `examine` sends the leader's facts to that standby. It returns why the standby could not
-        serve users, and why the standby gets no answer from the scheduler.
+        `examine` makes that standby check itself, and compare its set-up with the leader's. It
+        returns why the standby could not serve users, and why the standby gets no answer from the
+        scheduler.
         """
         rules, state = self._driver.rules, self._driver.state
         if report_of(rules, state, to) is None:
@@ -389,10 +398,10 @@ class ServiceWatch(Observer):
     # --- On the leader ---
 
     async def _tend(self) -> None:
-        """Run the regular work of the scheduler's module whenever users are served,
-        until cancelled.
+        """Call `Service.tend` at intervals while the scheduler answers, until cancelled.
 
-        An error of that work is not logged, because the module's other checks find its cause.
+        That method does the leader's periodic work, such as sending HTCondor's user priorities to
+        the collectors. An error is not logged, because the other checks find its cause.
         """
         while True:
             is_served = self._is_served()
@@ -401,8 +410,10 @@ class ServiceWatch(Observer):
             await asyncio.sleep(self._timing.tend if is_served else self._timing.local_check / 5)
 
     async def _clean_up(self) -> None:
-        """Run the clean-up of the scheduler's module after a crash or a failed query,
-        until cancelled.
+        """Call `Service.clean_up` after a crash or a failed query, until cancelled.
+
+        That method repairs the running scheduler, such as jobs that have ended but are shown as
+        running.
 
         A scheduler that refused our query may also have refused the message that a job has ended.
         Some harm shows only later, so the clean-up is repeated for RECENT_SECONDS.

@@ -22,7 +22,10 @@ WITHDRAW_SECONDS = 2.0  # A daemon that stops waits this long for its ad to be w
 
 
 class Advertising(Observer):
-    """Advertising tells the scheduler's own tools that this member runs, and whether it leads."""
+    """Advertising makes the scheduler's own tools show that this member runs, and whether it leads.
+
+    An example is HTCondor's `condor_status -subsystem had`.
+    """
 
     def __init__(
         self, in_force: Callable[[], tuple[Config, Rules]], warn: Callable[[str], None]
@@ -41,9 +44,10 @@ class Advertising(Observer):
             self._changed.set()
 
     async def keep(self) -> None:
-        """Send this member's ad again and again, until cancelled.
+        """Send this member's description to the scheduler's tools, such as `condor_status`, until
+        cancelled.
 
-        The ad is sent at once, then every HAD_UPDATE_INTERVAL, and whenever this member becomes the
+        It is sent at once, then every HAD_UPDATE_INTERVAL, and whenever this member becomes the
         leader or stops leading.
         """
         while True:
@@ -56,7 +60,9 @@ class Advertising(Observer):
                     await self._changed.wait()
 
     async def withdraw(self) -> None:
-        """Remove this member's ad from the scheduler's tools, waiting at most WITHDRAW_SECONDS.
+        """Remove this member from what the scheduler's tools, such as `condor_status`, show.
+
+        Wait at most WITHDRAW_SECONDS for that.
 
         Call this at a clean stop of the daemon, after `keep` was cancelled.
         """

@@ -22,7 +22,10 @@ from hadelect.supervisor.linux import Notifier
 
 @frozen_struct
 class EventReaders:
-    """An EventReaders holds the four places to which a member reports its changes."""
+    """An EventReaders holds the log, the history, the metrics and the connection to systemd.
+
+    A member reports its changes to these four.
+    """
 
     log: Log
     history: History
@@ -34,7 +37,11 @@ class EventLog(Observer):
     """An EventLog passes the core's reports to the log, the history, the metrics and systemd."""
 
     def __init__(self, rules: Rules, readers: EventReaders, took_part: Callable[[], None]) -> None:
-        """Create the observer. `took_part` is called once, when the member leaves role PRE."""
+        """Prepare to report this member's changes to `readers`.
+
+        `took_part` is called once, when the member has finished starting and begins to take part in
+        elections (it leaves the role PRE).
+        """
         self.rules = rules
         self._readers = readers
         readers.history.tell(readers.log.warning)

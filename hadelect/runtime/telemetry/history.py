@@ -29,7 +29,8 @@ FORMAT = 1
 def entry_for(effect: Emit, time: str, member: str, operator: str = "") -> dict[str, object]:
     """Return the entry of the history for an event that the core has reported.
 
-    The key `event` describes the event for programs. The key `because` is a sentence for people.
+    `operator` names who ordered the event, or is "". In the result, the key `event` describes the
+    event for programs, and the key `because` is a sentence for people.
     """
     return {
         "time": time,
@@ -109,7 +110,7 @@ class Busy(Exception):
 
 @frozen_struct
 class Excerpt:
-    """An Excerpt holds consecutive lines of the history, and the cursor from which to read on."""
+    """An Excerpt holds consecutive lines of the history, and the position from which to read on."""
 
     lines: tuple[str, ...] = ()  # The oldest line comes first.
     cursor: str = ""
@@ -248,9 +249,10 @@ class HistoryReader:
         self._waiting = 0
 
     async def read(self, cursor: str, since: str) -> Excerpt:
-        """Return the history's next lines from `cursor` on, without those before the time `since`.
+        """Return the history's next lines, without those before the time `since` (ISO 8601).
 
-        Raises Busy if too many readers wait already, and OSError if the file cannot be read.
+        `cursor` is the position that the previous Excerpt gave, or "" for the beginning. Raises
+        Busy if too many readers wait already, and OSError if the file cannot be read.
         """
         if self._waiting >= WAITING:
             raise Busy("too many are reading the history; try again")

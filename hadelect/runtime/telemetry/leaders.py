@@ -26,7 +26,10 @@ SHORTEST_RUN = 1.0  # A scheduler that exits within this many seconds has failed
 
 @frozen_struct
 class Answers:
-    """An Answers object says which members have just answered, and which of them are active now."""
+    """An Answers object says which members have just answered a request for their history.
+
+    It also says which members lead, or run a scheduler, at this moment, and since when.
+    """
 
     now: float
     answered: frozenset[str]  # The histories of these members have been read up to now.
@@ -94,12 +97,20 @@ def in_order(milestones: Iterable[Milestone]) -> list[Milestone]:
 
 
 def scheduler_runs(ordered: Sequence[Milestone], answers: Answers) -> list[Span]:
-    """Return the spans of time in which a scheduler ran on some member, sorted by their begin."""
+    """Return the spans of time in which a scheduler ran on some member, sorted by their begin.
+
+    `ordered` has the milestones of all members, sorted by time. `answers` says which members answer
+    now, and which of them run a scheduler.
+    """
     return _spans(ordered, answers, Mark.RUNS, {Mark.ENDED, Mark.LEFT, Mark.STARTED})
 
 
 def leaderships(ordered: Sequence[Milestone], answers: Answers) -> list[Span]:
-    """Return the spans of time in which some member was the leader, sorted by their begin."""
+    """Return the spans of time in which some member was the leader, sorted by their begin.
+
+    `ordered` has the milestones of all members, sorted by time. `answers` says which members answer
+    now, and which of them lead.
+    """
     spans = _spans(ordered, answers, Mark.LEADS, {Mark.LEFT, Mark.STARTED})
     lost = next((one for one in ordered if one.kind is Mark.LOST), None)
     if lost is None or (spans and spans[0].begin <= lost.at):
@@ -148,10 +159,10 @@ def _spans(
 
 
 def _from_own_history(own: Sequence[Milestone], begins: Mark, ends: set[Mark]) -> Iterator[Span]:
-    """Yield the spans that one member's own milestones show.
+    """Yield the times in which one member led or ran a scheduler, according to its own milestones.
 
-    A span runs from a milestone of the kind `begins` to the next milestone of a kind in `ends`. A
-    span whose end is not recorded has no `last`.
+    A span runs from a milestone of the kind `begins` to the next milestone of a kind in `ends`. If
+    its end is not recorded, its field `last` is None.
     """
     # A span may have begun before the oldest line. It is yielded only if its end is found.
     span: Span | None = Span(own[0].member, 0, -inf, 0)
@@ -197,7 +208,8 @@ def _from_followers(
 
 
 def _with_corrected_end(span: Span, ordered: Sequence[Milestone]) -> Span:
-    """Return the span with an earlier end if its member recorded the end too late.
+    """Return a leadership or a scheduler's run with an earlier end, if its member recorded the end
+    too late.
 
     That happens after a crash, and if the member was frozen. The end is then the time at which the
     other members last heard from this member, if that time is known.
@@ -212,7 +224,9 @@ def _with_corrected_end(span: Span, ordered: Sequence[Milestone]) -> Span:
 
 
 def _was_overtaken(span: Span, ordered: Sequence[Milestone]) -> bool:
-    """Return whether a leader with a higher term was elected during this span."""
+    """Return whether a leader with a higher term than that of `span` was elected between its begin
+    and its end.
+    """
     return any(
         one.kind is Mark.LEADS and one.term > span.term and span.begin < one.at < span.end
         for one in ordered
@@ -220,7 +234,8 @@ def _was_overtaken(span: Span, ordered: Sequence[Milestone]) -> bool:
 
 
 def _with_estimated_end(span: Span, ordered: Sequence[Milestone], answers: Answers) -> Span:
-    """Return the span with an end filled in, because its member has not recorded one.
+    """Return a leadership or a scheduler's run with an end filled in, because its member recorded
+    none.
 
     If the member answers, the span lasts until now. Otherwise it ends when the other members last
     heard from that member, as far as that is known.

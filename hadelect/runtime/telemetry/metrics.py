@@ -185,8 +185,8 @@ class Metrics:
         self.loop_lag.observe(max(0.0, seconds))
 
     def count_event(self, emit: Emit) -> None:
-        """Count the change of role, the election or the split brain that an event
-        of the core reports.
+        """Increase the counters of role changes, elections and split brains that this event of the
+        core concerns.
         """
         if emit.cause is None:
             return

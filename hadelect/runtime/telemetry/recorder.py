@@ -92,11 +92,11 @@ class Block:
 
 
 class FlightRecorder(Observer):
-    """A FlightRecorder collects the core's events and decisions in blocks,
-    and has the Ring write them.
+    """A FlightRecorder records each event of the core and the core's decision, for `hadelect
+    replay`.
 
-    Each event is noted before the core handles it. So the record includes an event that crashes the
-    core.
+    It collects the events in blocks, which a `Ring` writes to files. Each event is recorded before
+    the core handles it. So the flight record includes an event that crashes the core.
     """
 
     def __init__(self, ring: "Ring") -> None:
@@ -215,9 +215,10 @@ class Ring:
     # Files have no buffer: after write() the data is in the kernel, even if this process is killed.
 
     def _write(self, block: Block) -> None:
-        """Append a block of events to the present file, or begin a new file if one is needed.
+        """Append a block of events to the present file of the flight record.
 
-        Raises OSError. The next block then begins a new file.
+        Begin a new file first if none is open, if the file is full, or if the previous block was
+        dropped. Raises OSError. The next block then begins a new file.
         """
         file = self._file
         opening: list[RecordLine] = []
@@ -253,8 +254,10 @@ class Ring:
             file.close()
 
     def _next_file(self) -> BinaryIO:
-        """Delete the oldest files until a full new file has room,
-        then create and return that file.
+        """Create the next numbered file of the flight record, and return it open.
+
+        The oldest files are deleted first, so that the size limit still holds when the new file is
+        full.
         """
         self._directory.mkdir(mode=0o750, exist_ok=True)
         names = files_in(self._directory)

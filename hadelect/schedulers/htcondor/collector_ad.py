@@ -134,9 +134,10 @@ def sinful(entry: Address) -> str:
 
 
 def had_ad(config: Config, rules: Rules, identity: Identity, *, leads: bool) -> dict[str, Value]:
-    """Return the attributes of this member's ad: those that condor_had sends, and two of ours.
+    """Return the attributes of the ad that shows this member in HTCondor's collectors.
 
-    HadIndex is None for a witness.
+    They are those that condor_had sends, plus HadelectVersion and ClassAdLifetime. HadIndex is None
+    for a witness.
     """
     members = rules.identity.members
     return {

@@ -28,9 +28,12 @@ Counts = dict[str, int]  # This maps each kind in KINDS to the number of its ads
 
 
 def lacks_ads(tools: Tools, me: Address, members: Sequence[Address]) -> str:
-    """Return why this head node's collector has too few ads, compared with the other collectors.
+    """Return a message if this head node's collector knows far fewer slots or users than another
+    one.
 
-    Return "" if it has enough, or if no other collector answers.
+    The limit is the share ENOUGH of the fullest collector among `members`. A collector that does
+    not answer also gives a message. Return "" if it has enough ads, or if no other collector
+    answers.
     """
     collectors = tools.collectors_of([me.host, *(member.host for member in members)])
     counts = _ask_all(tools, collectors)
@@ -72,9 +75,11 @@ def _can_match(counts: Counts | None) -> bool:
 def _ask_all(
     tools: Tools, collectors: Mapping[str, str], *options: str
 ) -> dict[str, Counts | None]:
-    """Return the numbers of ads by host, with None for a collector that does not answer.
+    """Return, by host, how many slots and how many users with idle jobs its collector knows.
 
-    All collectors are asked at the same time, because a machine that is off takes long.
+    `collectors` maps each host to its collector's address, and `options` are passed to
+    condor_status. The value is None for a collector that does not answer. All collectors are asked
+    at the same time, because a machine that is off takes long.
     """
     counts: dict[str, Counts | None] = dict.fromkeys(collectors)
 
@@ -92,7 +97,10 @@ def _ask_all(
 
 
 def _ask(tools: Tools, collector: str, *options: str) -> Counts | None:
-    """Return how many ads of each kind this collector has, or None if it does not answer."""
+    """Return how many slots and how many users with idle jobs this collector knows.
+
+    Return None if it does not answer. `options` are passed to condor_status.
+    """
     counts = {}
     for kind, selection in KINDS.items():
         words = ("condor_status", "-pool", collector, *selection, *options, "-af", "Name")

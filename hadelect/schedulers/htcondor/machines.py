@@ -146,7 +146,11 @@ def parse_machines(listed: str) -> list[Machine]:
 
 
 async def ask_machine(machine: Machine, turns: asyncio.Semaphore, end: float) -> Machine:
-    """Return the machine with its settings, or unchanged if it gives no answer before `end`."""
+    """Ask a machine's condor_master for its settings, and return the machine with their values.
+
+    Return it unchanged if it gives no answer before `end`, a time of the event loop. `turns` limits
+    how many machines are asked at once.
+    """
     try:
         async with asyncio.timeout_at(end), turns:
             words = (*machine.pool, "-name", machine.name, "-master", *NAMES)
@@ -212,8 +216,9 @@ def judge_machines(hosts: list[str], machines: Iterable[Machine], known: Address
 
 
 def is_same_machine(host: str, name: str, ip: str, known: Addresses) -> bool:
-    """Return whether `host` is the machine that a collector lists with this name and this
-    address.
+    """Return whether `host` is the machine that a collector lists with this name and this address.
+
+    `known` maps host names to their IP addresses.
     """
     return host.lower() == name.lower() or ip in known.get(host, {host})
 

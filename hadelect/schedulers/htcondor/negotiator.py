@@ -34,8 +34,9 @@ ONLY_ONE = "COLLECTOR_ALLOW_ONLY_ONE_NEGOTIATOR"
 
 
 class NegotiatorService(CondorService):
-    """A NegotiatorService is the `Service` for condor_negotiator. It watches the collectors,
-    too.
+    """A NegotiatorService checks for HAD that condor_negotiator and the collectors work.
+
+    On the leader, it also sends the users' priorities to the collectors.
     """
 
     program = NEGOTIATOR
@@ -71,10 +72,12 @@ class NegotiatorService(CondorService):
     # --- Are users served? ---
 
     def ask(self, *, leads: bool) -> Answer:
-        """Return whether a collector knows the negotiator, and on the leader whether it is active.
+        """Check that a collector knows the negotiator, and on the leader that its process is not
+        frozen.
 
-        The negotiator itself is not asked, because a healthy one answers nothing during a long
-        cycle. Instead, the leader checks that the kernel has run the process.
+        The outcome is DONE if so, FAILED if the kernel has not run the process within the probe's
+        timeout, and otherwise UNKNOWN. The negotiator itself is not asked, because a healthy one
+        answers nothing during a long cycle.
         """
         config = self._config()
         if not leads:

@@ -18,8 +18,9 @@ ANSWER_SECONDS = 5.0
 
 
 class CondorDaemon(Program):
-    """CondorDaemon is the `Program` for the negotiator, and for other HTCondor daemons but the
-    schedd.
+    """A CondorDaemon answers hadelect's questions about the negotiator, such as where its state is.
+
+    It is also the `Program` for the other daemons of HTCondor, except the schedd.
     """
 
     no_configuration = "ONLY_ENV"
@@ -108,7 +109,7 @@ class CondorDaemon(Program):
 
 
 class Schedd(CondorDaemon):
-    """Schedd is the `Program` for condor_schedd."""
+    """A Schedd answers hadelect's questions about condor_schedd, such as which port it uses."""
 
     is_known_by_state = True
 
@@ -118,7 +119,12 @@ class Schedd(CondorDaemon):
 
     @staticmethod
     def foreground_option(name: str) -> str:
-        """Return "", because `CondorDaemon` gives the option for all daemons of HTCondor."""
+        """Return "", which means that this class names no option to keep the program in the
+        foreground.
+
+        `hadelect check config` also asks `CondorDaemon`, which names the option for all daemons of
+        HTCondor.
+        """
         return ""
 
     def ports(self) -> list[int]:

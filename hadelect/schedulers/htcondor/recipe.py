@@ -52,8 +52,10 @@ RECONFIGURE = "if systemctl is-active --quiet condor; then condor_reconfig; fi"
 
 
 class CondorRecipe(Recipe):
-    """A CondorRecipe is the common base of the `Recipe` classes for the negotiator and the
-    schedd.
+    """A CondorRecipe has what `init`, `activate` and `deactivate` need for both the negotiator and
+    the schedd.
+
+    It reads HTCondor's settings, and installs hadelect's file into HTCondor's configuration.
     """
 
     example = "htcondor"
@@ -95,7 +97,10 @@ class CondorRecipe(Recipe):
         return ";".join([*([f"CONDOR_CONFIG={self._conf}"] if self._conf else []), *more])
 
     def _place_of(self, name: str) -> Path:
-        """Return the path for our file `name` in the last directory of LOCAL_CONFIG_DIR."""
+        """Return where hadelect installs its HTCondor configuration file `name`.
+
+        That is in the last directory of LOCAL_CONFIG_DIR.
+        """
         return Path(*self._list("LOCAL_CONFIG_DIR")[-1:], name)
 
     def _install_command(self, name: str, *more: str) -> str:
@@ -217,8 +222,9 @@ NEGOTIATOR_ARGS = -f
     def handback(self, pool: Pool) -> list[str]:
         """Return the commands that make condor_master run the negotiator again.
 
-        They remove our file. If the administrator's own files start no negotiator on this machine,
-        they write a new file of ours that does.
+        They remove 99-hadelect.config from HTCondor's configuration. If the administrator's own
+        files start no negotiator on this machine, they write that file anew, with a line that
+        starts one.
         """
         ours = shlex.quote(str(self._place_of(FOR_THE_MASTER)))
         add = f"echo 'DAEMON_LIST = $(DAEMON_LIST), NEGOTIATOR' > {ours}"
@@ -227,8 +233,8 @@ NEGOTIATOR_ARGS = -f
     def _without_negotiator(self) -> list[str]:
         """Return the commands that take NEGOTIATOR, HAD and REPLICATION out of DAEMON_LIST.
 
-        Return [] if our file exists and has that effect, because the administrator may have edited
-        it.
+        They install 99-hadelect.config into HTCondor's configuration. Return [] if that file exists
+        and has that effect, because the administrator may have edited it.
         """
         named = dict.fromkeys(map(str.upper, ("MASTER", "COLLECTOR", *self._list("DAEMON_LIST"))))
         stay = [name for name in named if name not in NOT_FOR_THE_MASTER]

@@ -107,7 +107,10 @@ class ScheddService(CondorService):
         return self._settings
 
     def _last_settings(self) -> dict[str, str]:
-        """Return the settings that were read last, or else read them now. Raises OSError."""
+        """Return the schedd's cached settings for its queue, reading them if none are cached.
+
+        Raises OSError.
+        """
         return self._settings or self._read_settings()
 
     # --- Are users served? ---
@@ -124,9 +127,11 @@ class ScheddService(CondorService):
         return f"[{ip}]:{ports[-1]}" if ip.version == 6 else f"{ip}:{ports[-1]}"
 
     def ask(self, *, leads: bool) -> Answer:
-        """Run `condor_q` and `condor_ping`, and return whether the schedd has answered both.
+        """Query the schedd with `condor_q` and `condor_ping`. The outcome is DONE if both succeed.
 
-        Anybody may read the queue, so only the ping for WRITE proves that the schedd trusts us.
+        It is FAILED if the schedd cannot be reached or does not answer in time, and otherwise
+        UNKNOWN. Anybody may read the queue, so only the ping for WRITE proves that the schedd
+        trusts this member.
         """
         endpoint, tools, seconds = self._endpoint(), self._tools, self._config().check.timeout
         if not endpoint:
@@ -145,9 +150,11 @@ class ScheddService(CondorService):
         return Answer(Outcome.DONE)
 
     def tend(self) -> None:
-        """Check whether any collector knows the schedd, and count the failures for `obstacles`.
+        """Check whether any collector knows the schedd, and record how many checks in a row have
+        failed.
 
-        No job of a schedd is matched unless a collector knows that schedd.
+        After UNKNOWN_TIMES failures, `obstacles` reports a fault, because no job is matched unless
+        a collector knows its schedd.
         """
         tools, own = self._tools, self._config().me.host
         named = values.entries(tools.settings("COLLECTOR_HOST")["COLLECTOR_HOST"])
@@ -224,9 +231,12 @@ class ScheddService(CondorService):
         return Counter(next_id, time.time(), time.time()) if next_id else None
 
     def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
-        """Return a plan that skips cluster ids if job_queue.log may lack the last jobs.
+        """Return a plan that skips cluster ids at the schedd's start if job_queue.log may lack the
+        last jobs.
 
-        On a shared spool, an unplanned end loses nothing, unless CONDOR_FSYNC is off.
+        That is so if the log's next id is below `given`, the next id that the members have
+        recorded. It is also so after a crash or a failover (`is_unplanned`), unless the spool is
+        shared and CONDOR_FSYNC is on.
         """
         self._read, self._times_unknown = (b"", 0, 0), 0
         settings = self._read_settings()

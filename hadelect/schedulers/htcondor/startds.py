@@ -64,9 +64,10 @@ class Startds:
 
 
 def _missing(file: Path, *, knows_some: bool) -> Obstacle:
-    """Return the obstacle which says that the collector lacks execute nodes, and how to fill it.
+    """Return the obstacle which says that a restarted collector lacks execute nodes.
 
-    If the collector knows some nodes, the others may be off, so the obstacle is only a warning.
+    Its remedy reconfigures the nodes whose addresses are in `file`. If the collector knows some
+    nodes (`knows_some`), the others may be off, so the obstacle is only a warning.
     """
     remedy = f"to fill it now, run `xargs condor_reconfig < {shlex.quote(str(file))}` there twice"
     if knows_some:

@@ -67,7 +67,11 @@ class Tools:
         return [(name.upper(), line or lines) for name, line, _, lines in found]
 
     def collectors_of(self, hosts: Sequence[str]) -> dict[str, str]:
-        """Return, for each host, the value of `-pool` that reaches its collector, with any port."""
+        """Return, for each host, its collector's address for the option `-pool` of HTCondor's
+        tools.
+
+        The address includes the port if COLLECTOR_HOST gives one.
+        """
         try:
             entries = list(values.entries(self.settings("COLLECTOR_HOST")["COLLECTOR_HOST"]))
         except OSError:

@@ -52,9 +52,10 @@ class Line:
 
 
 def neighbours_in(settings: Mapping[str, str]) -> dict[Path, str]:
-    """Return SlurmdSpoolDir with a description for messages, or {} if it is not a full path.
+    """Return the directory SlurmdSpoolDir, mapped to the words by which messages call it.
 
-    That directory belongs to one machine, so it must not lie in a replicated state.
+    Return {} if it is not a full path. That directory belongs to one machine, so it must not lie in
+    a replicated state.
     """
     text = settings.get("slurmdspooldir", DEFAULT_SLURMD_SPOOL)
     return {Path(text): f"SlurmdSpoolDir ({Path(text)})"} if is_path(text) else {}
@@ -71,7 +72,11 @@ def slurmctld_options(argv: Sequence[str]) -> Iterator[tuple[str, str]]:
 
 
 def conf_of(argv: Sequence[str], environ: Mapping[str, str]) -> Path | None:
-    """Return the slurm.conf that this slurmctld reads, or None if that is not certain."""
+    """Return the slurm.conf that a slurmctld with these arguments and variables reads.
+
+    If neither -f nor SLURM_CONF names the file, return None, unless this is the distribution's
+    slurmctld and exactly one of the packages' paths for slurm.conf exists.
+    """
     named = dict(slurmctld_options(argv)).get("f", environ.get("SLURM_CONF", ""))
     if named:
         return Path(named)

@@ -104,9 +104,10 @@ def _has_own_auth(conf: SlurmConf) -> bool:
 
 
 def timeout_lines(conf: SlurmConf) -> list[str]:
-    """Return the lines that would raise MessageTimeout and UnkillableStepTimeout enough for a move.
+    """Return the lines of slurm.conf that make Slurm's commands wait long enough for a failover.
 
-    A line is left out if its timeout is long enough. Both lines are needed, because before Slurm
+    They raise MessageTimeout to 30 s, and UnkillableStepTimeout to five times MessageTimeout. A
+    line is left out if its timeout is long enough. Both lines are needed, because before Slurm
     24.05 the second timeout does not grow with the first.
     """
     present = number_in(conf.values, "messagetimeout", 10)

@@ -88,8 +88,10 @@ def own_member(members: Sequence[Address]) -> Address | None:
 
 
 def in_place_of(conf: SlurmConf, *names: str) -> str:
-    """Return the words ", in place of …" with the lines that set `names`, or "" if there are
-    none.
+    """Return ", in place of LINES" for an instruction that tells the administrator to edit
+    slurm.conf.
+
+    LINES are the present lines that set one of `names`. Return "" if there are none.
     """
     lines = conf.lines(*names)
     return f", in place of {', '.join(map(str, lines))}" if lines else ""
@@ -134,9 +136,10 @@ def moving_controller(conf: SlurmConf, members: Sequence[Address], ip: Ip) -> Co
 
 
 def _name_of(member: Address, me: Address | None, present: Sequence[Controller]) -> str:
-    """Return the `hostname -s` of this head node, or a placeholder if it cannot be known.
+    """Return the `hostname -s` of the head node `member`, or a placeholder if it cannot be known.
 
-    If HAD_LIST has this machine (`me`) under its host name, the same is presumed of the others.
+    For another machine, the name comes from `present`, the controllers in slurm.conf. Failing that,
+    it comes from HAD_LIST, if HAD_LIST has this machine (`me`) under its host name.
     """
     if member == me:
         return own_name()

@@ -25,9 +25,10 @@ BESIDE = (
 
 
 def usable_files(conf: SlurmConf) -> Iterator[tuple[str, Path]]:
-    """Yield the files besides slurm.conf that these settings need, and that this machine has.
+    """Yield the other files that slurm.conf makes slurmctld use, if they exist on this machine.
 
-    Each path comes with a name that is the same on all head nodes.
+    Examples are gres.conf, a JWT key and PrologSlurmctld. Each result is a name that is the same on
+    all head nodes, and the file's path here.
     """
     values = conf.values
     for setting, wanted, name in BESIDE:

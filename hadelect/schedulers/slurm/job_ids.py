@@ -115,10 +115,12 @@ class Planner:
         return (*python, str(self.state), str(old_id), str(new_id), *owner)
 
     def _jobs_after(self, counter: Counter, count: int) -> Iterator[tuple[int, Path]]:
-        """Yield the id and the directory of each new job among the `count` ids from `counter` on.
+        """Yield the id and the directory of each job that was submitted after job_state was last
+        saved.
 
-        After the ids have begun again, an old job may have such an id. It is left out, because its
-        directory is older than the last save.
+        Only the `count` ids from `counter.next_id` on are searched. After the ids have wrapped
+        around, an old job may have such an id. It is left out, because its directory is older than
+        the last save.
         """
         for bucket in self.state.glob("hash.?"):
             for name in os.listdir(bucket):  # noqa: PTH208 - There may be 100,000 of them.
@@ -130,10 +132,12 @@ class Planner:
                     yield int(digits), bucket / name
 
     def _save(self, jobs: Mapping[int, Path], deadline: float) -> tuple[LostJob, ...]:
-        """Copy the scripts of these lost jobs to `copies`, and return a description of each job.
+        """Copy the scripts of these lost jobs to the directory `self.copies`, and describe each
+        job.
 
-        Expired copies are deleted first. If the disk is full, the jobs are returned without
-        scripts.
+        `jobs` maps each id to the job's directory. At most MOST_NAMED jobs are returned, and the
+        work stops at `deadline`. Scripts that were copied more than 30 days ago are deleted first.
+        If the disk is full, the jobs are returned without scripts.
         """
         with contextlib.suppress(OSError):
             self.copies.mkdir(mode=0o700, exist_ok=True)

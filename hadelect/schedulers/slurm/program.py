@@ -22,7 +22,7 @@ from hadelect.schedulers.slurm.installation import usual_confs
 
 
 class Slurmctld(Program):
-    """Slurmctld is the `Program` for Slurm's controller."""
+    """A Slurmctld answers hadelect's questions about slurmctld, such as where its state is."""
 
     @staticmethod
     def is_called(name: str) -> bool:
@@ -30,7 +30,8 @@ class Slurmctld(Program):
 
     @staticmethod
     def foreground_option(name: str) -> str:
-        """Return -D for slurmdbd, and "" for every other program.
+        """Return the option that keeps the program `name` in the foreground: -D for slurmdbd,
+        otherwise "".
 
         slurmctld should run without -D, because it then survives a failed `scontrol reconfigure`.
         """
@@ -79,9 +80,10 @@ class Slurmctld(Program):
         return [" ".join((step.text, *step.commands)) for step in steps]
 
     def _certain_conf(self) -> SlurmConf | None:
-        """Return the slurm.conf that this slurmctld reads. Raises ConfError.
+        """Read and return the slurm.conf that this slurmctld reads. Raises ConfError.
 
-        Return None if its path is not certain, or if this user may not read the file.
+        Return None if the file's path could only be guessed or is relative, or if this user may not
+        read the file.
         """
         path = conf_of(self.argv, self.environ)
         return SlurmConf(path) if path and path.is_absolute() and os.access(path, os.R_OK) else None

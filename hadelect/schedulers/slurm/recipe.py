@@ -123,8 +123,9 @@ SLURMCTLD_START_GRACE  = 120
     def hindrances(self, pool: Pool) -> list[Step]:
         """Return what must change in slurm.conf, or on this machine, before `activate` goes on.
 
-        Short timeouts do not make `activate` refuse. Their lines are only printed together with the
-        SlurmctldHost line, so that the administrator edits the file once.
+        A MessageTimeout or UnkillableStepTimeout that is too short does not make `activate` refuse.
+        Better values are only printed together with the SlurmctldHost line, so that the
+        administrator edits the file once.
         """
         conf, ip = self._conf, _ip_of(pool)
         steps = list(conflicts.missing_prerequisites(conf, self.environ))
@@ -171,8 +172,10 @@ SLURMCTLD_START_GRACE  = 120
         return None
 
     def _edit(self, controller: Controller | None) -> list[Step]:
-        """Return the step that puts this controller and the missing timeouts into slurm.conf, or
-        [].
+        """Return the step that tells the administrator which lines to put into slurm.conf.
+
+        The lines are the SlurmctldHost line `controller`, unless that is None, and a longer value
+        for each timeout that is too short for a failover. Return [] if there is no such line.
         """
         conf = self._conf
         lines = [*([str(controller)] if controller else []), *conflicts.timeout_lines(conf)]
@@ -253,7 +256,8 @@ SLURMCTLD_START_GRACE  = 120
         """Return the slurm.conf that slurmctld reads when its own unit starts it. Raises
         SetupError.
 
-        That is another file than under hadelect if only SLURMCTLD_ARGS names our file with -f.
+        This may differ from the file that slurmctld reads under hadelect, if SLURMCTLD_ARGS names a
+        file with -f.
         """
         is_only_ours = "f" in dict(self._options) and self.unit == SlurmRecipe.unit
         if is_only_ours and self._unit_conf.exists():

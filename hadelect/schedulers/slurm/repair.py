@@ -76,8 +76,9 @@ def _give(name: str, parent: int | None, uid: int, depth: int) -> None:
 
 
 def repair(state: Path, old_id: int, new_id: int) -> None:
-    """Finish the interrupted saves, and change the next job id from `old_id` to `new_id`.
+    """Repair the directory `state`, and change its next job id from `old_id` to `new_id`.
 
+    If a crash of slurmctld has left a state file only as NAME.new, that file is renamed to NAME.
     The process exits with an error if the ids differ and job_state does not have `old_id`.
     """
     for file, new in unfinished_saves(state).items():

@@ -135,10 +135,11 @@ class SlurmService(Service):
     # --- Are users served? ---
 
     def ask(self, *, leads: bool) -> Answer:
-        """Run `squeue`, and return whether slurmctld has answered.
+        """Query slurmctld with `squeue`. The outcome is DONE if slurmctld has answered.
 
+        It is UNKNOWN if a restart would not help, as when munge is broken, and otherwise FAILED.
         `scontrol ping` would not do, because it passes on a slurmctld whose jobs are locked for
-        ever. A failure is UNKNOWN if a restart would not help, as when munge is broken.
+        ever.
         """
         conf, check = self._last_conf(), self._config().check
         patience = number_in(conf.values, "messagetimeout", 10) + 10 if conf else 0
@@ -163,9 +164,10 @@ class SlurmService(Service):
     def obstacles(self, *, leads: bool, in_doubt: bool) -> list[Obstacle]:
         """Return what is wrong with slurmctld's unit, state directory, SlurmctldHost line or munge.
 
-        A leader that has served users is not moved for a line of slurm.conf that its slurmctld has
-        not read. A leader is not moved for the owner of its state either, because the successor
-        would get the same owner.
+        munge is checked only if the scheduler has not just answered this member (`in_doubt`). Two
+        faults do not make a leader hand over. One is a wrong SlurmctldHost line after its slurmctld
+        has served users, because that slurmctld has not read the line. The other is a wrong owner
+        of the state, because the successor would get the same owner.
         """
         found = list(enabled_unit_obstacles("slurmctld"))
         if self._config().witness:
@@ -217,7 +219,8 @@ class SlurmService(Service):
             return None
 
     def _read_release(self) -> None:
-        """Update `_release` if the file of slurmctld has changed.
+        """Cache the installed release of Slurm, such as "24.05", if the program slurmctld has
+        changed on disk.
 
         This asks the `squeue` beside slurmctld, because `slurmctld -V` would look like a second
         scheduler.
@@ -330,7 +333,12 @@ class SlurmService(Service):
         return planner.plan(given, is_unplanned=is_unplanned)
 
     def clean_up(self, lost_at: float, *, is_first: bool) -> str:
-        """Run `scontrol update State=UNDRAIN` on the nodes that a loss of changes may have harmed.
+        """Repair jobs and nodes after a failover or other trouble, with `scontrol update
+        State=UNDRAIN`.
+
+        `lost_at` is when a start last lost the newest changes of the state. Nodes that Slurm
+        drained for a duplicate job id near that time are undrained. If `is_first`, the nodes that
+        run jobs get the command, too.
 
         Return what has failed, or "". The one command repairs two things:
 
@@ -380,10 +388,13 @@ def _munge_started_at(conf: SlurmConf | None) -> int:
 
 
 def _needs_undrain(lost_at: float, state: str, drained_at: str, reason: str) -> bool:
-    """Return whether the clean-up must undrain a node with this state and this reason from `sinfo`.
+    """Return whether `scontrol update State=UNDRAIN` must be run for a node, given its fields in
+    `sinfo`.
 
-    That is true for a node in normal service, and for a node that Slurm has drained for a duplicate
-    job id near `lost_at`. The drain may be older than `lost_at`, if two losses follow each other.
+    That is true for a node in normal service, where the command only makes slurmctld check the
+    node's jobs. It is also true for a node that Slurm has drained for a duplicate job id within
+    NEAR_LOSS_SECONDS of `lost_at`, when a start last lost jobs. The drain may be older than
+    `lost_at`, if two losses follow each other.
     """
     is_near = drained_at.isdecimal() and abs(int(drained_at) - lost_at) < NEAR_LOSS_SECONDS
     is_false_drain = is_near and STARTED_TWICE.fullmatch(reason.strip()) is not None

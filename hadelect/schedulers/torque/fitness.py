@@ -58,7 +58,8 @@ class Daemons:
         self._last_starter = ""
 
     def running(self) -> Mapping[str, str]:
-        """Return the pid of each of these daemons that runs now, by the daemon's name.
+        """Return the pids of trqauthd and of pbs_sched, Maui or Moab, by name, for those that run
+        now.
 
         All of /proc is searched only if a daemon is missing among the pids of the last call.
         """
@@ -94,7 +95,7 @@ def starter_among(names: Iterable[str]) -> str:
 def missing_daemon(daemon: str, harm: str, other_daemon: str = "") -> Obstacle:
     """Return the obstacle which says that `daemon` does not run, and what `harm` that does.
 
-    The remedy restarts `other_daemon`, too.
+    Its text advises to restart `daemon`, and also `other_daemon` unless that is "".
     """
     units = f"{daemon} {other_daemon}".strip()
     text = f"{daemon} does not run, so {harm} there; run `systemctl restart {units}`"

@@ -75,10 +75,11 @@ def counter_in(state: Path) -> Counter | None:
 
 @dataclass(slots=True)
 class JobFiles:
-    """JobFiles sorts the job ids in the state by what was found: a whole file, a damaged one, a
-    script.
+    """JobFiles holds the job ids that were found in the state, grouped by the files that each job
+    has.
 
-    All tasks of an array have one id.
+    `whole` has the jobs with an intact job file, `damaged` those whose job file is cut off, and
+    `scripts` those with a script. All tasks of an array have one id.
     """
 
     whole: set[int] = field(default_factory=set)
@@ -138,9 +139,12 @@ class Planner:
     def _classify(
         self, files: Iterable[tuple[int, os.DirEntry[str]]], counter: Counter, deadline: float
     ) -> JobFiles:
-        """Sort these files of jobs into whole jobs, damaged jobs and recent scripts.
+        """Group the job ids in `files` by what each has: an intact job file, a damaged one, a
+        recent script.
 
-        Only recent files are read. After `deadline`, the remaining job files are taken for whole.
+        A file is recent unless it is more than RECENT_SECONDS older than serverdb's last save in
+        `counter`. Only recent job files are read. After `deadline`, the remaining job files are
+        taken for intact.
         """
         by_id, mended = JobFiles(), set[Path | None]()
         for number, entry in sorted(files, key=lambda file: -file[0]):
@@ -194,10 +198,12 @@ class Planner:
         return self._lost_jobs(set(by_id.scripts), by_id, deadline)
 
     def _lost_jobs(self, lost: set[int], by_id: JobFiles, deadline: float) -> tuple[LostJob, ...]:
-        """Copy the scripts of these lost jobs to `copies`, and return a description of each job.
+        """Copy the scripts of the jobs `lost` to the directory `self.copies`, and describe each
+        job.
 
-        Expired copies are deleted first. If the disk is full, the jobs are returned without
-        scripts.
+        `by_id` has the paths of their files. At most MOST_NAMED jobs are returned, and the work
+        stops a second after `deadline`. Scripts that were copied more than 30 days ago are deleted
+        first. If the disk is full, the jobs are returned without scripts.
         """
         with contextlib.suppress(OSError):
             self.copies.mkdir(mode=0o700, exist_ok=True)
@@ -222,8 +228,10 @@ class Planner:
 def _first_void(saved: int, used: int, whole: set[int], ended: set[int] | None) -> int:
     """Return the first job id that may belong to a lost job: the id after the last known job.
 
-    `ended` is None if there is no accounting log. The answer is then at least `saved`, the next id
-    in serverdb, because an earlier id may belong to a job that has ended normally.
+    A job is known if its id is before `used`, and its file is intact (`whole`) or the accounting
+    log shows its end (`ended`). `saved` is the next id in serverdb, and is returned if no job is
+    known. `ended` is None if there is no accounting log. The answer is then at least `saved`,
+    because an earlier id may belong to a job that has ended normally.
     """
     known = [number for number in whole | (ended or set()) if later(number, used) != number]
     after_last = plus(min(known, key=lambda number: (used - number) % IDS), 1) if known else saved

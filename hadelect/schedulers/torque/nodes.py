@@ -26,8 +26,9 @@ REMEDY = (
 
 
 class Nodes:
-    """A Nodes object tracks which compute nodes report to pbs_server, and whether they accept
-    us.
+    """A Nodes object tracks which compute nodes report to pbs_server.
+
+    On a standby, it also checks whether their pbs_mom accepts connections from this head node.
     """
 
     def __init__(self, run: Callable[..., ToolResult]) -> None:
@@ -72,8 +73,11 @@ class Nodes:
             yield Obstacle(Severity.NOT_READY, text)
 
     def refusal_obstacles(self, *, in_doubt: bool) -> Iterator[Obstacle]:
-        """Yield an obstacle if a sample of the nodes that report to the leader all refuse this
-        standby.
+        """Yield an obstacle if the compute nodes refuse connections from this standby.
+
+        Up to SAMPLE nodes that report to the leader are asked with `momctl`, and all of them must
+        refuse. After a good result, they are not asked again for AGAIN_SECONDS, unless `in_doubt`
+        is true.
         """
         nodes = self._reporting
         if not nodes or (not in_doubt and time.monotonic() - self._accepted_at < AGAIN_SECONDS):

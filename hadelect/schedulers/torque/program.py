@@ -13,7 +13,9 @@ FOREGROUND = {"pbs_server": "-D", "pbs_server.bin": "-D", "pbs_sched": "-D", "ma
 
 
 class PbsServer(Program):
-    """PbsServer is the `Program` for TORQUE's pbs_server."""
+    """A PbsServer answers hadelect's questions about TORQUE's pbs_server, from its options and
+    files.
+    """
 
     wrapper = "pbs-server"  # This script is in deploy/pbs, for the pools of earlier releases.
 

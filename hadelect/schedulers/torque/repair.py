@@ -87,9 +87,10 @@ def skip_ids(state: Path, old_id: int, new_id: int) -> None:
 
 
 def repair(state: Path, old_id: int, new_id: int) -> None:
-    """Change the next job id from `old_id` to `new_id`, and complete the interrupted saves.
+    """Change the next job id in serverdb from `old_id` to `new_id`, and recover half-saved jobs.
 
-    The saves are completed even if the id cannot be changed.
+    A job is half-saved if a crash of pbs_server has left it only in a temporary `.JC` file. Such
+    jobs are recovered even if the id cannot be changed.
     """
     try:
         if old_id != new_id:

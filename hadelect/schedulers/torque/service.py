@@ -118,7 +118,7 @@ class TorqueService(Service):
     # --- Are users served? ---
 
     def ask(self, *, leads: bool) -> Answer:
-        """Run `qstat`, and return whether pbs_server answers and accepts jobs.
+        """Query pbs_server with `qstat`. The outcome is DONE if it answers and accepts jobs.
 
         The leader asks its own pbs_server. The other members find the server as users do.
         """
@@ -278,7 +278,10 @@ class TorqueService(Service):
     # --- A stop ---
 
     def shut_down(self) -> bool:
-        """Stop pbs_server with `qterm -t quick`. Return False if another attempt could succeed.
+        """Stop pbs_server with `qterm -t quick`.
+
+        Return False, which asks for another attempt, if `qterm` has failed although trqauthd runs.
+        Otherwise return True.
 
         After SIGTERM alone, pbs_server would refuse new jobs, and go on until no job runs. A
         wrapper script cannot run `qterm`, because trqauthd refuses a client in the PID namespace of
