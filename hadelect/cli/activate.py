@@ -57,7 +57,11 @@ class Report:
 
 
 def _require_none(changes: Sequence[Step]) -> None:
-    """Raise SetupError with these steps, if the scheduler's own configuration needs any changes."""
+    """Raise SetupError unless `changes` is empty.
+
+    `changes` are the edits that the administrator must first make in the scheduler's own
+    configuration. The error lists them.
+    """
     if changes:
         first = "the scheduler's own configuration must be changed first."
         raise SetupError("\n".join([first, *_in_lines(changes)]))
@@ -142,10 +146,11 @@ def deactivate(form: str, **given: object) -> None:
 
 
 def _carry_out(work: Callable[["ThisMachine"], None], form: str, given: dict[str, object]) -> None:
-    """Call `work` for this machine, print its report, and exit.
+    """Run `activate` or `deactivate`, which is passed as `work`. Then print its report, and exit.
 
-    SIGHUP is ignored meanwhile, so that a broken ssh connection does not leave the cluster without
-    a scheduler. SIGTERM acts like Ctrl-C.
+    `form` is the value of --format, and `given` has the other options. SIGHUP is ignored meanwhile,
+    so that a broken ssh connection does not leave the cluster without a scheduler. SIGTERM acts
+    like Ctrl-C.
     """
     hangup = signal.signal(signal.SIGHUP, signal.SIG_IGN)
     terminate = signal.signal(signal.SIGTERM, signal.default_int_handler)
@@ -284,8 +289,9 @@ class ThisMachine:
         self._start_hadelect()
 
     def _take_over(self, survey: Survey, stage: Stage) -> None:
-        """Stop and disable the scheduler's own service on this machine, and store `stage` for this
-        member.
+        """Stop and disable the scheduler's own service on this machine, and store `stage`.
+
+        `stage` says whether this member may lead from then on, or must wait for the cut-over.
         """
         me, own = survey.me, self._own
         if me.runs_own_scheduler:
@@ -415,9 +421,10 @@ class ThisMachine:
         return "\n".join(lines)
 
     def _release(self, survey: Survey | None) -> None:
-        """Activate the head nodes that wait for the cut-over, so that they may take over.
+        """Allow the other head nodes that still wait for the cut-over to become the leader.
 
-        If one of them cannot be activated, print a warning. Do nothing if `survey` is None.
+        `survey` has the members' answers from the beginning of the command. Do nothing if it is
+        None. If a head node cannot be activated, print a warning.
         """
         for one in survey.heads if survey else ():
             if one.stage is Stage.WAITING:
@@ -452,10 +459,10 @@ class ThisMachine:
         ]
 
     def _deactivate_all(self, survey: Survey) -> None:
-        """Make each member that answers store that it is deactivated.
+        """Tell each member that has answered to store that it must neither lead nor vote.
 
-        Try to undo that if one member fails. This member comes last. So if this member is
-        deactivated, all those others are, too.
+        If that fails for one member, try to undo it for the others, and raise the error. The member
+        on this machine comes last, so its being deactivated proves that the others are, too.
         """
         answering = [one for one in (*survey.others, survey.me) if one.stage is not None]
         with contextlib.ExitStack() as undo:
@@ -525,7 +532,11 @@ class ThisMachine:
             act()
 
     def _store(self, wanted: Activation) -> None:
-        """Write this member's stage of activation directly to disk. HAD must not run here."""
+        """Store in HAD_STATE_DIR whether this member is active, waits for the cut-over, or is
+        deactivated.
+
+        This writes the file directly, so HAD must not run here. A dry run writes nothing.
+        """
         try:
             if not self.report.dry_run:
                 self._config.state_dir.mkdir(mode=0o755, parents=True, exist_ok=True)
@@ -534,8 +545,10 @@ class ThisMachine:
             raise SetupError(f"{self._config.state_dir}: {error.strerror}") from error
 
     def _set(self, member: str, wanted: Activation) -> None:
-        """Make this member store a stage of activation, through the running HAD, and print that
-        step.
+        """Tell the running HAD of `member` to store how far its activation has got, for example
+        that it waits for the cut-over.
+
+        The step is printed as progress. A dry run only prints it.
         """
         self.report.changed = True
         stage = wanted.stage.value.replace("_", " ")

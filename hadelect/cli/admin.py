@@ -75,7 +75,11 @@ def may_still_be_done() -> str:
 
 
 def order(command: Callable[..., Coroutine[Any, Any, CommandReply | OrderReply]]) -> Command:
-    """Do what `local_order` does, and append the usual exit codes to the help text."""
+    """Turn a coroutine that returns a reply into a command with --format, --config and --set.
+
+    The command prints the reply, and exits with 0 if the reply is ok, and otherwise with 1. Unlike
+    `local_order`, this also explains the exit codes in the help text.
+    """
     return with_exit_codes(local_order(command))
 
 
@@ -95,7 +99,7 @@ def local_order(command: Callable[..., Coroutine[Any, Any, CommandReply | OrderR
 
 
 def with_exit_codes(command: Command) -> Command:
-    """Append the usual exit codes to this command's help text."""
+    """Append a paragraph to this command's help text that explains the exit codes 0, 1 and 3."""
     command.__doc__ = (
         f"{inspect.getdoc(command)}\n\nThe exit code is 0 if the command is done, 1 if it was"
         " refused or has not finished in time, and 3 if no daemon answers on this machine."
@@ -270,10 +274,11 @@ async def move_then(
 async def _wait_until_moved(
     pool: PoolView, reply: CommandReply, before: MemberStatus, until: float
 ) -> CommandReply:
-    """Wait until the new leader runs its scheduler, and return the reply to show.
+    """Wait after a handover until the new leader runs its scheduler, and return the reply to show.
 
-    The new leader must be another member than `before`, unless `reply` names that member. `until`
-    is the deadline on CLOCK_BOOTTIME.
+    `reply` is the pool's answer to the handover, and `before` is the old leader. The old leader is
+    accepted as the new one only if `reply` names it as the leader. The result is not ok if the
+    scheduler exits again at once, or does not run by the time `until` of CLOCK_BOOTTIME.
     """
     while True:
         now = _leader(await ask(pool))
@@ -289,10 +294,11 @@ async def _wait_until_moved(
 
 
 async def _stays_up(pool: PoolView, started: MemberStatus, reply: CommandReply) -> CommandReply:
-    """Watch the scheduler that the member `started` runs for STAYS_SECONDS.
+    """Check that the scheduler of a new leader still runs after STAYS_SECONDS.
 
-    Return `reply` if that scheduler still runs then, and otherwise a reply that reports its exit.
-    Only the last status decides, because the member that is asked may learn of the start late.
+    `started` is the first status that has shown this scheduler as running. Return `reply` if the
+    scheduler still runs, and otherwise a reply that reports its exit. Only the last status decides,
+    because the member that is asked may learn of the start late.
     """
     until, now = boottime() + STAYS_SECONDS, started
     while _same_run(now, started) and boottime() < until:
@@ -303,9 +309,10 @@ async def _stays_up(pool: PoolView, started: MemberStatus, reply: CommandReply) 
 
 
 def _ended_again(member: str, now: MemberStatus) -> CommandReply:
-    """Return the reply for a scheduler that has exited soon after its start on `member`.
+    """Return the failed reply for a handover after which the scheduler has started on `member`, but
+    has exited again.
 
-    `now` is the present leader.
+    `now` is the status of the present leader.
     """
     name = now.controllee.name or "its scheduler"
     text = (

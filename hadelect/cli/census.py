@@ -146,9 +146,11 @@ class Census:
             yield from (*self._hads_of(machine), *machine.replication)
 
     async def _statuses(self, daemons: list[Address]) -> list[object]:
-        """Ask the HADs among these daemons for their status, if they have presented a certificate.
+        """Ask the HADs among these daemons for their status, and return a StatusReply or NoAnswer
+        for each.
 
-        Raises Failure if this machine's own certificate or key cannot be read.
+        A HAD is skipped if it has shown no certificate when we connected to it before. Raises
+        Failure if this machine's own certificate or key cannot be read.
         """
         credentials = credentials_of(self._pool.tls)
         hads = {one for machine in self.machines for one in self._hads_of(machine)}

@@ -133,8 +133,10 @@ class Site:
 
     @property
     def home(self) -> Path:
-        """Return the directory for the temporary links with which `write_all` replaces several
-        files at once.
+        """Return the directory for temporary links while several TLS files are replaced at once.
+
+        That is the directory of hadelect.conf if it is writable, and otherwise the directory of
+        this machine's key.
         """
         usual = self.layout.conf.parent
         return usual if os.access(usual, os.W_OK) else self.tls.key.parent
@@ -245,8 +247,14 @@ def _rows_in_use(site: Site) -> Iterator[Row]:
 
 
 def _state_of(cert: Certificate, machine: Machine, site: Site) -> str:
-    """Return whether the certificate that a daemon uses is CURRENT, or else the key in ADVICE that
-    says why not.
+    """Return the word that says whether `cert`, which a daemon of `machine` uses, is up to date.
+
+    - FOREIGN means that no authority that we trust has signed it.
+    - NOT_LOADED means that the daemon runs on this host, but does not use the certificate in this
+      host's file.
+    - NOT_INSTALLED means that it is neither the last certificate that was issued here for
+      `machine`, nor a newer one.
+    - CURRENT means that none of these applies.
     """
     own = certificates_at(site.tls.cert)
     if not is_signed_by(cert, [*certificates_at(site.tls.ca), *own[1:]]):
@@ -374,10 +382,11 @@ def renew(source: ConfigSource, days: int, ca_key: str | None, old_format: bool)
 
 
 def _renewal(site: Site, machine: Machine, identity: Identity) -> CarriedFile:
-    """Return the file that carries a renewed certificate to this machine.
+    """Return the file that the administrator copies to `machine` to install the renewed certificate
+    and key `identity`.
 
-    If the file of a new member has not been carried there yet, only its certificate is replaced, so
-    that `init` still accepts the file.
+    If `machine` is a future member whose file from `certs issue` still lies here, return that file
+    with only the identity replaced, so that `init` still accepts the file.
     """
     carried = CarriedFile(machine.host, Purpose.MEMBER, site.conf, identity)
     if machine.is_client:
@@ -433,7 +442,8 @@ def install(source: ConfigSource, file: str) -> None:
 def _hosts_served(site: Site, carried: CarriedFile, file: str) -> list[str]:
     """Return the host names that this machine's new certificate must contain. A client needs none.
 
-    Raises SetupError if the carried file is for another machine.
+    `carried` is the content of the file that the user has given to `certs install`, and `file` is
+    its path. Raises SetupError if that file is for another machine.
     """
     present, new = certificate_if_any(site.tls.cert), certificates_in(carried.identity.cert)[0]
     voters = site.pool.members + site.pool.witnesses
@@ -454,8 +464,11 @@ def _hosts_served(site: Site, carried: CarriedFile, file: str) -> list[str]:
 
 
 def _require_same_trust(site: Site, identity: Identity, file: str) -> None:
-    """Raise SetupError if the authorities in a carried file would keep this machine from talking to
-    other members.
+    """Raise SetupError if installing the file `file` would cut this machine off from other members.
+
+    `identity` has the file's certificates. They are refused if they include none of the authorities
+    that this machine trusts, or if this machine trusts an authority that is newer than all of
+    theirs.
     """
     trusted, new_authorities = set(certificates_at(site.tls.ca)), set(certificates_in(identity.ca))
     if trusted.isdisjoint(new_authorities):

@@ -40,7 +40,8 @@ class Effect:
 class ConfigReport:
     """A ConfigReport is the result of `check config`. Its fields are the keys of the JSON output.
 
-    The fields from `member` on are None if an error keeps HAD from starting.
+    The fields that describe the loaded configuration, such as `member` and `digest`, are None if an
+    error keeps HAD from starting.
     """
 
     status: str
@@ -59,7 +60,8 @@ class ConfigReport:
     def findings(self) -> list[str]:
         """Return one line for each error and warning.
 
-        If the errors have different effects, a line after each error names its effect.
+        Each error has an effect, such as "hadelect had would not start". If the effects differ, a
+        line after each error names its effect.
         """
         found = []
         for text, effect in zip(self.errors, self.effects, strict=True):
@@ -201,9 +203,10 @@ def _members(config: Config) -> str:
 
 
 def with_errors(report: ConfigReport, errors: Sequence[tuple[str, Refusal]]) -> ConfigReport:
-    """Return this report with these errors added.
+    """Return a copy of this report that has the status "critical" and these errors.
 
-    Its summary then names the gravest effect of the errors.
+    Each error is a text, paired with what the daemons would refuse to do because of it. The summary
+    names the gravest of these refusals.
     """
     refusals = [refusal for _, refusal in errors]
     gravest = min(refusals, key=list(Refusal).index)

@@ -155,7 +155,8 @@ def copy_text(row: MemberStatus) -> str:
 async def missing_daemons(pool: PoolView) -> list[str]:
     """Return a warning for each replication daemon that does not answer this machine.
 
-    A replication daemon does not know the request that is sent, so its refusal proves that it runs.
+    Each daemon is sent a status request, which only HAD understands. So a refusal is the expected
+    answer, and proves that the daemon runs.
     """
     credentials = credentials_of(pool.tls)
     calls = (ask_member(one, credentials, StatusRequest()) for one in pool.replication)

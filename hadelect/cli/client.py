@@ -89,11 +89,11 @@ def boottime() -> float:
 
 
 async def ask(pool: PoolView) -> Answers:
-    """Ask for the status of the pool. Usually only the member on this machine is asked.
+    """Return the status of the pool, if possible from the member on this machine alone.
 
-    If that member does not answer soon, all members are asked too, and the first result is
-    returned. If that member knows no leader, the answers of all members are returned if one of them
-    knows a leader.
+    If that member does not answer within LOCAL_SECONDS, all members are asked too, and the first
+    result with a reply is returned. If that member answers but knows no leader, all members are
+    asked, and their answers are returned if one of them knows a leader.
 
     Raises Failure (78) if this machine's certificate cannot be read, and no member answers by HTTP
     either.
@@ -117,10 +117,11 @@ async def _ask_local(pool: PoolView) -> Answers:
 
 
 async def _first_answer(pool: PoolView, local: asyncio.Task[Answers]) -> Answers:
-    """Ask all members while the request `local` goes on, and return the first result that has a
-    reply.
+    """Ask all members for their status, while the task `local` still waits for the member on this
+    machine.
 
-    If this user may not read this machine's certificate, the members are asked by HTTP.
+    Return the result of whichever of these two attempts first brings a reply. If this user may not
+    read this machine's certificate, the members are asked by HTTP.
     """
     refusal = None
     try:
@@ -157,11 +158,11 @@ def _answers(
 
 
 async def entry_of(pool: PoolView, given: str) -> str:
-    """Return the full name of the member that the user means with `given`, or "" if `given` is
-    empty.
+    """Return the full name of the member that the user means with `given`, such as "cm1:51450" for
+    "cm1".
 
-    The member is looked up in the file, and then in the list that the pool has agreed on. Raises
-    Failure (1) unless exactly one member matches.
+    Return "" if `given` is empty. The member is looked up in hadelect.conf, and then in the list of
+    members that the pool has agreed on. Raises Failure (1) unless exactly one member matches.
     """
     if not given:
         return ""
@@ -193,7 +194,7 @@ async def warn_if_unfit(pool: PoolView, member: str = "") -> None:
 
 async def _status_here(pool: PoolView) -> StatusReply:
     """Return the status from the member on this machine, or an empty status if it does not answer
-    soon.
+    within LOCAL_SECONDS.
     """
     found = await ask_here(pool, StatusRequest(), LOCAL_SECONDS)
     return found if isinstance(found, StatusReply) else StatusReply()
@@ -264,10 +265,10 @@ def merge_answers(answers: Answers) -> StatusReply:
 
 
 def _names(answers: Answers) -> list[str]:
-    """Return the names of all members, in the order of the rows of the status.
+    """Return the names of all members, in the order in which `hadelect status` lists them.
 
-    That is the order of the newest agreed list, or of the file if there is no such list. Members
-    that only some other answer names come last.
+    That is the order of the newest list of members that the pool has agreed on, or the order in
+    hadelect.conf if no answer has such a list. Any other members that an answer mentions come last.
     """
     listed = [entry.name for entry in answers.pool.members + answers.pool.witnesses]
     agreed = [reply.agreed for reply in answers.replies if reply.HasField("agreed")]
@@ -286,7 +287,12 @@ def _own_row(reply: StatusReply) -> MemberStatus:
 
 
 def _row_by_others(name: str, answers: Answers) -> MemberStatus:
-    """Return the newest row that the other members have for a member that did not answer us."""
+    """Return the status of the member `name`, which did not answer us, as the other members report
+    it.
+
+    The report of the member that has most recently had a message from `name` is used. If no other
+    member reaches `name`, the status says UNREACHABLE.
+    """
     rows = [row for reply in answers.replies for row in reply.members if row.member == name]
     rows.sort(key=lambda row: (not row.reachable, _silence(row)))
     newest = rows[0] if rows else _unknown(name, answers)
@@ -303,9 +309,10 @@ def _silence(row: MemberStatus) -> float:
 
 
 def _unknown(name: str, answers: Answers) -> MemberStatus:
-    """Return a row for a member that no answer mentions, from the file alone.
+    """Return the status of a member that no answer mentions, with only what hadelect.conf says
+    about it.
 
-    The last head node has priority 0.
+    That is its priority if it is in HAD_LIST. Any other member is marked as a witness.
     """
     members = [entry.name for entry in answers.pool.members]
     if name not in members:
@@ -377,10 +384,10 @@ def _warnings(
 
 
 async def subscribe(pool: PoolView) -> AsyncGenerator[Answers, None]:
-    """Yield the answers about the status again and again, for ever.
+    """Ask for the status of the pool again and again, and yield each result. This never ends.
 
-    New answers come after each change that the local member reports, and at least every 2.5 s, even
-    if no member answers.
+    A new result comes after each change that the member on this machine reports, and at least every
+    2.5 s, even if no member answers.
     """
     changed = asyncio.Event()
     watching = asyncio.create_task(_watch_local(pool.control_socket, changed))
@@ -487,9 +494,10 @@ async def send_here(pool: PoolView, request: Any, seconds: float) -> Any:
 
 
 async def call(stub: object, request: Any, seconds: float) -> Any:
-    """Call the gRPC method that belongs to this request, and return the reply.
+    """Send the request through this gRPC stub with a time limit of `seconds`, and return the reply.
 
-    A StatusRequest goes to Status.
+    The request's class selects the method. For example, a StatusRequest is sent to the method
+    Status.
     """
     method = getattr(stub, type(request).__name__.removesuffix("Request"))
     return await method(request, timeout=seconds)

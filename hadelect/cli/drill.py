@@ -134,10 +134,11 @@ async def _status(pool: PoolView) -> StatusReply:
 
 
 async def _healthy(pool: PoolView) -> StatusReply:
-    """Wait briefly until the pool is healthy, and return its status.
+    """Wait until `hadelect status` would report no problem, and return the status of the pool.
 
-    The pool may just have started. Raises CannotBegin if the pool stays degraded or has only one
-    head node, and Failure if no member answers here.
+    This waits for SETTLE_SECONDS, or for START_SECONDS if a member has just started or is not
+    ready. Raises CannotBegin if the pool stays degraded or has only one head node, and Failure if
+    no member answers here.
     """
     began, is_told = boottime(), False
     while (health := judge_pool(view := await _status(pool))).code is not Verdict.OK:
@@ -232,9 +233,10 @@ class Drill:
             return CommandReply(ok=False, text=failure.message, late=True)
 
     async def _on_all(self, step: DrillRequest.Step, seconds: float = 0) -> list[str]:
-        """Send this step of the drill to all members at once.
+        """Send this step of the drill, such as JOIN or LEAVE, to all members at once.
 
-        Return one message for each member that has failed.
+        With JOIN, `seconds` says how long the members take part in the drill. Return one message
+        for each member that has refused the step or has not answered.
         """
         replies = await asyncio.gather(*(self._step(name, step, seconds) for name in self._voters))
         named = zip(self._voters, replies, strict=True)
@@ -270,10 +272,11 @@ class Drill:
     # --- The drill ---
 
     async def _prepare(self) -> None:
-        """Check that the scheduler is well on the present leader, and save a copy of its state.
+        """Check that the scheduler on the present leader passes its probe, and save a copy of its
+        state.
 
-        Raises CannotBegin otherwise, because a scheduler whose probe fails now might not start
-        again.
+        Raises CannotBegin if either fails, because a scheduler whose probe fails now might not
+        start again.
         """
         reply = await self._step(self._home, DrillRequest.IS_WELL, self._wait)
         if reply.ok:
@@ -303,10 +306,11 @@ class Drill:
             leader = trial.member
 
     async def _try(self, trial: Trial, began: float, moved: CommandReply) -> None:
-        """Check that the scheduler starts, is well and keeps running on this head node, and store
-        the verdict in `trial`.
+        """Check that the scheduler starts, passes its probe and keeps running on the head node of
+        `trial`, and store the verdict in `trial`.
 
-        `began` is the time at which the handover began, and `moved` is its reply.
+        `began` is the time at which the handover to that head node began, and `moved` is the reply
+        to the handover.
         """
         name = trial.member
         reply = await self._step(name, DrillRequest.RUNS, self._wait)
@@ -324,9 +328,11 @@ class Drill:
             self._end(trial, reply.text, has_failed=await self._is_to_blame(name, reply))
 
     def _end(self, trial: Trial, because: str, *, has_failed: bool) -> None:
-        """Store in `trial` why the drill ends at this head node.
+        """Store in `trial`, the result for one head node, why the drill ends there and what the
+        user should do.
 
-        With `has_failed`, the head node has failed its trial.
+        With `has_failed`, the head node is to blame, and gets the verdict FAILED. Otherwise it gets
+        no verdict.
         """
         name = trial.member
         trial.because, trial.remedy = because, f"see `{HADELECT} status`, then drill again"
@@ -353,10 +359,12 @@ class Drill:
         return False
 
     async def _is_to_blame(self, name: str, reply: CommandReply) -> bool:
-        """Return whether this failed reply is the fault of the head node `name`.
+        """Return whether the head node `name` is at fault for the failed step of the drill that
+        `reply` reports.
 
-        A head node that does not answer is to blame, unless no other member answers either. Then
-        this machine is cut off.
+        A head node that answers is at fault, unless the outcome of the step is unknown
+        (`reply.late`). A head node that does not answer is at fault, unless no other member answers
+        either, which means that this machine is cut off.
         """
         if await self._answers(name):
             return not reply.late
@@ -364,9 +372,10 @@ class Drill:
         return name == self._here or any(await asyncio.gather(*map(self._answers, others)))
 
     async def _answers(self, name: str) -> bool:
-        """Return whether this member answers a request of the drill.
+        """Return whether the member `name` is reachable, which is tested by sending it a step of
+        the drill.
 
-        A member for which the drill is over refuses JOIN, so LEAVE is tried, too.
+        A member that has already ended the drill refuses the step JOIN, so LEAVE is tried, too.
         """
         joined = await self._step(name, DrillRequest.JOIN, LEASE_SECONDS)
         return joined.ok or (await self._step(name, DrillRequest.LEAVE)).ok

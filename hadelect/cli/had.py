@@ -19,7 +19,7 @@ from hadelect.supervisor.linux import lacks
 
 
 def daemon_options(command: Command) -> Command:
-    """Add the options of a daemon to a command.
+    """Add the options -p, --member, --config and --set to a command that starts a daemon.
 
     As in condor_had, -f and -t are accepted, but they have no effect.
     """
@@ -126,11 +126,11 @@ def exec_module(module: str, *arguments: str) -> NoReturn:
 
 
 def reset(source: ConfigSource, port: int | None) -> None:
-    """Make this member use the list of members in its file instead of the agreed list, and print
-    both lists.
+    """Carry out --reset-membership, and print the old and the new list of members.
 
-    Raises Failure with 78 if somebody must correct an error first, or with 75 if a later attempt
-    may succeed.
+    This member then uses the list in its hadelect.conf, instead of the list that the pool had
+    agreed on. Raises Failure with 78 if somebody must correct an error first, or with 75 if a later
+    attempt may succeed.
     """
     from hadelect.config.errors import ConfigError  # noqa: PLC0415 - no start needs it
     from hadelect.config.load import load  # noqa: PLC0415 - no start needs it

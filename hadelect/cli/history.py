@@ -136,8 +136,8 @@ async def merged_entries(
 ) -> AsyncIterator[Entry]:
     """Yield the entries of all these histories in the order of time, and print warnings on stderr.
 
-    With `follow`, wait for new entries for ever. Otherwise, raise Failure (3) if no history can be
-    read.
+    Entries from before the time stamp `since` are left out. With `follow`, wait for new entries for
+    ever. Otherwise, raise Failure (3) if no history can be read.
     """
     while True:
         streams = [source.new_entries(since) for source in sources]
@@ -236,23 +236,25 @@ class HistorySource(ABC):
 
     @abstractmethod
     async def piece(self, cursor: str, since: str) -> Excerpt | HistoryReply:
-        """Return the next lines after the position `cursor`, without those from before the time
-        `since`.
+        """Fetch the next lines of the member's history after the position `cursor`.
 
-        Raises HistoryUnreadable.
+        Lines from before the time stamp `since` are left out. The result also has the position at
+        which to go on, and says whether more lines are waiting. Raises HistoryUnreadable.
         """
 
     async def new_lines(self, since: str) -> list[str]:
-        """Return the lines that were not read yet.
+        """Return the lines of the history that were not read yet, except those from before the time
+        stamp `since`.
 
-        After an error, return what was read, and set `trouble`.
+        If reading fails, return the lines up to there, and store the reason in `self.trouble`.
         """
         return [line async for line in self._lines(since)]
 
     async def new_entries(self, since: str) -> AsyncIterator[Entry]:
-        """Yield the lines that were not read yet as parsed entries.
+        """Parse and yield the entries of the history that were not read yet, except those from
+        before the time stamp `since`.
 
-        Only one piece is in memory at a time.
+        The history is fetched in pieces, so that it is never in memory as a whole.
         """
         async for line in self._lines(since):
             if entry := change_of(line):
@@ -298,11 +300,11 @@ class HistorySource(ABC):
     async def ask(
         self, asked: Awaitable[HistoryReply | NoAnswer], trouble: str
     ) -> Excerpt | HistoryReply:
-        """Wait for a member's reply with a piece of its history, and note how far its clock is
-        ahead.
+        """Await `asked`, a request for a piece of a member's history, and return the reply.
 
-        If the member does not answer, raise HistoryUnreadable with a text that begins with
-        `trouble`.
+        The first reply also sets `self.ahead`, the seconds by which the member's wall clock is
+        ahead of ours. If the member does not answer, raise HistoryUnreadable with a text that
+        begins with `trouble`.
         """
         sent = time.time()
         reply = await asked

@@ -185,8 +185,10 @@ async def _end(pool: PoolView, lost: str, reason: str, *, dry_run: bool) -> Comm
 
 
 async def _hold(pool: PoolView, request: HoldRequest) -> CommandReply:
-    """Send a request that begins or ends a pause or a `disable`, unless a member is too old for its
-    options.
+    """Send a request that begins or ends a pause or a `disable`, and return the reply.
+
+    If the request uses --dry-run or --lost, and a member runs a release that lacks these options,
+    send nothing and return a refusal.
     """
     if (request.dry_run or request.absent) and (old := _old_releases(await _status(pool))):
         return CommandReply(ok=False, text=f"{old}: upgrade it first")

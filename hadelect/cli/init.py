@@ -163,8 +163,9 @@ def init(
 
 
 def _conf(request: InitRequest, layout: Layout, report: Report) -> str:
-    """Return the text of hadelect.conf for this request, and add the choices that were made to
-    `report`. Raises SetupError.
+    """Return the text of the hadelect.conf that `init` is to write. Raises SetupError.
+
+    This also explains in `report.choices` what `init` has chosen, such as the mode, and why.
     """
     choice = choose(request)
     report.choices = [
@@ -210,9 +211,10 @@ def _require_below(root: Path, plan: Installation) -> None:
 
 
 def _as_written(plan: Installation, layout: Layout) -> ConfigSource:
-    """Return the options with which the configuration that was just written is checked.
+    """Return the values of --config and --set with which `init` checks the hadelect.conf that it
+    has just written.
 
-    With --root, the check uses the TLS files below that directory.
+    With --root, they make the check use the TLS files below that directory.
     """
     if plan.tls is None or layout.root == Path("/"):
         return ConfigSource(str(layout.conf))
@@ -292,10 +294,10 @@ def _request(asked: dict[str, Any], root: Path) -> InitRequest:
 
 
 def _ports(members: str, root: Path) -> tuple[int, int | None]:
-    """Return the default port of HAD for this pool, and its port for HTTP.
+    """Return the port of HAD for members that were typed without a port, and the port for HTTP.
 
-    Only a pool with a name gets an HTTP port of its own. For the pool without a name, the second
-    value is None.
+    `members` is the value of --members, and `root` that of --root. Only a pool with --pool-name
+    gets an HTTP port of its own. Otherwise the second value is None.
     """
     if not pool_name.chosen():
         return HAD_PORT, None

@@ -56,8 +56,11 @@ def lost(source: ConfigSource, since: str, form: str) -> None:
 
 
 def losses_in(entries: Iterable[Entry]) -> list[Loss]:
-    """Return one loss for each start in these history entries that has skipped job ids, with the
-    keys of the JSON output.
+    """Return one record for each start of the scheduler in these history entries that has skipped
+    job ids.
+
+    A record has the range of the skipped ids and the jobs that are known to be lost, with the keys
+    of the JSON output.
     """
     losses: list[Loss] = []
     for entry in entries:
@@ -74,11 +77,11 @@ def losses_in(entries: Iterable[Entry]) -> list[Loss]:
 
 
 def _add_job(losses: list[Loss], member: str, job: dict[str, Any]) -> None:
-    """Add a lost job to the last loss whose void ids include it, or else to the last loss of
-    `member`.
+    """Add a lost job, which `member` has reported, to the last of the `losses` whose skipped job
+    ids include the job's id.
 
-    A job that is already listed is not added again. The old leader may report a job late, and again
-    after each start of its daemon.
+    If there is no such loss, use the last loss of `member`. A job that is already listed is not
+    added again. The old leader may report a job late, and again after each start of its daemon.
     """
     own = [loss for loss in losses if loss["member"] == member]
     void = [loss for loss in losses if _is_void(job["id"], loss)]
@@ -98,10 +101,12 @@ def _is_void(job: object, loss: Loss) -> bool:
 
 
 def _bring_back(loss: Loss, first_void: object) -> None:
-    """Remove from this loss the jobs that a later restore of a saved copy has brought back.
+    """Remove from this record of lost jobs the jobs that a later restore of a saved copy has
+    brought back.
 
-    `first_void` is the first void id of a later start. If it lies inside the void ids of this loss,
-    the jobs before it exist again.
+    `first_void` is the first job id that a later start of the scheduler has skipped. If it lies
+    inside the range of lost ids in `loss`, the jobs with lower ids exist again, and the range is
+    shortened.
     """
     first, last = loss["first_void_id"], loss["last_void_id"]
     is_known = isinstance(first, int) and isinstance(last, int)

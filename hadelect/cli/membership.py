@@ -106,8 +106,11 @@ def list_members(source: ConfigSource, form: str) -> None:
 
 
 async def _list(pool: PoolView) -> tuple[StatusReply, Replies]:
-    """Return the status of the pool with its agreed list, and the status from each member that
-    answers.
+    """Collect the data for `member list`.
+
+    Return the status that has the list of members which the pool has agreed on, and the status from
+    each of these members that answers. The first status comes from this machine, unless this
+    machine is no member.
     """
     status = await _status(pool)
     await warn_of_hold(pool)
@@ -151,10 +154,11 @@ def _is_other(version: str) -> bool:
 
 
 async def _ask_voters(pool: PoolView, lists: PoolProposal) -> Replies:
-    """Ask all members in `lists` for their status, and return the replies that contain an agreed
-    list.
+    """Ask all head nodes and witnesses in `lists` for their status, and return the replies by
+    member name.
 
-    Raises Failure if this machine's certificate cannot be read.
+    A reply is left out if it has no list of members that the pool has agreed on. Raises Failure if
+    this machine's certificate cannot be read.
     """
     members, witnesses = (tuple(map(_address, names)) for names in (lists.members, lists.witnesses))
     replies = (await ask_all(changed(pool, members=members, witnesses=witnesses))).replies
@@ -210,8 +214,9 @@ def _voters(proposal: PoolProposal) -> list[str]:
 def change(wanted: Callable[..., PoolProposal], *, takes_file: bool = False) -> Command:
     """Turn the function `wanted` into a command that changes the members of the pool.
 
-    `wanted` receives the present agreement and the command's arguments, and returns the new lists.
-    With `takes_file`, the command is refused if the file has changed since the member read it.
+    `wanted` receives the lists of head nodes and witnesses that the pool uses now, and the
+    command's arguments. It returns the new lists. With `takes_file`, the command is refused if the
+    lists or the lease in hadelect.conf have changed since the running HAD read that file.
     """
 
     @dry_run_option
@@ -257,8 +262,10 @@ def change(wanted: Callable[..., PoolProposal], *, takes_file: bool = False) -> 
 
 
 def _require_reloaded(source: ConfigSource, pool: PoolView, read: PoolProposal) -> None:
-    """Raise Failure unless the file still has the lists and the lease that the running member has
-    `read` from it.
+    """Raise Failure if hadelect.conf has other members or another lease than when the running HAD
+    last read it.
+
+    `read` has the values that HAD has read. The message tells the user to run `hadelect reload`.
     """
     lease = loaded(load_lease, source.path, source.settings)
     lists = [[entry.name for entry in side] for side in (pool.members, pool.witnesses)]
@@ -357,9 +364,11 @@ def apply(agreed: Agreement) -> PoolProposal:
 async def _change(
     pool: PoolView, status: StatusReply, new: PoolProposal, request: ChangeMembersRequest
 ) -> tuple[CommandReply, "Result"]:
-    """Check the new members, and then ask the leader to use the lists `new`.
+    """Ask the leader to change the pool's head nodes, witnesses and lease to `new`.
 
-    Return the reply, and what the change means for the pool. Raises Failure if a call fails.
+    The change is refused beforehand if an added machine is unsuitable, or if no majority of the new
+    members runs. Return the reply, and what the change means for the pool. Raises Failure if a call
+    fails.
     """
     names = [name for name in _voters(new) if name not in _voters(status.agreed.now)]
     newcomers = await _ask_newcomers(pool, names, waits=not request.force)
@@ -380,8 +389,11 @@ async def _change(
 
 
 def _no_majority(status: StatusReply, new: PoolProposal, alive: list[str]) -> str:
-    """Return a refusal if the members `alive` would be no majority of the new lists, and otherwise
-    "".
+    """Return an error message if the members `alive` are no majority of the head nodes and
+    witnesses in `new`.
+
+    Otherwise return "". The result is also "" if the pool is not in mode majority, or has no
+    leader.
     """
     silent = [name for name in _voters(new) if name not in alive]
     if status.arbitration != "majority" or not status.leader or 2 * len(silent) < len(_voters(new)):
@@ -419,7 +431,10 @@ async def _ask_newcomers(
 def _newcomer_refusal(
     name: str, answer: StatusReply | NoAnswer, ours: StatusReply, request: ChangeMembersRequest
 ) -> str:
-    """Return why this machine cannot be added to the pool, or "" if no reason is known."""
+    """Return why the machine `name` cannot be added to the pool, or "" if no reason is known.
+
+    `answer` is the status from that machine, and `ours` is the status of our pool.
+    """
     if isinstance(answer, NoAnswer):
         if request.force:
             return ""
@@ -487,8 +502,12 @@ async def _hand_over_and_change(
 
 
 def _successor(status: StatusReply, request: ChangeMembersRequest, alive: list[str]) -> str:
-    """Return the first head node of the new list that could lead and reaches enough members, or ""
-    if there is none.
+    """Return the head node to which the leader should hand over before `request` removes the
+    leader, or "".
+
+    That is the first head node that stays in the pool, and is reachable, fit and not drained. In
+    mode majority, it must also reach a majority of the new members. `alive` names the members that
+    run.
     """
     new = PoolProposal(members=request.members, witnesses=request.witnesses)
     for row in status.members:
@@ -596,8 +615,10 @@ def _survives(members: int, witnesses: int) -> int:
 
 
 async def _corrections(pool: PoolView, new: PoolProposal) -> tuple[list[str], list[str]]:
-    """Return the members whose files differ from the lists `new` or were not seen, and the lines to
-    write there.
+    """Return the members whose hadelect.conf must be edited after a change of the members, and the
+    lines to write there.
+
+    These are the members whose file differs from `new`, and those that do not answer.
     """
     try:
         replies = await _ask_voters(pool, new)

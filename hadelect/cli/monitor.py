@@ -131,7 +131,8 @@ def _look_back(pool: PoolView, spec: MonitorSpec, since: float) -> Report:
 
 
 def _run(pool: PoolView, spec: MonitorSpec) -> Report:
-    """Do a normal run of `monitor` while HAD_MONITOR_STATE is locked, and return its report.
+    """Lock the file HAD_MONITOR_STATE, announce the failures since the last run of `monitor`, and
+    return the report.
 
     Raises Failure if another run has the lock, or if that file cannot be used.
     """
@@ -146,9 +147,10 @@ def _run(pool: PoolView, spec: MonitorSpec) -> Report:
 
 
 def _run_alone(pool: PoolView, spec: MonitorSpec) -> Report:
-    """Read the histories, announce the new failures, and store what was announced.
+    """Read the members' histories, announce the new failures by mail or command, and return the
+    report.
 
-    The caller has the lock.
+    What was announced is stored in the file HAD_MONITOR_STATE, which the caller must have locked.
     """
     problems = []
     now = time.time()
@@ -195,10 +197,10 @@ class Reader(RemoteHistory):
         return await super().piece(cursor, since)
 
     def events(self, lines: list[str], now: float) -> Iterator[Milestone]:
-        """Yield the events in these lines of the history that matter for finding failures.
+        """Yield the events in these lines of a member's history that matter for finding failures.
 
-        Lines that are much older than the last reading are skipped. They were read before, and have
-        come back because the file was restored.
+        Events that are more than an hour older than the last complete read of this history are
+        skipped. They were read before, and have come back because the history file was restored.
         """
         ahead = self.ahead or 0.0
         doubt = abs(ahead - self.last.ahead) if self.last.ahead is not None else 0.0
@@ -223,8 +225,11 @@ class Reader(RemoteHistory):
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """An Outcome holds what one run has found: the updated memory, the present state of the pool,
-    and notes.
+    """An Outcome holds what one run of `monitor` has found.
+
+    `memory` is what to store for the next run, including all known failures. `present` is the
+    condition of the pool now. `notes` are warnings for the report, for example about damaged lines
+    of a history.
     """
 
     memory: Memory
@@ -233,8 +238,11 @@ class Outcome:
 
 
 async def _read_and_judge(pool: PoolView, spec: MonitorSpec, memory: Memory) -> Outcome:
-    """Read the new lines of all histories and the present status, and find the failures in all
-    known events.
+    """Read the new lines of all members' histories and the present status, and work out which
+    failures have happened.
+
+    `memory` has the events and failures that earlier runs of `monitor` have stored. The result
+    contains an updated copy.
     """
     readers = [Reader(pool, entry.name, memory) for entry in pool.members + pool.witnesses]
     since = stamp_at(memory.since)

@@ -21,11 +21,12 @@ Move = dict[str, Any]
 
 
 def moves_in(ordered: Sequence[Milestone], answers: Answers) -> Iterator[Move]:
-    """Yield each change of the leader that these events of the histories show, with the keys of the
-    JSON output.
+    """Yield one record for each change of the leader, with the keys of the JSON output. An unknown
+    value is None.
 
-    An unknown value is None. A scheduler that exits at once after its start does not end the time
-    without a scheduler.
+    `ordered` has the events of the members' histories in the order of time, and `answers` says
+    whose histories were read. The time without a scheduler includes starts after which the
+    scheduler has exited at once.
     """
     runs = [run for run in scheduler_runs(ordered, answers) if not run.failed_start]
     for before, span in pairwise([None, *leaderships(ordered, answers)]):
@@ -52,8 +53,10 @@ def _gaps(
     """Return the seconds without a scheduler, and the seconds without an answer to users, around
     one change of the leader.
 
-    Both begin at the end of the last scheduler before the leadership `span`. A time that is not
-    known is None.
+    `before` and `span` are the periods in which the old and the new leader led. `runs` are the
+    periods in which a scheduler ran, and `ordered` has the events of the histories. Both results
+    are measured from the end of the last scheduler before `span`. A result that is not known is
+    None.
     """
     own = (run for run in runs if run.member == span.member and span.begin <= run.begin <= span.end)
     first = next(own, None)

@@ -202,9 +202,9 @@ CommandTable = Mapping[str, tuple[str, str, str]]
 class LazyGroup(click.Group):
     """A LazyGroup is a group of commands that imports a command's module only when it is used.
 
-    `--help` takes its lines from `table`, and groups them under the titles of `sections`.
-    `others_words` maps the command names of other products to ours, for the hint after a wrong
-    name.
+    `table` gives each command's module, attribute and line for `--help`. `sections` groups the
+    commands under titles in `--help`. `others_words` maps the command names of other products to
+    ours, for the hint after a wrong name.
     """
 
     def __init__(

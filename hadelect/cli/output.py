@@ -116,10 +116,12 @@ _WORD = re.compile(r"[^ ]*\d (?:ms|s|min|h)\b[^ ]*|[^ ]+")  # A number stays wit
 def line_spans(
     text: str, width: int, first_indent: int, later_indent: int
 ) -> Iterator[tuple[int, int, int]]:
-    """Divide `text` into lines of this width. Yield the indent, begin and end of each line.
+    """Wrap `text` into lines of this width. Yield each line's indent, and its begin and end as
+    indexes into `text`.
 
-    A line ends between two fields if possible, and otherwise between two words. A word is never
-    divided: a long path gets less indent, or a line that is wider than `width`.
+    If possible, a line ends between two fields, which are separated by two or more spaces.
+    Otherwise it ends between two words. A word is never divided: a long path gets less indent, or a
+    line that is wider than `width`.
     """
     spans: list[tuple[int, int]] = []
     for field in _FIELD.finditer(text):

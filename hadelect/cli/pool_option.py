@@ -43,10 +43,12 @@ def after_pool_option(args: list[str]) -> int:
 
 
 def follow_config(config: str | None) -> None:
-    """Choose the pool whose directory contains the configuration file, if the path shows one.
+    """Make the command use the pool to which the configuration file belongs, if that file is at the
+    standard path of a pool.
 
-    `config` is the value of --config. Without it, $HADELECT_CONFIG is used, unless a pool is named.
-    Raises UsageError if --pool-name names another pool than the path does.
+    `config` is the value of --config. If it is None and the user has named no pool, the path in
+    $HADELECT_CONFIG is used. Raises UsageError if --pool-name names another pool than the path
+    does.
     """
     context = click.get_current_context()
     path = config or (os.environ.get(CONFIG) if _named(context) is None else None)
@@ -61,9 +63,11 @@ def follow_config(config: str | None) -> None:
 
 
 def follow_file(path: str, name: str) -> None:
-    """Choose the pool `name`, for which `init` or `certs` has written the file at `path`.
+    """Make the command use the pool `name`, which is named in a file that the user has copied from
+    another member.
 
-    Raises Failure (1) if the user has named another pool.
+    `path` is that file, which `init` or `certs` has written. Raises Failure (1) if the user has
+    named another pool.
     """
     from hadelect.core.texts.pool_name import in_words  # noqa: PLC0415 - See rule 3.
 
@@ -101,10 +105,10 @@ def _on_option(context: click.Context, _: click.Parameter, name: str | None) -> 
 
 
 def _switch_to(context: click.Context, name: str) -> None:
-    """Choose the pool `name`. If the environment names another pool, ignore $HADELECT_CONFIG.
+    """Make the command use the pool `name`. Raises ValueError for an invalid name.
 
-    That variable belongs to the pool which the environment names. Raises ValueError for an invalid
-    name.
+    If $HADELECT_POOL_NAME stood for another pool, $HADELECT_CONFIG is unset, because it points to
+    the configuration of that other pool.
     """
     is_another = name != os.environ.get(VARIABLE, "")
     _select(context, name)
@@ -113,7 +117,11 @@ def _switch_to(context: click.Context, name: str) -> None:
 
 
 def _select(context: click.Context, name: str) -> None:
-    """Choose the pool `name` until the command has ended. Raises ValueError for an invalid name."""
+    """Make this process use the pool `name`, and set $HADELECT_POOL_NAME to match, until the
+    command has ended.
+
+    Raises ValueError for an invalid name.
+    """
     from hadelect.core.texts import pool_name  # noqa: PLC0415 - See rule 3.
 
     before = pool_name.chosen()

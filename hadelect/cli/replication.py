@@ -231,10 +231,11 @@ async def adopt(source: ConfigSource, reason: str) -> pb.OrderReply:
 
 
 async def adoption_at_start(source: ConfigSource) -> pb.OrderReply:
-    """Return whether the replication daemon, at its start, has made this machine's files the state.
+    """Ask the replication daemon whether it has adopted this machine's files as the pool's state at
+    its start, and return its reply.
 
-    `activate` orders this before it starts the daemon. Raises Failure if the daemon does not
-    answer.
+    `hadelect activate` orders that adoption before it starts the daemon. Raises Failure if the
+    daemon does not answer.
     """
     await _daemon_has_started(source)
     return await _send(source, pb.AdoptRequest(at_start=True))
@@ -457,8 +458,8 @@ def state_table(reply: pb.StateReply) -> RenderableType:
 def _headline(reply: pb.StateReply) -> str:
     """Return the first line of `state list`: this member's version, its lag, and the leader.
 
-    The line leaves out `Replica.ready`, which is false on a healthy standby whenever a newer
-    version is on its way. `status` judges a copy only by its problem and its lag.
+    The line does not show the daemon's flag `Replica.ready`, because that flag is false even on a
+    healthy standby while a newer version is on its way.
     """
     has_copy = reply.replica.HasField("version")
     text = f"{reply.member} has no copy"

@@ -194,9 +194,10 @@ def explain(source: ConfigSource, member: str, form: str) -> None:
 
 
 async def _explain(pool: PoolView, member: str) -> ExplainReply:
-    """Return the explanation of this member, and warn on stderr if the pool is paused or disabled.
+    """Return what `hadelect explain` shows for `member`: why it is or is not the leader.
 
-    Both requests run at once, so that a member that hangs costs only one time limit.
+    At the same time, ask whether the pool is paused or disabled, and warn on stderr if it is. So a
+    member that hangs costs only one time limit.
     """
     reasons = _ask_for_reasons(pool, member)
     reply, _ = await asyncio.gather(reasons, warn_of_hold(pool))
@@ -204,7 +205,8 @@ async def _explain(pool: PoolView, member: str) -> ExplainReply:
 
 
 async def _ask_for_reasons(pool: PoolView, member: str) -> ExplainReply:
-    """Return the explanation of `member`, or of the member on this machine if `member` is "".
+    """Ask `member` why it is or is not the leader, and return the reply. "" means the member on
+    this machine.
 
     If that member does not answer, return what another member knows about it. Raises Failure (3) if
     no member answers.
@@ -285,8 +287,8 @@ _ROLE_COLOURS = {
 
 
 class Text(rich.text.Text):
-    """A Text is a text of rich whose control characters are escaped, because members may send
-    anything.
+    """A Text is a styled string for the library rich. Its control characters are escaped, because
+    members may send anything.
     """
 
     def __init__(self, text: str = "", style: str | Style = "", **more: Any) -> None:

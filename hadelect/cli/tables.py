@@ -77,7 +77,11 @@ def _line(columns: Sequence[_Column], cells: Sequence[Text], gap: int) -> Text:
 
 
 def _lines_below(columns: Sequence[_Column], place: int, width: int) -> Iterator[Text]:
-    """Yield the cells that these columns have in row number `place`, each after its name."""
+    """Yield the lines below row number `place` of a table, for the `columns` that do not fit into
+    the row itself.
+
+    Each cell that is not empty appears as "NAME: value". The lines are wrapped at `width`.
+    """
     named = (
         Text.assemble(f"{column.name}: " if column.name else "", column.cells[place])
         for column in columns

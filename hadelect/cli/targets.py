@@ -157,11 +157,12 @@ def _short_names(entry: Address) -> tuple[str, str]:
 
 
 def other_members(pool: PoolView, name: str, members: Iterable[str]) -> str:
-    """Return an error message if a daemon with these `members` belongs to another pool, and
-    otherwise "".
+    """Return an error message if the daemon on this machine belongs to another pool than `pool`,
+    and otherwise "".
 
-    `name` is the name of the daemon's pool. One member in common with `pool` is enough, because a
-    file may be older or newer than the list that the pool has agreed on.
+    `name` and `members` are the pool name and the members that the daemon reports. One member in
+    common with `pool` makes it the same pool, because hadelect.conf may be older or newer than the
+    list that the members have agreed on.
     """
     ours = {entry.name.lower() for entry in pool.members + pool.witnesses}
     theirs = list(dict.fromkeys(member for member in members if member))

@@ -65,8 +65,11 @@ class StatePaths:
 
 @frozen_struct
 class BindMount:
-    """A BindMount is a writable bind mount of an entry of STATE_FILE, of the entry's hidden second
-    copy, or of a part of either.
+    """A BindMount is a writable bind mount of an entry of STATE_FILE, of the entry's shadow, or of
+    a part of either.
+
+    The shadow is the hidden copy beside the entry, in which the replication daemon builds the next
+    version.
     """
 
     point: Path
@@ -86,10 +89,11 @@ class BindMount:
 
 
 def bind_mounts(roots: Sequence[Path], pids: Sequence[int] = ()) -> list[BindMount]:
-    """Return the bind mounts of the state `roots` that this process or one of the processes `pids`
-    has.
+    """Return the bind mounts that show files of the STATE_FILE entries `roots`, or of their
+    shadows, under another path.
 
-    Read-only mounts are left out, because a scheduler cannot store its state on them.
+    The mounts of this process and of the processes `pids` are searched. Read-only mounts are left
+    out, because a scheduler cannot store its state on them.
     """
     paths = StatePaths(roots)
     sides = [(root, side) for root in paths.roots for side in (root, second_copy_of(root))]

@@ -97,8 +97,10 @@ def _count(config: Config, host: str, port: int) -> int:
 
 
 def _check_timing(settings: Settings, config: Config) -> None:
-    """Check that the heartbeat interval, the lease and the margin fit together, because the safety
-    of the lease depends on that.
+    """Add an error if the heartbeat interval, the lease and the margin do not fit together.
+
+    The lease must last at least four heartbeat intervals, and the margin must be less than half of
+    the lease. Warn about a value that is very short, or that is replaced by a safer one.
     """
     if settings.refused & {"HAD_LEASE_DURATION", "HAD_HEARTBEAT_INTERVAL", "HAD_LEASE_MARGIN"}:
         return  # The intended value is unknown.
@@ -185,8 +187,8 @@ def trusts_hosts(settings: Settings) -> bool:
     """Return whether HTCondor's ALLOW_* or HOSTALLOW_* variables are set, while HAD_ALLOW_INSECURE
     is not set.
 
-    In that case hadelect runs without TLS, and only warns. HTCondor's sample configuration sets
-    HOSTALLOW_*, and should work unchanged (see docs/reference/htcondor.md).
+    In that case, a pool without TLS gets only a warning instead of an error. HTCondor's sample
+    configuration sets HOSTALLOW_*, and should work unchanged (see docs/reference/htcondor.md).
     """
     if settings.is_set("HAD_ALLOW_INSECURE"):
         return False
@@ -226,7 +228,10 @@ def _check_scheduler(settings: Settings, config: Config) -> None:
 
 
 def _check_fence(settings: Settings, config: Config) -> None:
-    """Add an error if HAD_FENCE_TREE = subreaper is not allowed in this mode. The supervisor would
+    """Add an error for HAD_FENCE_TREE = subreaper in the modes majority and lock, unless
+    HAD_ALLOW_UNFENCED is true.
+
+    A subreaper cannot be sure to kill all processes of the scheduler, so the supervisor would
     refuse that setting at its start.
     """
     sure = config.fence_tree != "subreaper" or config.allow_unfenced

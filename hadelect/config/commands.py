@@ -61,7 +61,10 @@ def check_of(settings: Settings) -> CheckSpec:
 
 
 def ready_of(settings: Settings) -> ActionSpec | None:
-    """Return the command <X>_READY, or None if it is not set."""
+    """Return the command <X>_READY, or None if it is not set.
+
+    A standby runs this command to check whether the scheduler would work well there.
+    """
     name = f"{settings.controllee}_READY"
     argv = settings.arguments(name)
     return ActionSpec(name, argv, READY_SECONDS) if argv else None
@@ -215,8 +218,11 @@ def _check_program(settings: Settings, name: str, words: tuple[str, ...]) -> Non
 
 
 def _check_can_be_killed(settings: Settings, config: Config) -> None:
-    """Check that a scheduler under another manager can be killed within the margin of the lease,
-    through <X>_UNIT or <X>_KILL.
+    """Add an error if a scheduler that another manager, such as systemd, runs cannot be killed in
+    time.
+
+    This needs <X>_UNIT or <X>_KILL, and a <X>_KILL_TIMEOUT below the margin. In mode none, the lack
+    of both variables gives only a warning.
     """
     name, external = settings.controllee, config.controllee.external
     assert external is not None

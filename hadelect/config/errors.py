@@ -89,8 +89,9 @@ class Refused(ValueError):
 
 
 class Unresolved(Refused):
-    """An Unresolved says that this host's entry cannot be found at the moment, because a name does
-    not resolve or the host has no address yet. The configuration itself may be right.
+    """An Unresolved says that this host's entry in a list such as HAD_LIST cannot be found at the
+    moment, because a name does not resolve or the host has no address yet. The configuration itself
+    may be right.
     """
 
 
@@ -157,7 +158,9 @@ CHANGED = "(changed)"  # This is shown instead of the old and the new value of a
 
 
 def from_to(old: str, new: str) -> str:
-    """Return the change of a variable's value as "old -> new". For a private value, return only
-    "(changed)".
+    """Return the change of a variable's value as "old -> new".
+
+    For a value that may contain a password, the caller passes the constant CHANGED as `new`. The
+    result is then only "(changed)".
     """
     return CHANGED if new == CHANGED else f"{old or 'unset'} -> {new or 'unset'}"

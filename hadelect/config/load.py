@@ -62,10 +62,11 @@ def load_again(
     port: int | None = None,
     member: str | None = None,
 ) -> Config:
-    """Read the configuration again for a reload of the member `running`.
+    """Read and check the configuration again for a reload. `running` is the entry with which this
+    member was started.
 
-    If the lists do not contain this member any more, that is only a warning, because somebody may
-    be removing the member from the pool.
+    If HAD_LIST and HAD_WITNESS_LIST do not contain that entry any more, this is only a warning,
+    because somebody may be removing the member from the pool. Raises ConfigError.
     """
     host = own_entry.this_host()
     settings = _settings(path, sets, None, host)
@@ -261,8 +262,9 @@ def load_for_reload(path: Path | None, sets: Sequence[str]) -> PoolView:
     """Read what `hadelect reload` needs to reach the member, and ignore all mistakes in the
     configuration.
 
-    The member itself reports the mistakes, including a changed HAD_POOL. So the result does not
-    insist on the pool's name. Raises ConfigError if the file cannot be read.
+    The member itself reports the mistakes, including a changed HAD_POOL. So the result also accepts
+    a member that runs with another HAD_POOL than the file has. Raises ConfigError if the file
+    cannot be read.
     """
     return replace(_view(_settings(path, sets, None, own_entry.this_host())), is_named=False)
 

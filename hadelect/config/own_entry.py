@@ -123,10 +123,11 @@ def same_member(
 def _no_entry_error(
     asked: list[Address], port: int | None, host: Host, silent: set[str]
 ) -> Refused:
-    """Return the error which says that no entry of the list belongs to this host.
+    """Return the error which says that none of the list entries `asked` belongs to this host.
 
-    The error is Unresolved if a name server or this host's address may still appear, and Refused
-    otherwise. `silent` contains the names that could not be resolved.
+    `silent` contains the names that could not be resolved. The error is an Unresolved, which means
+    that a later attempt may succeed, if there are such names, if this host has no address yet, or
+    if an entry has this host's name.
     """
     with_port = f" with port {port}" if port is not None else ""
     own = ", ".join(sorted(host.addresses)) or host.name

@@ -61,8 +61,8 @@ class Macros:
         """Store the definition `name = text`. Raises Refused if the value grows beyond
         LONGEST_VALUE.
 
-        A reference to the name itself is replaced at once by the previous value. In a definition of
-        HAD.NAME, $(NAME) is such a reference, too.
+        If `text` refers to `name` itself, as in `A = $(A) x`, that reference is replaced at once by
+        the previous value. The same applies to $(NAME) in a definition of HAD.NAME.
         """
         key = name.lower()
         text = text.strip()
@@ -380,8 +380,9 @@ class Language:
     def _is_main_file(self, path: Path) -> bool:
         """Return whether this file is HTCondor's main configuration file.
 
-        A file that only includes the main file does not qualify, because its later lines must
-        override HTCondor's local files.
+        That is a file that is called condor_config, or that itself sets LOCAL_CONFIG_DIR or
+        LOCAL_CONFIG_FILE. A file that only includes the main file does not qualify, because its
+        later lines must override the files that these two variables list.
         """
         found = [self.macros.find(name) for name in ("LOCAL_CONFIG_DIR", "LOCAL_CONFIG_FILE")]
         defines = any(one is not None and one.place.source == str(path) for one in found)
@@ -410,8 +411,10 @@ class Language:
         self.errors += [Finding(block.place, "if without endif", "add endif") for block in stack]
 
     def _line(self, stack: list[_If], line: str, place: Place, depth: int) -> None:
-        """Parse a line that is not a plain `NAME = value`, such as `if` or `include`. Raises
-        Refused if the line is invalid.
+        """Carry out a line that is not a plain `NAME = value`, such as `if` or `include`.
+
+        `stack` has the open `if` blocks, and `depth` says how deeply the includes are nested.
+        Raises Refused if the line is invalid.
         """
         if line[0] == ":" and (stack or _CONDITIONAL.match(line, 1)):
             line = line[1:].lstrip()  # The colon hides the line from old versions of HTCondor.
@@ -825,7 +828,10 @@ def read(
     path: Path | None, sets: Sequence[str], environ: Mapping[str, str], builtin: dict[str, str]
 ) -> Language:
     """Read the configuration files, the environment and the options --set, without checking the
-    values. Raises ConfigError if a file cannot be read.
+    values.
+
+    `builtin` has the default values. The result contains all definitions, and the errors and
+    warnings about their lines. Raises ConfigError if a file cannot be read.
     """
     main, beside = _files(path, environ, nothing_else=not (sets or _has_prefix(environ)))
     language = _read_files(main, beside, environ, builtin)

@@ -16,8 +16,10 @@ WILDCARDS = frozenset("*?[")
 
 
 def path_faults(roots: Sequence[Path]) -> Iterator[str]:
-    """Yield a message for each wildcard and each harmful mount point in these entries of
-    STATE_FILE. These checks are cheap.
+    """Yield a message for each wildcard in these entries of STATE_FILE, and for each mount point at
+    or below an entry or its shadow.
+
+    These checks are cheap.
     """
     yield from wildcards(roots)
     yield from mounts_in_state(roots)
@@ -53,9 +55,10 @@ def mounts_in_state(roots: Sequence[Path]) -> Iterator[str]:
 
 
 def mounts_in_shadows(roots: Sequence[Path]) -> Iterator[str]:
-    """Yield a message for each mount point in the hidden second copy of an entry of STATE_FILE.
+    """Yield a message for each mount point in the shadow of an entry of STATE_FILE.
 
-    The replication daemon writes to the second copy for every version, even on the leader.
+    The shadow is a hidden copy beside the entry. The replication daemon writes to it for every
+    version, even on the leader.
     """
     for root in roots:
         for point in mounts_within(second_copy_of(root)):

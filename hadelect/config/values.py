@@ -404,8 +404,10 @@ class Settings:
         return tuple(self._rows.items())
 
     def set_htcondor_defaults(self, defaults: dict[str, tuple[str, Place]]) -> None:
-        """Use these values, which come from HTCondor's variables, for the variables that nobody has
-        set.
+        """Store defaults that are derived from HTCondor's variables, such as HA_LOCK_URL.
+
+        `defaults` maps a variable of hadelect to its value and the place of that value. Each
+        default applies only if nobody has set that variable.
         """
         self._htcondors = defaults
 
@@ -529,10 +531,11 @@ class Settings:
         self._note(self.errors, name, allowed, remedy)
 
     def absence_error(self, name: str, allowed: str, remedy: str) -> None:
-        """Add an error about a missing file or user, and mark the error as possibly temporary.
+        """Add an error about a missing file or user that the variable `name` names, and mark the
+        error as possibly temporary.
 
-        The file may appear with a later mount, and the user may appear when a directory service
-        answers.
+        `allowed` is the text that says what is wrong. The file may appear with a later mount, and
+        the user may appear when a directory service answers.
         """
         before = len(self.errors)
         self.error(name, allowed, remedy)
@@ -734,8 +737,10 @@ def _nearest(name: str, known: Iterable[str]) -> str:
 
 
 def margin(settings: Settings) -> float:
-    """Return HAD_LEASE_MARGIN in seconds. If it is not set, return the default that follows from
-    the lease.
+    """Return HAD_LEASE_MARGIN in seconds.
+
+    If it is not set, return a sixth of the lease, but at least 0.25 s if the lease is longer than
+    0.5 s.
     """
     lease = settings.seconds("HAD_LEASE_DURATION")
     return settings.seconds("HAD_LEASE_MARGIN") or max(lease / 6, 0.25 if lease > 0.5 else 0)
@@ -794,7 +799,9 @@ def timing_written(settings: Settings) -> Timing:
 def timing_in_force(settings: Settings) -> Timing:
     """Return the heartbeat interval, lease and margin that this member really uses.
 
-    In the modes majority and lock, each unsafe value is replaced by a safe one.
+    Mode none uses the configured values. The other modes make the margin at least a sixth of the
+    lease, and the heartbeat interval at most a quarter of the lease. Mode majority also limits the
+    lease to LONGEST_LEASE.
     """
     asked, mode = timing_written(settings), settings.word("HAD_ARBITRATION")
     if mode == "none":

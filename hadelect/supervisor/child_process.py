@@ -225,7 +225,7 @@ class Command:
 
 
 class SimpleReaper:
-    """A SimpleReaper waits only for the pids that it is asked about.
+    """A SimpleReaper collects the exit status only of the child processes that it is asked about.
 
     The daemon uses it, because a ChildReaper would also reap the daemon's other children.
     """
@@ -235,8 +235,10 @@ class SimpleReaper:
     _left: ClassVar[set[int]] = set()
 
     def expect(self, pid: int) -> None:
-        """Reap the earlier children that were still dying at the last attempt. The new `pid` needs
-        no registration.
+        """Reap the earlier children that were still running when their status was last asked for.
+
+        This is called for each new child. `pid` is ignored, because this reaper need not know its
+        children in advance.
         """
         for left in tuple(self._left):
             self.status(left)
@@ -261,7 +263,7 @@ class SimpleReaper:
 def start_by_spawn(argv: list[str], environment: Environment, output: int) -> int:
     """Start a program with posix_spawn, so without a fork of this process, and return its pid.
 
-    This waits for the exec. Raises OSError.
+    Its stdout and stderr go to the descriptor `output`. This waits for the exec. Raises OSError.
     """
     null = (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)
     outs = [(os.POSIX_SPAWN_DUP2, output, number) for number in (1, 2)]

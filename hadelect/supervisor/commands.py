@@ -89,8 +89,10 @@ class CommandRunner:
 
     @property
     def is_idle(self) -> bool:
-        """Return whether all commands of earlier daemons have ended. Commands of the present daemon
-        may still run.
+        """Return whether all hooks, probes and fence commands that a daemon has left behind at its
+        death have ended.
+
+        Those of the present daemon may still run.
         """
         return not any(running.is_orphan for running in self._running)
 
@@ -179,9 +181,11 @@ class CommandRunner:
             self._loop.unwatch(running.channel.fileno())
 
     def _on_ended(self, running: _RunningCommand) -> None:
-        """Clean up after the monitor process of a command has exited.
+        """Forget a hook, probe or fence command whose monitor process has exited, and close its
+        descriptors.
 
-        If the monitor has sent no result, tell the daemon that the monitor was killed.
+        If the monitor has sent no result, tell the daemon that the monitor was killed. If this was
+        the last command of a dead daemon, send the death notices that have waited for it.
         """
         if running not in self._running or not has_ended(running.pidfd):
             return
@@ -370,8 +374,10 @@ class CommandMonitor:
             self._report_end(self._status)
 
     def _report_end(self, status: int) -> None:
-        """Tell the supervisor the exit code or signal of a command that we have not killed, and
-        exit.
+        """Tell the supervisor the exit code or signal of a command that has ended by itself, and
+        exit this monitor process.
+
+        `status` is the command's wait status.
         """
         self._on_exec()
         code = os.waitstatus_to_exitcode(status)

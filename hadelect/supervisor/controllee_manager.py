@@ -246,10 +246,10 @@ class ControlleeManager:
             self._loop.after(_RETRY_MS, self._on_retry)
 
     def _on_retry(self) -> None:
-        """Try again to prepare for a start of the scheduler.
+        """Try again to start the init process that waits for the next start of the scheduler.
 
         If old processes that cannot be killed still prevent this, tell the daemon. This repeats
-        every second.
+        every second until it succeeds.
         """
         self._retry_is_due = False
         if self._announced_init < 0 and (obstacle := self._pending_kill()):
@@ -521,10 +521,11 @@ class Terms:
 
     @property
     def secret_hash(self) -> str:
-        """Return the SHA-256 of the present secret's hexadecimal text.
+        """Return the SHA-256 of the secret that will prove the end of the present or next
+        leadership.
 
-        The leader sends this hash in every heartbeat, so that the other members can recognise the
-        secret later.
+        The hash is taken over the secret's hexadecimal text. The leader sends the hash in every
+        heartbeat, so that the other members can recognise the secret in a death notice.
         """
         return hashlib.sha256(self.secret.encode()).hexdigest()
 
@@ -540,11 +541,11 @@ class Terms:
         return ""
 
     def bind(self, term: int) -> None:
-        """Record that the scheduler starts in `term`, so that the present secret belongs to this
-        term.
+        """Record that the scheduler starts in `term`, so that revealing the present secret will
+        prove that the scheduler of `term` is dead.
 
-        If an earlier term is still open, it can never start again. The secret is not revealed for
-        that earlier term.
+        If the secret belonged to an earlier term until now, no scheduler may start in that term
+        again, and no secret is revealed for it.
         """
         if self.term and term != self.term:
             self.released = self.term
@@ -552,9 +553,11 @@ class Terms:
         self.term = term
 
     def change_term(self, term: int, to: int) -> str:
-        """Let the present leadership continue in the higher term `to`, with the same secret.
+        """Replace `term`, in which this host leads, by the higher term `to`, without ending the
+        leadership.
 
-        Return "" on success, or else the reason for the refusal.
+        The secret that will prove the scheduler's death is not renewed. Return "" on success, or
+        else the reason for the refusal.
         """
         if not self.term or term != self.term:
             return f"term {term} is not the one in force here ({self.term or 'none'})"
@@ -564,9 +567,11 @@ class Terms:
         return ""
 
     def release(self, term: int) -> str:
-        """Close `term` for ever, return its secret, and make a new secret for the next leadership.
+        """Forbid any further start of the scheduler in `term`, and return the secret that proves to
+        the other members that its scheduler is dead.
 
-        The caller must have verified that the scheduler's process tree is dead.
+        The next leadership gets a new secret. The caller must have verified that the scheduler's
+        process tree is dead.
         """
         secret = self.secret
         self.released = max(term, self.term, self.released)

@@ -43,9 +43,10 @@ _NUMBERS = {
 
 
 class Datagram:
-    """A Datagram is a decoded death notice, probe, or reply to a probe.
+    """A Datagram is a decoded UDP message from another member.
 
-    The fields that its kind does not have are "" or 0.
+    It is a death notice, a question whether a silent leader is still alive (kind "probe"), or the
+    reply to that question. The fields that its kind does not have are "" or 0.
     """
 
     __slots__ = ("kind", "leader", "leads", "pool", "secret", "sender", "sent_at", "term")

@@ -72,7 +72,8 @@ class LifeMutex:
         os.close(fd)
 
     def _hold(self) -> bool:
-        """Initialise the mutex and lock it. Return whether the supervisor can watch it.
+        """Initialise and lock the mutex that the kernel will mark when the daemon dies. Return
+        whether the supervisor can see that mark.
 
         The supervisor can do so only if this libc stores the futex word at the beginning of a
         mutex.
@@ -97,10 +98,12 @@ class DeathWatch:
     """
 
     def __init__(self, loop: EventLoop, packet: Packet, on_dying: Callable[[], None]) -> None:
-        """Start a thread that watches the page of shared memory which came with `packet`.
+        """Start a thread that waits for the daemon's death, and then makes the event loop call
+        `on_dying`.
 
-        Raises JunkError if the packet has no page, if the page could shrink, or if no thread can be
-        started.
+        `packet` comes from the daemon. It carries the descriptor of shared memory with a mutex,
+        which the kernel marks when the daemon dies. Raises JunkError if that descriptor is missing,
+        if the memory could shrink, or if no thread can be started.
         """
         self._number = _futex_number()
         self._page = _page(packet)
@@ -120,11 +123,11 @@ class DeathWatch:
         loop.watch(self._read_end, self._on_wait_ended)
 
     def end(self) -> None:
-        """Wake the watching thread so that it exits. Call this after the daemon's process has
-        ended.
+        """Make the thread that waits for the daemon's death exit. Call this after the daemon's
+        process has ended.
 
-        The thread might otherwise wait for ever, because the kernel does not mark a mutex that the
-        daemon has unmapped.
+        The thread waits until the kernel marks a mutex of the daemon. It might wait for ever,
+        because the kernel does not mark a mutex that the daemon has unmapped.
         """
         self._word.value |= _OWNER_DIED
         _libc.syscall(self._number, ctypes.byref(self._word), _FUTEX_WAKE, 1)

@@ -203,14 +203,18 @@ def _is_copy_on_write(fd: int) -> bool:
 
 
 def write(fd: int, slot: Slot) -> None:
-    """Write the slot, and return only when it is safely on disk. Raises OSError."""
+    """Write `slot` into the half of the file that its sequence number selects, and return only when
+    it is safely on disk. Raises OSError.
+    """
     put(fd, slot)
     os.fdatasync(fd)
 
 
 def put(fd: int, slot: Slot) -> None:
-    """Write the slot without flushing it to disk. Readers see it at once, but a power cut may lose
-    it. Raises OSError.
+    """Write `slot` into the half of the file that its sequence number selects, without flushing it
+    to disk.
+
+    Readers see it at once, but a power cut may lose it. Raises OSError.
     """
     data = pack(slot)
     written = os.pwrite(fd, data, slot.sequence % SLOTS * SLOT_BYTES)

@@ -64,17 +64,19 @@ class ExternalFence:
     """An ExternalFence kills a scheduler that another manager, such as systemd, runs, and verifies
     that the scheduler is dead.
 
-    The module's docstring says what is accepted as proof. `kill` and `is_gone` never block.
+    The proof is that the scheduler's cgroup is empty, or that <X>_STATUS says "stopped". The
+    module's docstring has the exact rules. `kill` and `is_gone` never block.
     """
 
     def __init__(
         self, external: External, inner: Fence | None, reaper: Reaper, start: Starter | None = None
     ) -> None:
-        """Create a fence, which does nothing until `kill` or `is_gone` is called.
+        """Prepare to kill a scheduler that another manager runs. Nothing happens until `kill` or
+        `is_gone` is called.
 
-        `inner` kills hadelect's init process and the commands below it. It is None if the caller is
-        that init. `start` is the function with which this process starts a command, such as
-        `start_by_spawn`.
+        `external` has the manager's commands. `inner` kills hadelect's init process and the
+        commands below it. It is None if the caller is that init, or if no init is left. `start` is
+        the function with which this process starts a command, such as `start_by_spawn`.
         """
         self._external = external
         self._inner = inner
@@ -102,10 +104,12 @@ class ExternalFence:
         self.because = ""  # This says why the last check could not confirm the scheduler's death.
 
     def kill(self) -> None:
-        """Kill the scheduler's cgroup, start <X>_KILL or <X>_STOP if that is needed, and kill our
-        own init process.
+        """Kill the scheduler's cgroup, start <X>_KILL (or else <X>_STOP), and kill our own init
+        process.
 
-        The cgroup comes first, because a command may hang.
+        The command is left out if the scheduler is known to have run in the cgroup, or if an
+        earlier attempt is still under way or has only just failed. The cgroup comes first, because
+        a command may hang.
         """
         try:
             if self._cgroup_fence:
@@ -205,8 +209,8 @@ class ExternalFence:
 
 
 def was_found(fence: Fence) -> bool:
-    """Return whether this fence has found a running scheduler that belongs to another manager, such
-    as systemd.
+    """Return whether `fence`, while making sure that no scheduler runs here, has seen a running one
+    under another manager, such as systemd.
     """
     return isinstance(fence, ExternalFence) and fence.was_found
 
@@ -225,10 +229,11 @@ def why_not_gone(fence: Fence) -> str:
 
 
 def add_external_fence(external: External | None, fence: Fence) -> Fence:
-    """Return a fence with which the daemon can also kill a scheduler that another manager runs.
-    Return `fence` itself if `external` is None.
+    """Extend `fence`, which kills hadelect's own process tree, so that it also kills a scheduler
+    that another manager runs.
 
-    The new fence starts its commands with posix_spawn, because the daemon must not fork.
+    Return `fence` itself if `external` is None. The result is for the daemon, which must not fork,
+    so it starts its commands with posix_spawn.
     """
     if external is None:
         return fence
@@ -236,10 +241,10 @@ def add_external_fence(external: External | None, fence: Fence) -> Fence:
 
 
 def note_running(fence: Fence | None, term: int) -> None:
-    """Tell an ExternalFence that the scheduler has been started in `term`. Other fences are not
-    changed.
+    """Record in `fence` that a scheduler under another manager has started in `term`.
 
-    From then on, the fence accepts an empty cgroup as proof that the scheduler is dead.
+    When the fence later kills that scheduler, it then accepts an empty cgroup as proof of death. Do
+    nothing unless `fence` is an ExternalFence.
     """
     if isinstance(fence, ExternalFence):
         fence.was_running, fence.term = True, term
@@ -436,9 +441,11 @@ class ExternalInit(Init):
         self._next_status = self._loop.after(gap, self._ask_status)
 
     def _on_status_answer(self, *, runs: bool) -> None:
-        """Handle a clear answer of <X>_STATUS.
+        """Advance this init's phase after <X>_STATUS has said whether the scheduler `runs`.
 
-        A running scheduler is treated as stopped only after two answers "stopped" in a row.
+        A start that has succeeded is reported to the supervisor. The init exits if the scheduler
+        has stopped, or runs without having been started here. A running scheduler is treated as
+        stopped only after two answers "stopped" in a row.
         """
         self._stopped_answers = 0 if runs else self._stopped_answers + 1
         if self._phase != RUNNING or runs or self._stopped_answers > 1:

@@ -316,8 +316,11 @@ class Init:
     def _end(
         self, because: str, *, exec_failed: bool = False, lacks_state: bool = False
     ) -> NoReturn:
-        """Kill all processes below the init, send the reason `because` to the supervisor, and
-        exit.
+        """Kill all processes below the init, send the reason `because` to the supervisor, and exit.
+
+        `exec_failed` tells the supervisor that the scheduler's program could not be executed.
+        `lacks_state` tells it that the scheduler was not started because files of its state are
+        gone.
         """
         faults = {"exec_failed": exec_failed, "lacks_state": lacks_state}
         body: packets.Body = {

@@ -89,11 +89,12 @@ def _write_pid(fd: int) -> None:
 
 
 def record(state_dir: str, kind: str, pid: int, cgroup: str, external: External | None) -> None:
-    """Write the identity of the init process to tree.json, so that a later supervisor can find and
-    kill it.
+    """Write the identity of the init process `pid` to tree.json, so that a later supervisor can
+    find and kill it.
 
-    Only the creation of the file is flushed to disk, because a record is of no use after a reboot.
-    The file is opened anew each time, and is created again if somebody has removed it.
+    `kind` says how its process tree is killed, for example "namespace". Only the creation of the
+    file is flushed to disk, because its content is of no use after a reboot. The file is opened
+    anew each time, and is created again if somebody has removed it.
     """
     body = {
         "format": FORMAT,
@@ -114,8 +115,10 @@ def record(state_dir: str, kind: str, pid: int, cgroup: str, external: External 
 
 
 def _overwrite(path: str, content: bytes) -> bool:
-    """Write `content` over the older slot of the record file. Return False if the file does not
-    exist or has no valid slot.
+    """Store `content` in tree.json at `path`, in the place of the older of the two entries that
+    this file has room for.
+
+    Return False if the file does not exist or has no valid entry.
     """
     try:
         fd = os.open(path, os.O_RDWR | os.O_CLOEXEC)
@@ -159,11 +162,11 @@ def read(path: str) -> packets.Body:
 
 
 def find_leftover(spec: Spec, reaper: Reaper) -> Fence | None:
-    """Return a fence that kills all processes of an earlier scheduler on this host, or None if
+    """Return an object that kills all processes of an earlier scheduler on this host, or None if
     there are none.
 
-    If another manager runs the scheduler, a fence is always returned, because only that manager
-    knows whether the scheduler runs.
+    If another manager, such as systemd, runs the scheduler, the result is never None, because only
+    that manager knows whether the scheduler runs.
     """
     left = recorded_leftover(spec.state_dir, reaper)
     if spec.external is None:
@@ -174,10 +177,10 @@ def find_leftover(spec: Spec, reaper: Reaper) -> Fence | None:
 
 
 def recorded_leftover(state_dir: str, reaper: Reaper) -> Fence | None:
-    """Return a fence that kills the process tree which an earlier supervisor has recorded in
-    tree.json. Return None if that process tree is known to be dead.
+    """Return an object that kills the process tree which an earlier supervisor has recorded in
+    tree.json. Return None if there is no such file, or if that process tree is known to be dead.
 
-    Raises ConfigurationError if the record cannot be understood, and OSError if a later attempt may
+    Raises ConfigurationError if the file cannot be understood, and OSError if a later attempt may
     succeed.
     """
     path = f"{state_dir}/{FILE}"

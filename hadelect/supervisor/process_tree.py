@@ -78,17 +78,19 @@ class Tree:
         self.is_clean = False  # True if the scheduler has exited with code 0.
 
     def facts(self) -> packets.Body:
-        """Return the kind of the fence, the init's pid and the cgroup, as fields for a packet to
-        the daemon.
+        """Return what the daemon needs, besides the init's pidfd, to kill this process tree by
+        itself.
 
-        With these fields and the init's pidfd, the daemon can kill the process tree by itself.
+        The result has fields for a packet: the way of killing (such as "namespace"), the init's
+        pid, and the cgroup.
         """
         return {"fence": self.kind, "pid": self.pid, "cgroup": self.cgroup}
 
     def full_fence(self, children: ChildReaper) -> Fence:
-        """Return the fence that kills this process tree.
+        """Return the object that kills this process tree and verifies its death.
 
-        A subreaper fence is first told which children of the supervisor it must spare.
+        A SubreaperFence also kills children of the supervisor. So it is first told which of the
+        `children` do not belong to the scheduler, and must be spared.
         """
         if isinstance(self.fence, fence.SubreaperFence):
             children.exclude_foreign_orphans(self.pidfd)
@@ -98,15 +100,18 @@ class Tree:
     # --- A scheduler that another manager runs ---
 
     def add_external_fence(self, spec: Spec, reaper: Reaper) -> None:
-        """If another manager, such as systemd, runs the scheduler, extend the fence so that it
-        kills that scheduler as well as our init and its commands.
+        """If another manager, such as systemd, runs the scheduler, make a kill of this process tree
+        also kill that scheduler.
         """
         if spec.external:
             self.fence = ExternalFence(spec.external, self.fence, reaper)
 
     def start(self, term: int, deadline: int, prelude: list[str]) -> bool:
-        """Tell the init process to start the scheduler. Return False if the message cannot be
-        sent.
+        """Tell the init process to start the scheduler in `term`, and to kill it at the instant
+        `deadline`.
+
+        `prelude` is a command to run before the scheduler, or is empty. Return False if the message
+        cannot be sent.
         """
         self.term, self.deadline = term, deadline
         if isinstance(self.fence, ExternalFence):
@@ -248,10 +253,12 @@ def _error_of(number: int, because: str) -> NoFenceError:
 
 
 def spawn_tree(spec: Spec, fence_factory: FenceFactory | None) -> Tree:
-    """Fork an init process that waits for the order to start the scheduler.
+    """Fork an init process that waits for the order to start the scheduler, and return the handle
+    on it.
 
-    The init gets the best fence (PID namespace, cgroup or subreaper) that works here and that the
-    configuration allows. Raises NoFenceError if there is none.
+    The init is set up with the safest way of killing all its processes (PID namespace, cgroup or
+    subreaper) that works here and that the configuration allows. Raises NoFenceError if there is
+    none. Only tests pass a `fence_factory`.
     """
     if spec.external:
         return _spawn_one(spec, EXTERNAL, fence_factory)

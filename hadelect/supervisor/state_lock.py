@@ -41,9 +41,9 @@ LIMIT_MS = 2000  # This is ample, because the replication daemon replaces the st
 
 
 def open_lock(path: str) -> int:
-    """Open or create the lock file without locking it, and return its descriptor.
+    """Open or create the file state.lock at `path` without locking it, and return its descriptor.
 
-    Return NONE if `path` is empty, which means that no state is replicated. Raises OSError.
+    Return NONE (-1) if `path` is empty, which means that no state is replicated. Raises OSError.
     """
     if not path:
         return NONE

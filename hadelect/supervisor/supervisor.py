@@ -209,8 +209,11 @@ class Supervisor:
     # --- The end of the daemon ---
 
     def _watch_for_death(self, daemon: Daemon, packet: Packet) -> None:
-        """Begin to watch the mutex that the daemon has sent in `packet`, in order to notice the
-        daemon's death early. Raises JunkError if that is not possible.
+        """Begin to watch for the daemon's death, so as to notice it before the daemon's socket
+        closes.
+
+        `packet` carries shared memory with a mutex, which the kernel marks when the daemon dies.
+        Raises JunkError if that mutex cannot be watched.
         """
         if daemon.watch is None:
             daemon.watch = death_watch.DeathWatch(
