@@ -129,8 +129,15 @@ def test_no_handover_to_a_member_that_cannot_take_the_address(build: Build) -> N
     assert "no device is in its subnet" in refused.stderr
     moved = able.cli("handover", "--even-if-not-ready", within=60)
     assert "is not ready yet" in moved.stderr
-    until(lambda: len(lab.journal.runs()) == 3, lab.pool.bound + 30, unable.tail)
+
+    # The scheduler on `unable` may be stopped before it has written its first line.
+    def is_back() -> bool:
+        return [run.member for run in lab.journal.runs()].count(able.name) == 2
+
+    until(is_back, lab.pool.bound + 30, unable.tail)
     assert lab.one(still=10) is able
+    assert is_back()
+    assert unable.log.read_text().count("NEGOTIATOR runs, pid") == 1
     lab.never_two()
 
 
