@@ -42,13 +42,15 @@ class SendDatagram:
 
 @frozen_struct
 class Record:
-    """A Record is what a member stores on disk, because it must remember it after a restart.
+    """A Record is what a member stores on disk, so that it still knows it after a restart.
 
-    A vote or an acknowledged heartbeat is a promise to support no other leader for a lease. The
-    leader that gets the promise (`promised_to`) is on disk before the first vote or ack for that
-    leader is sent. So a record that is found after a crash names the only leader that may still
-    rely on a promise. Only a record of a clean stop also says when the promise ends.
+    The main contents are its last vote, the leader that it has promised to support, the list of
+    members that the pool has agreed on, whether it is drained, and the state mark.
     """
+
+    # The leader that gets a promise (`promised_to`) is on disk before the first vote or ack for
+    # that leader is sent. So a record that is found after a crash names the only leader that may
+    # still rely on a promise.
 
     # `serial` numbers the writes since this daemon started. The event Persisted repeats it.
     serial: int = 0
@@ -131,9 +133,9 @@ class Start:
 
 @frozen_struct
 class Extend:
-    """An Extend moves the deadline at which the scheduler of this term is killed to a later time.
+    """An Extend tells the supervisor to kill the scheduler of `term` later: at the new `deadline`.
 
-    The runtime checks that the supervisor's side acknowledges the new deadline.
+    A leader asks for this whenever its lease has been renewed.
     """
 
     term: Term

@@ -43,15 +43,16 @@ class Received:
 
 @frozen_struct
 class PeerRefused:
-    """A PeerRefused says that the runtime has refused a peer, which must not take part.
+    """A PeerRefused tells the core that the runtime has refused a connection with `sender`.
 
-    The peer may have other settings, use our own name, or speak another protocol. In mode lock, the
-    peer may also be the lock, if the lock cannot be used.
-
-    A peer in our list is reported at each refusal. Any other caller is reported once for each
-    reason. Such a caller is also reported with an empty reason whenever its Hello has an agreed
-    configuration, because we may belong to its pool.
+    For example, that HAD has another mode or list of members, uses our own name, or speaks another
+    protocol. In mode lock, this event also reports that the lock file cannot be used. `sender` is
+    then "lock".
     """
+
+    # A peer in our list is reported at each refusal. Any other caller is reported once for each
+    # reason. Such a caller is also reported with an empty reason whenever its Hello has an agreed
+    # configuration, because we may belong to its pool.
 
     sender: Name
     because: str
@@ -100,8 +101,7 @@ class SupervisorReady:
 class OrphanStillRunning:
     """An OrphanStillRunning says that a process of an earlier scheduler may still run here.
 
-    The member is unfit until the supervisor reports that it is ready. A member that is starting
-    stays in the role PRE until then.
+    The member is then unfit, until the supervisor reports that no such process is left.
     """
 
     because: str
@@ -133,7 +133,11 @@ class ActivationChanged:
 
 @frozen_struct
 class ReadinessChanged:
-    """A ReadinessChanged says whether a scheduler on this machine could serve users well."""
+    """A ReadinessChanged says that this head node has become "ready" or "not ready".
+
+    A head node is not ready if a scheduler here would not serve users well, for example because its
+    slurm.conf differs from the leader's.
+    """
 
     # `because` says why the member is not ready. It is "" if the member is ready.
     because: str
@@ -144,9 +148,10 @@ class ReadinessChanged:
 
 @frozen_struct
 class ServiceChanged:
-    """A ServiceChanged brings the new results of this member's checks whether users are served.
+    """A ServiceChanged brings new results of this member's checks whether the scheduler works.
 
-    For these checks, the runtime queries the scheduler as a user would, and examines this machine.
+    For example, the runtime queries the scheduler as a user would, and reports that it gets no
+    answer.
     """
 
     report: ServiceReport
@@ -154,7 +159,11 @@ class ServiceChanged:
 
 @frozen_struct
 class ServiceLogged:
-    """A ServiceLogged brings a log line from the checks whether the scheduler serves users."""
+    """A ServiceLogged asks the core to write `event` to the log and the history.
+
+    It comes from the runtime's checks of the scheduler, for example when the scheduler has begun to
+    answer queries.
+    """
 
     event: LogEvent
     warning: bool = False

@@ -17,10 +17,11 @@ if TYPE_CHECKING:
     from dataclasses import replace as replace  # noqa: PLC0414 - re-exported
 
     class Frozen(msgspec.Struct):
-        """Frozen is the base of an immutable class that has a mutable subclass.
+        """Frozen is a base class for an immutable struct (State) that has a mutable subclass
+        (Draft).
 
-        The type checker allows no such pair of classes. So it is told that both are mutable, and
-        only the interpreter refuses an assignment.
+        mypy forbids a mutable subclass of a frozen class. So mypy sees this definition, which is
+        not frozen. At run time, a frozen definition replaces it.
         """
 
 else:

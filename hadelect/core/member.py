@@ -118,19 +118,19 @@ REFUSAL_QUIET_MS = 10_000
 
 
 def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> Decision:
-    """Return the first state and the first effects of a member whose daemon starts.
+    """Return the first state and the first effects of a member whose HAD starts.
 
-    `found` is the member's record from disk, or None. `same_boot` says that `found` is the newest
-    record, and was written since this machine booted.
+    `found` is the member's record from disk, or None. `same_boot` says that `found` is certainly
+    the newest record, and was written since this machine booted.
 
-    The member must honour its last promise to a leader. A record of a clean stop in this boot says
-    when that promise ends. Any other record only names the leader. The member then assumes that it
-    has just promised the longest lease in the record.
-
-    In mode majority, a record of another boot may be a backup that lacks the last promise. The
-    member uses the content of that record, but waits before it votes, like a member without a
-    record.
+    The member goes on honouring its last promise to a leader. If it may have forgotten a promise,
+    it begins with a vote embargo.
     """
+    # A record of a clean stop in this boot says when the last promise ends. Any other record only
+    # names the leader. The member then assumes that it has just promised the longest lease in the
+    # record. In mode majority, a record of another boot may be a backup that lacks the last
+    # promise. The member uses the content of that record, but waits before it votes, like a member
+    # without a record.
     record = replace(found or Record(started_without_record=True), serial=1)
     record = replace(record, file_lease_ms=rules.lease_ms)
     own = rules
@@ -272,11 +272,11 @@ def update_state_mark(rules: Rules, state: Draft) -> None:
 
 
 def on_quitting(state: Draft, event: Event) -> None:
-    """Exit a stopping daemon once its last write of the record has succeeded or failed.
+    """Handle an event while HAD is stopping and waits only for the last write of its record.
 
-    Every other event is ignored. That record lists all promises of the member, so the member must
-    not make another promise.
+    Exit if the event says that this write has succeeded or failed. Ignore every other event.
     """
+    # The last record lists all promises of the member, so the member must not make another one.
     match event:
         case Persisted(serial):
             resign.quit_now(state, serial, "")
@@ -355,10 +355,10 @@ def dispatch_command(rules: Rules, state: Draft, event: Command) -> None:
 
 
 def on_persisted(rules: Rules, state: Draft, written: Persisted) -> None:
-    """Take the steps that had to wait until this write of the record was on disk.
+    """Go on with all that has waited for this write of the member's record to reach the disk.
 
-    A candidate may now use its own vote, and a leader its higher term. A newly stored mode or state
-    mark is reported to the peers. An earlier failure of the disk is forgotten.
+    For example, a candidate may count its own vote only now, and a standby tells the leader that it
+    has stored the state mark.
     """
     if state.durable < state.mode_serial:  # The other members wait to hear of our stored mode.
         state.report_due = state.now
@@ -373,8 +373,7 @@ def on_persisted(rules: Rules, state: Draft, written: Persisted) -> None:
 def on_peer_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
     """Mark a peer that the runtime has refused as incompatible, and log the reason if it is new.
 
-    If that peer says that it leads, a leader may have to step down. A member that has no mode on
-    its disk yet may store that leader's mode.
+    If both that peer and this member lead, this member may have to step down.
     """
     because, hello = refused.because, refused.hello
     if refused.sender not in rules.peers:
@@ -460,10 +459,10 @@ def is_from_counted_machine(rules: Rules, state: State, sender: Name, message: M
 
 
 def note_sender(rules: Rules, state: Draft, sender: Name, message: Message) -> None:
-    """Store that `sender` is alive and what it reports about itself, and then dispatch its message.
+    """Store that `sender` is alive and what it reports about itself, and then handle its message.
 
-    The report may tell us of a leader. The message is dropped if the sender leads or asks for votes
-    in a term that does not have the sender's term offset.
+    If the report names a leader, a standby waits for that leader, too. A heartbeat or a request for
+    a vote is dropped if its term does not have the sender's term offset.
     """
     view, peer_state = state.peer(sender), peer_state_in(message)
     if not uses_own_term(rules, sender, message):
@@ -486,14 +485,14 @@ def note_sender(rules: Rules, state: Draft, sender: Name, message: Message) -> N
 
 
 def watch_for_lock_copy(rules: Rules, state: Draft, lock: PeerState) -> None:
-    """Set `state.lock_is_copy` if our lock file is not the one that the leader renews (mode lock).
+    """Make this member unfit if its lock file is only a copy of the shared one (mode lock).
 
-    This member is then unfit. `lock` is what our lock file shows now.
-
-    A leader renews the lock within every lease, even a lock that was restored from a backup. Only
-    during a pause or disable it need not. So if our lock shows no leader for two leases while we
-    hear a leader, our lock is in another directory.
+    `lock` says which leader and term our lock file shows now. The file is taken for a copy if it
+    shows no leader for two leases, although we hear a leader's heartbeats. The member is fit again
+    when the file shows that leader.
     """
+    # A leader renews the lock within every lease, even a lock that was restored from a backup. Only
+    # during a pause or disable it need not.
     before = state.peer(LOCK).peer_state
     if (lock.leader and lock.term >= state.term) or (before and before.lock != lock.lock):
         state.lock_idle_since, state.lock_is_copy = None, False
@@ -519,9 +518,10 @@ def uses_own_term(rules: Rules, sender: Name, message: Message) -> bool:
 
 
 def as_heard(view: PeerView, now: Millis, peer_state: PeerState | None = None) -> PeerView:
-    """Return the view of a peer, updated to say that the peer is alive and compatible now.
+    """Return `view`, our knowledge of one peer, updated for a message that it has sent us at `now`.
 
-    If `peer_state` is None, the peer's last report about itself stays in the view.
+    The peer then counts as alive and compatible. `peer_state` is the peer's new report about
+    itself, or None if the message had none.
     """
     view = replace(
         view, heard_at=now, gone=False, refused_because="", lacks_state="", unverified_because=""
@@ -541,9 +541,10 @@ def after_restart(peer_state: PeerState) -> PeerState:
 
 
 def with_vote(view: PeerView, message: Message, now: Millis) -> PeerView:
-    """Return the view of a peer, updated with the copy and the state mark that its Vote reports.
+    """Return `view`, our knowledge of one peer, updated with what that peer's vote tells us.
 
-    Return the view unchanged for any other message.
+    A Vote carries the voter's state mark, and a report about its copy of the state. Return `view`
+    unchanged if `message` is not a Vote.
     """
     peer_state = view.peer_state
     if type(message) is not Vote or peer_state is None:
@@ -647,10 +648,11 @@ def on_tick(rules: Rules, state: Draft, tick: Tick) -> None:
 
 
 def on_stall(rules: Rules, state: Draft, late: Millis) -> None:
-    """Wait longer for the leader, because this process was frozen and woke up `late` ms too late.
+    """Postpone the timeout for a silent leader, because this process was frozen for `late` ms.
 
-    The wait grows by `late`, but by at most one lease in all. In mode none, a member that was
-    frozen for a whole lease ends its candidacy, and waits for a whole lease again.
+    The leader's heartbeats may be waiting unread. The timeout moves by `late`, but by at most one
+    lease in all. In mode none, a member that was frozen for a whole lease also stops being a
+    candidate.
     """
     carry_peers_over(rules, state, late)
     if late >= rules.lease_ms and not rules.counts_votes:
@@ -664,9 +666,10 @@ def on_stall(rules: Rules, state: Draft, late: Millis) -> None:
 
 
 def carry_peers_over(rules: Rules, state: Draft, late: Millis) -> None:
-    """Keep our own stall of `late` milliseconds from counting as silence of the peers.
+    """Add `late` ms to the time at which each reachable peer was last heard.
 
-    A peer that we reached before the stall still counts as reached.
+    This process was frozen for that long. Without the correction, the peers would seem to have been
+    silent.
     """
     before = Millis(state.now - late)
     state.peers = tuple(
@@ -732,14 +735,13 @@ def patience_is_over(rules: Rules, state: State) -> bool:
 def listens_until(rules: Rules, state: State) -> Millis:
     """Return until when this member waits for a leader before it tries to become the leader.
 
-    A member that has heard of no leader since its start may stop waiting early in three cases:
-
-    1. All peers have said that they never knew a leader.
-    2. A pause or disable keeps the scheduler on this member, and all peers have answered without
-       ending it.
-    3. All peers have answered, and nobody has the lock. The lock alone is not enough, because it
-       may be an older copy.
+    Usually that is about one lease after the leader was last heard, or after this member's start.
+    The wait after a start is shorter if all peers have answered, and their answers show that nobody
+    leads.
     """
+    # The answers show that in three cases. First, no peer ever knew a leader. Second, a pause or
+    # disable keeps the scheduler on this member, and no peer has ended it. Third, nobody has the
+    # lock. The lock alone is not enough, because it may be an older copy.
     heard_of_one = state.term != NO_TERM or state.leader is not None or state.told_at > LONG_AGO
     if heard_of_one or not state.peers:
         return state.patience_until

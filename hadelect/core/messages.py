@@ -62,9 +62,9 @@ Facts = tuple[tuple[str, str], ...]
 
 @frozen_struct
 class JobIds:
-    """JobIds record the job ids that are used, so that none is used again after a failover.
+    """JobIds say which job ids the scheduler has given out, and which ones were skipped.
 
-    The leader writes this entry, and every member stores it (runtime/service/ledger.py).
+    The leader sends them to all members. So after a failover, no new job gets the id of a lost job.
     """
 
     # `serial` grows with each new entry. It is 0 if there is no entry yet.

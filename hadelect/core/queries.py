@@ -1,8 +1,7 @@
-"""This module answers questions about a member's state. Nothing here changes the state.
+"""This module has the functions that only read what a member knows, and change nothing.
 
-The sections say which terms the member believes, which peers are incompatible, whether its mode is
-confirmed, and how old the copies of the state are. The last section says which peers the member
-reaches, which head node should lead next, and why this member does not become a candidate.
+They answer questions such as: Which peers does this member reach? Why is it unfit? Which head node
+should lead next? Which is the highest known term? How large is a copy's lag now?
 """
 
 from collections.abc import Iterator
@@ -74,7 +73,10 @@ def proven_term(state: State) -> Term:
 
 
 def led_term(state: State) -> Term:
-    """Return the highest term that any member has led, according to our own record and leader."""
+    """Return the highest term in which the pool has had a leader, as far as this member knows.
+
+    That is the term that it leads or follows, or a higher one from its record.
+    """
     return max(state.record.led, state.term)
 
 
@@ -90,7 +92,11 @@ def credible(state: State, term: Term) -> bool:
 
 
 def highest_credible_term(state: State, *terms: Term) -> Term:
-    """Return the highest of our own terms and of `terms`, ignoring implausibly high ones."""
+    """Return the highest of `terms` and of the terms that this member has voted in or followed.
+
+    The terms on this member's disk count, too. Any of `terms` that is more than 2**32 (TERM_LEAP)
+    above all of the member's own is taken for an error, and is ignored.
+    """
     proven = proven_term(state)
     return Term(max(proven, *(term for term in terms if term <= proven + TERM_LEAP), NO_TERM))
 
@@ -116,10 +122,12 @@ def term_known_to(copy: Replica | None) -> Term:
 def with_term_warning(
     state: State, view: PeerView, peer_state: PeerState
 ) -> tuple[PeerView, tuple[Emit, ...]]:
-    """Return the peer's view, and a log warning if the peer reports an implausibly high term.
+    """Check whether a peer's report names an implausibly high term, and make a warning if it does.
 
-    The returned view remembers the warning. So the same term is logged once, and other terms at
-    most once in QUIET_MS.
+    `view` is what we know about that peer. Return `view` with the warning noted in it, and the
+    effect that logs the warning. Return `view` unchanged and no effect if the term is plausible, if
+    we have just warned of that same term, or if the last warning about this peer is less than 10 s
+    old.
     """
     if credible(state, peer_state.known_term) or state.now - view.logged_refusal_at < QUIET_MS:
         return view, ()
@@ -184,10 +192,11 @@ def incompatibility_in_words(rules: Rules, state: State) -> str:
 
 
 def might_lead(rules: Rules, misfit: Hello | None) -> bool:
-    """Return whether the incompatible peer whose Hello is `misfit` might lead, now or soon.
+    """Return whether an incompatible peer might lead, now or soon. `misfit` is its first message.
 
-    That is so if the peer says that it leads, and for some pairs of modes also if it does not. If
-    the peer's role is unknown, as when `misfit` is None, the answer is True only in mode none.
+    In modes majority and lock, return True if the peer leads, or is a candidate in another mode
+    than ours. In mode none, return True if the peer leads, or is in mode none, too. If the peer's
+    role is unknown, as when `misfit` is None, return True only in mode none.
     """
     if misfit is None or misfit.identity == rules.identity:
         # The peer uses a name twice, or speaks another protocol. So its role is unknown.
@@ -221,13 +230,13 @@ def last_hello(rules: Rules, peer: PeerView, now: Millis) -> Hello | None:
 
 
 def clone_refusal(rules: Rules, state: State) -> str:
-    """Return why this member must run no scheduler because a second HAD may use its name, or "".
+    """Return why this member must run no scheduler because another HAD may use its name, or "".
 
-    That happens with a cloned machine. It concerns only a member that would need no votes, because
-    then no voter can choose between the two daemons. If a peer reports the second HAD, the reason
-    lasts for a lease and 3 s after that report, since the other daemon may not know of the conflict
-    yet.
+    That happens if the machine was cloned. It matters only if this member would lead without votes,
+    as in a pause, because then no voter can choose between the two machines.
     """
+    # If a peer reports the second HAD, the reason lasts for a lease and 3 s after that report,
+    # because the other daemon may not know of the conflict yet.
     if state.may_be_clone:
         return (
             "another HAD under this name may run the scheduler: stop the one that is a copy; if"
@@ -249,12 +258,13 @@ def is_calling(rules: Rules, peer: PeerView, now: Millis) -> bool:
 
 
 def unverified_peer(rules: Rules, state: State) -> str:
-    """Return why a new member must not lead while a peer fails the TLS handshake, or "" if it may.
+    """Return why this member must not lead because the TLS handshake with a peer fails, or "".
 
-    This concerns only mode none, in which a member leads because its peers are silent. A member
-    that has ever been part of the pool is not held back. Otherwise one wrong certificate would
-    prevent every failover.
+    There is such a reason only in mode none, on a member that has never known a leader and reaches
+    no majority. That member might have a wrong certificate, and would start a second scheduler.
     """
+    # A member that has ever been part of the pool is not held back. Otherwise one wrong certificate
+    # would prevent every failover.
     if rules.counts_votes or state.record.config is not None or led_term(state) != NO_TERM:
         return ""
     if rules.has_majority((rules.me, *reached(rules, state, state.now))):
@@ -270,9 +280,10 @@ STAYS_FIRST = (Arbitration.MAJORITY, Arbitration.LOCK, Arbitration.NONE)
 
 
 def yields_to(rules: Rules, sender: Name, theirs: Identity) -> bool:
-    """Return whether this leader must step down for an incompatible peer that leads, too.
+    """Return whether this leader must step down for `sender`, an incompatible peer that leads, too.
 
-    The same function gives the opposite answer on that peer, so that one of the two stays.
+    `theirs` has that peer's mode and list of members. If the modes differ, mode majority wins over
+    lock, and lock over none. Otherwise the leader with the higher priority wins.
     """
     ours = rules.identity
     if rules.counts_votes and theirs.pool != ours.pool and rules.me not in theirs.voters:
@@ -283,11 +294,13 @@ def yields_to(rules: Rules, sender: Name, theirs: Identity) -> bool:
 
 
 def may_stay(rules: Rules, sender: Name, theirs: Identity) -> bool:
-    """Return whether an incompatible leader has a higher priority than we have, and so may go on.
+    """Return whether `sender`, an incompatible peer that leads, has a higher priority than we have.
 
-    Both sides must get the same answer. If the two lists order us differently, the smaller name
-    wins. If the other list spells both names differently, the member with the smaller list wins.
+    `theirs` has that peer's HAD_LIST, which may differ from ours. If the two HAD_LISTs contradict
+    each other, the alphabetical order decides, so that both members choose the same winner.
     """
+    # If the other list spells both names differently, the member whose list sorts first wins. If
+    # the two lists order us differently, the name that sorts first wins.
     if sender not in theirs.members and rules.me not in theirs.members:
         return theirs.members < rules.identity.members
     here = rules.position(sender) < rules.position(rules.me)
@@ -315,20 +328,22 @@ def mode_waits_for(rules: Rules, state: State) -> list[PeerView]:
 
 
 def confirms_mode(rules: Rules, peer: PeerView, now: Millis) -> bool:
-    """Return whether we reach this peer, and it reports that it has no other mode on its disk.
+    """Return whether this peer confirms a change of the pool's mode to the mode in our file.
 
-    A peer in the role PRE confirms nothing, because a scheduler of the old mode may be left there.
+    It does if we reach it, it has finished starting, and it reports that its record has no other
+    mode.
     """
+    # While a peer is starting, a scheduler of the old mode may be left there.
     peer_state = peer.peer_state
     ready = peer_state is not None and peer_state.role is not Role.PRE and not peer_state.other_mode
     return ready and reaches(rules, peer, now)
 
 
 def needs_majority(rules: Rules, state: State, peer: PeerView) -> bool:
-    """Return whether an incompatible peer cannot lead without a majority of our voters.
+    """Return whether this incompatible peer could lead only with a majority of our own voters.
 
-    That is so if the peer is in mode majority, has our agreed configuration, and is neither the
-    leader nor starting.
+    That is so if its last greeting (Hello) shows mode majority and the same agreed list of members
+    as ours. Return False if the peer leads already, or if its HAD is still starting.
     """
     hello = last_hello(rules, peer, state.now)
     if hello is None or hello.role in (Role.PRE, Role.LEADER):
@@ -338,7 +353,11 @@ def needs_majority(rules: Rules, state: State, peer: PeerView) -> bool:
 
 
 def mode_trouble(rules: Rules, state: State) -> str:
-    """Return why this member may neither lead nor vote after a change of its mode, or ""."""
+    """Return why this member may neither lead nor vote because HAD_ARBITRATION in its file is new.
+
+    The text names the members that must still confirm the new mode. Return "" if the file has the
+    mode that the pool has confirmed.
+    """
     if mode_is_confirmed(rules, state):
         return ""
     missing = mode_waits_for(rules, state)
@@ -388,10 +407,11 @@ def copy_of(state: State, peer: PeerView, now: Millis) -> Replica | None:
 
 
 def copy_for_peers(replica: Replica | None, reached: tuple[Name, ...]) -> Replica | None:
-    """Return the report about our copy as we send it to peers, with a shorter `unreachable` list.
+    """Return `replica`, the report about our copy of the state, shortened for sending to the peers.
 
-    The list omits the members whose HAD we do not reach either, because every peer sees by itself
-    that these are away. So a heartbeat stays short, however many machines are off.
+    The report lists the head nodes that our replication daemon cannot talk to. Only those stay in
+    that list whose HAD we do reach (`reached`). So a heartbeat stays short, however many machines
+    are off.
     """
     if replica is None or not replica.unreachable:
         return replica
@@ -406,10 +426,13 @@ def reported_copy(peer: PeerView) -> Replica | None:
 def with_current_lag(
     state: State, copy: Replica | None, since: int, *, leads: bool, fresh: bool
 ) -> Replica | None:
-    """Return the report about a copy, with the report's age (`since`, in ms) added to its lag.
+    """Return `copy`, a report about a copy of the state, with its lag raised by the report's age.
 
-    The lag does not grow if the copy's owner `leads`, if nobody leads, or if a `fresh` report says
-    that the lag is 0.
+    `since` is that age in ms. `leads` says that the copy is the leader's. `fresh` says that we
+    would have heard by now if the copy had fallen behind.
+
+    Return `copy` unchanged if it is None or the leader's, if nobody leads, or if it is fresh and
+    has the lag 0.
     """
     if copy is None or leads or state.leader is None or (fresh and not copy.lag_ms):
         return copy
@@ -483,10 +506,11 @@ def active_promise(state: State, now: Millis) -> Promise | None:
 def next_own_term(rules: Rules, state: State, now: Millis) -> Term:
     """Return the term in which this member would ask for votes now.
 
-    That is the lowest term with this member's term offset above all terms that it knows, and above
-    all plausible terms of the peers that it reaches. A member that has started without a record
-    also considers the peers that it does not reach any more.
+    That is the lowest term that has this member's term offset, and is above all terms that this
+    member and its reachable peers know of. Implausibly high terms are ignored.
     """
+    # A member that has started without a record also considers the peers that it does not reach any
+    # more.
     terms = (
         peer.peer_state.known_term
         for peer in state.peers
@@ -517,10 +541,10 @@ def is_idle(state: State) -> bool:
 
 
 def why_stopped(state: State) -> str:
-    """Return why this leader is not ready to start its stopped scheduler, or "".
+    """Return why this leader is "not ready", if its scheduler is stopped.
 
-    The result is "" if the leader is ready, or if its scheduler is not stopped. An example is a
-    restore of the state that is not finished.
+    For example, a restore of the state is not finished. Return "" if the leader is ready, or if its
+    scheduler is not stopped.
     """
     return state.fitness.unready if state.controllee.state is ControlleeState.STOPPED else ""
 
@@ -586,12 +610,13 @@ def waits_because(rules: Rules, state: State) -> str:
 
 
 def declines(rules: Rules, state: State) -> bool:
-    """Return whether this member tells its peers that a planned move to it cannot succeed.
+    """Return whether a planned move to this member cannot succeed, so that no leader should try it.
 
-    That is so if it cannot take the state or the service address, if it cannot lead however long it
-    waits, or if it is a leader whose HAD is stopping. The answer is False for a standby whose
-    daemon is only being restarted, because that standby is worth waiting for.
+    For example, the member cannot take the state or the service address, or it is not activated.
+    The answer is also True on a leader whose HAD is stopping.
     """
+    # A standby whose daemon is only being restarted does not decline, because it is worth waiting
+    # for.
     if state.ending and state.leading is not None:
         return True
     copy = state.replica
@@ -638,9 +663,10 @@ def lock_of_leader(rules: Rules, state: State) -> str:
 
 
 def drained(why: str) -> Reason:
-    """Return the Reason that says that a member does not lead because it is drained.
+    """Return "this member is drained" as one of the reasons why it does not become a candidate.
 
-    `why` is the operator's text. It is empty if the member was drained under the first release.
+    `why` is the reason that the operator gave for the drain. If it is empty, "an operator asked" is
+    used.
     """
     return hindrance(Topic.DRAINED, because=why or "an operator asked")
 
@@ -695,18 +721,18 @@ def seconds(length_ms: int) -> float:
 
 
 def unheard_at_start(rules: Rules, state: State, now: Millis) -> str:
-    """Return the peers that a member which has just started must still hear before it leads, or "".
+    """Return the peers that this member must hear before it may lead, because it has just started.
 
-    The names are joined by commas.
+    The names are joined by commas. Return "" if the member need not wait for any peer.
 
-    In mode none, a candidate asks all peers that it reaches. It does not know these peers yet in
-    the first lease after its start, or after a stall of a lease or longer.
-
-    In modes majority and lock, this concerns only a member that leads without votes because of a
-    pause or disable. The pause or disable may have ended while the machine was off, so after a boot
-    the member asks first. In a pause it needs answers from a majority. In a disable it waits for
-    all, but at most as long as a member without a record would wait.
+    A member waits only if it could become the leader without a majority's votes: in mode none, or
+    if a pause or disable keeps the scheduler on this member.
     """
+    # In mode none, a candidate asks all peers that it reaches. It does not know these peers yet in
+    # the first lease after its start, or after a stall of a lease or longer. In the other modes,
+    # the pause or disable may have ended while the machine was off, so after a boot the member asks
+    # first. In a pause it needs answers from a majority. In a disable it waits for all, but at most
+    # as long as a member without a record would wait.
     if rules.counts_votes:
         if not (rules.elects_itself and state.record.started_without_record):
             return ""
@@ -728,11 +754,12 @@ def asks_until(rules: Rules, state: State) -> Millis:
 
 
 def was_stalled(rules: Rules, state: State, now: Millis) -> bool:
-    """Return whether this process has just gone a whole lease without being scheduled.
+    """Return whether this process has just been frozen for a whole lease or longer.
 
-    The Tick that reports such a stall may come only after other events, so this function checks how
-    overdue our Report is.
+    The sign is that its regular report to the peers is overdue by a lease. Always return False on a
+    leader.
     """
+    # The Tick that reports such a stall may come only after other events.
     return state.role is not Role.LEADER and now - state.report_due >= rules.lease_ms
 
 
@@ -751,11 +778,12 @@ def longest_lease(rules: Rules, state: State) -> Millis:
 def has_learned(rules: Rules, state: State, now: Millis) -> bool:
     """Return whether this member knows enough about past terms to vote.
 
-    A member with a record always does. In mode none, a member without a record needs a report from
-    each peer that it reaches. In mode majority, it needs reports from a majority of the other
-    members. If none of the peers that reported ever knew a leader, a majority including this member
-    is enough. So a new pool can start while one member is down.
+    A member that found its record on disk always does. Any other member first needs the peers'
+    reports: in mode none from each peer that it reaches, and in mode majority from a majority of
+    the other members. In a new pool, which has never had a leader, the member itself counts towards
+    that majority.
     """
+    # The exception for a new pool lets it start while one member is down.
     if not state.started_without_record:
         return True
     if not rules.counts_votes:
@@ -812,11 +840,12 @@ def electors_heard(rules: Rules, state: State, now: Millis) -> int:
 
 
 def is_backed(rules: Rules, name: Name, peer_state: PeerState) -> bool:
-    """Return whether the member `name` reports that it hears enough voters to be elected.
+    """Return whether the member `name` hears a majority of the voters, and so could be elected.
 
-    A member that may not vote yet gets the benefit of the doubt. It has just started, and has not
-    yet said which peers it hears.
+    `peer_state` is that member's report about itself. Always return True in mode none, and for a
+    member that is still in its vote embargo.
     """
+    # A member in its vote embargo has just started, and has not yet said which peers it hears.
     if not rules.counts_votes or peer_state.vote_embargoed:
         return True
     return rules.has_majority((name, *peer_state.hears))
@@ -835,7 +864,11 @@ Turn = tuple[bool, bool, int]
 
 
 def unready_because(state: State) -> str:
-    """Return why this member should lead only if nobody else can, or "" if there is no reason."""
+    """Return why this member is "not ready", or "" if it is ready.
+
+    For example, its slurm.conf differs, or there is a warning about its copy of the state. A member
+    that is not ready leads only if no other head node can.
+    """
     fitness = state.fitness
     if fitness.unready or fitness.trouble:
         return fitness.unready or fitness.trouble
@@ -901,10 +934,10 @@ def best_successor(rules: Rules, state: State, now: Millis) -> Name | None:
 
 
 def outranks(rules: Rules, one: Leadership, other: Leadership) -> bool:
-    """Return whether `one` stays when the two leaders meet. The higher priority stays.
+    """Return whether the leader of `one` has a higher priority than the leader of `other`.
 
-    Equal priorities are an error in the configuration. Then the higher term stays, and of equal
-    terms the smaller name.
+    If the priorities are equal, the higher term wins, and then the name that sorts first. In mode
+    none, this decides which of two leaders goes on leading.
     """
     own, others = rules.priority(one.leader), rules.priority(other.leader)
     if own != others:
@@ -915,9 +948,10 @@ def outranks(rules: Rules, one: Leadership, other: Leadership) -> bool:
 
 
 def faults_of(rules: Rules, state: State, now: Millis) -> tuple[str, ...]:
-    """Return the faults that this member reports to make the pool degraded, as sentences.
+    """Return sentences about the faults that this member has found, which make the pool degraded.
 
-    A fault that already shows as an unfit member is left out.
+    For example, two machines use one member's name, or this member leads but cannot take the
+    service address. Faults that `status` already shows as an unfit member are left out.
     """
     faults = [
         peer.twin.because

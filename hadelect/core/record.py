@@ -174,7 +174,11 @@ def union(arguments: tuple[Any, ...]) -> Codec:
 
 
 def tagged(structures: dict[str, Any]) -> Codec:
-    """Return a codec for several frozen structs, which writes the struct's name under "is"."""
+    """Return a JSON codec for a value that may be of any one of several frozen struct classes.
+
+    `structures` maps names to these classes. The JSON object names its class under the key "is", as
+    in {"is": "Tick", "due": 500}.
+    """
     codecs = {name: codec_of(kind) for name, kind in structures.items()}
 
     def write(value: Any) -> Any:
@@ -273,9 +277,10 @@ class Step:
 
 @frozen_struct
 class Foreign:
-    """A Foreign is a line of the flight record that this release cannot decode.
+    """A Foreign stands for a line of the flight record that this release cannot decode.
 
-    It holds the parts of the line that people can still read.
+    It holds the decoder's error, and what can still be shown: the time, the kind of event, the
+    kinds of effects, and the logged texts.
     """
 
     # `unknown` is the error that names the unknown value.
@@ -361,7 +366,11 @@ def digest(effects: tuple[Effect, ...]) -> str:
 
 @frozen_struct
 class Played:
-    """A Played is the result of replaying one line of a flight record through our core."""
+    """A Played is the result of replaying one line of a flight record through our core.
+
+    It holds the line, the effects that our core has decided on, and a text that says how these
+    differ from the recorded decision.
+    """
 
     line: RecordLine | Foreign
     now: Millis
@@ -382,10 +391,11 @@ class Replay:
     def __init__(
         self, core_step: Callable[..., Decision] = member.step, software: str | None = None
     ) -> None:
-        """Prepare a replay. `software` names our own release, as a Head would.
+        """Prepare to replay a flight record through `core_step`, which handles one event.
 
-        If other software wrote a record, a different decision is not an error, and the rest of the
-        file is shown as recorded. If `software` is None, we take every record for our own.
+        `software` names our own release. A file that another release wrote is replayed only up to
+        the first decision that differs, and the rest is shown as recorded. If `software` is None,
+        the writer's release is not checked.
         """
         self._step = core_step
         self._software = software
@@ -417,10 +427,11 @@ class Replay:
     def _open(self, head: Head) -> Played:
         """Begin to replay the next file of the flight record, whose first line is `head`.
 
-        Store whether our own software wrote the file, because only then is a different decision an
-        error. If we could not replay the previous file to its end, forget that file's rules and
-        state. Raise ValueError if the file's format is too new.
+        Note whether our own release wrote the file. Raise ValueError if the file's format is too
+        new.
         """
+        # A decision that differs is an error only in a file of our own release. If we could not
+        # replay the previous file to its end, its rules and state are of no use.
         if head.format > FORMAT:
             raise ValueError(f"format {head.format} is not {FORMAT}: another version's")
         self._is_ours = head.format == FORMAT and self._software in {None, head.software}
@@ -466,10 +477,10 @@ class Replay:
         return Played(line, line.now, decision.effects, words)
 
     def _snapshot(self, line: Snapshot) -> Played:
-        """Continue the replay from the state in a Snapshot.
+        """Replace the replayed member's state and rules by those that `line` has recorded.
 
-        If the Snapshot continues the previous file, report the fields in which the replayed state
-        differs from the recorded state.
+        If no event is missing before `line`, the replayed state should equal the recorded one. The
+        result then names the fields that differ.
         """
         pool_name.choose(line.pool_name)
         before = self._state

@@ -53,7 +53,11 @@ class Twin:
 
 @frozen_struct
 class PeerView:
-    """A PeerView holds what this member has last heard from one peer, and when."""
+    """A PeerView holds what this member knows about one peer.
+
+    The main contents are the peer's last report about itself, when the peer was last heard, and why
+    it is refused, if it is incompatible.
+    """
 
     name: Name
     # `heard_at` is when the peer's last message arrived. It is moved later by the time in which our
@@ -224,7 +228,10 @@ class LeaderlessHold:
 
 @frozen_struct
 class LeaseProposal:
-    """A LeaseProposal is a new lease in this member's file that the pool does not have yet."""
+    """A LeaseProposal is this member's pending request to change the length of the pool's lease.
+
+    It is made when the administrator has changed HAD_LEASE_DURATION in this member's hadelect.conf.
+    """
 
     lease_ms: Millis
     # `instead_of` is the pool's lease when the file changed. The proposal is dropped as soon as the
@@ -385,9 +392,10 @@ class PrimaryReturns:
 
 @frozen_struct
 class Fitness:
-    """A Fitness holds the local reasons why this member is unfit or not ready.
+    """A Fitness holds why this member is unfit or not ready, and when its cooldown ends.
 
-    Each text is a reason for people to read. An empty text means that this reason does not apply.
+    For example, the member cannot write its record, or its scheduler has exited too often. Each
+    reason is a sentence for people, and is "" if it does not apply.
     """
 
     # `store` says why the record cannot be written. The member is then unfit, and gives no vote.
@@ -455,7 +463,10 @@ class Hooks:
 
 @frozen_struct
 class Check:
-    """A Check holds the schedule and the recent results of the running scheduler's health probe."""
+    """A Check holds the progress of the health probe that tests the running scheduler.
+
+    For example, it says when the next probe is due, and how many probes in a row have failed.
+    """
 
     # `due` is when the next probe begins. It is None while the scheduler is not probed.
     due: Millis | None = None
@@ -475,11 +486,11 @@ class Check:
 
 @frozen_struct
 class Gate:
-    """A Gate says which step of replication a leader is waiting for.
+    """A Gate says what the leader waits for before it starts its scheduler, or before it resigns.
 
-    Before a start, the leader waits for the replication daemon's permit, and then for the voters to
-    store that a scheduler starts. After the last stop, it waits for the copy of the last writes
-    (scheduler/start_gate.py).
+    Before a start, it waits for the replication daemon's permit, and then for the voters to store
+    the state mark. Before it resigns, it waits until the scheduler's last writes are copied to a
+    standby.
     """
 
     # `run` is the open request to the replication daemon, or None. If `retry_at` is set, the
@@ -497,7 +508,12 @@ class Gate:
 
 
 class State(Frozen):
-    """A State is everything that the core of one member knows between two events."""
+    """A State is everything that the core of one member knows between two events.
+
+    The main contents are the member's role, the term and its leader, the record, the peers' last
+    reports, whether the scheduler runs here, and the times of all timeouts. It is not the "state"
+    of the manual, which is the scheduler's files.
+    """
 
     # `now` is the time of the last step.
     now: Millis
@@ -694,7 +710,11 @@ class Draft(State, frozen=False):
         self.do(Answer(command, ok, text))
 
     def answer_unknown(self, command: int, why: str) -> None:
-        """Tell the operator that the order `command` has begun, but its outcome is unknown."""
+        """Tell the operator that an order has begun, but that its outcome is unknown.
+
+        `command` is the id of the order. `why` is the explanation, such as "a leader was elected
+        meanwhile".
+        """
         self.do(Answer(command, ok=False, text=not_known(why), unknown=True))
 
     def persist(self, record: Record, *then: Send) -> int:

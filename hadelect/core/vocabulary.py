@@ -62,7 +62,11 @@ def public_name(kind: type) -> str:
 
 
 class Role(Enum):
-    """A Role is what a member does in the election. These are the four states of HTCondor's HAD."""
+    """A Role is a member's part in the election: PRE, PASSIVE, ELECTION or LEADER.
+
+    PRE means that the member is still starting, PASSIVE that it is a standby or a witness, and
+    ELECTION that it is a candidate. The names are those of HTCondor's HAD.
+    """
 
     PRE = "PRE"  # The member is starting. A process of an earlier run may be left.
     PASSIVE = "PASSIVE"  # The member follows a leader, or waits for one.
@@ -79,7 +83,10 @@ class Arbitration(Enum):
 
 
 class ControlleeState(Enum):
-    """A ControlleeState says whether the scheduler's process tree runs on a member."""
+    """A ControlleeState says whether the scheduler is stopped, starting, running or stopping.
+
+    A fifth value, STOP_FAILED, says that the scheduler cannot be killed.
+    """
 
     # STOPPED means that no process of the scheduler is left.
     STOPPED = "stopped"
@@ -140,7 +147,7 @@ OF_STATE = (ActionKind.PREPARE_STATE, ActionKind.FLUSH_STATE, ActionKind.COMPARE
 
 
 class Outcome(Enum):
-    """An Outcome says how a hook, a probe or another action has ended."""
+    """An Outcome is the result of a hook, a probe or another action: DONE, FAILED or UNKNOWN."""
 
     DONE = "done"
     FAILED = "failed"  # The action reported a failure, or took too long.
@@ -180,7 +187,8 @@ class Leadership:
 class Identity:
     """An Identity holds the settings that must be equal on all members of a pool.
 
-    Members whose identities do not fit refuse each other, and name the difference.
+    These are the pool's name, the lists of head nodes and witnesses, the mode, and the scheduler's
+    name. Two members that differ in these settings refuse each other.
     """
 
     pool: str
@@ -458,12 +466,14 @@ class Rules:
 
     @cached_property
     def probing_ms(self) -> Millis:
-        """Return for how long a silent leader is asked whether it lives, before its lease ends.
+        """Return for how long a standby asks a silent leader whether it is still alive.
 
-        This time is shorter than the smallest margin, which is a sixth of the lease. Each question
-        also replaces the connection to the leader, and that must not happen while the leader could
-        still renew its lease.
+        The standby asks just before it would replace that leader: by default, in the last 150 ms of
+        the lease.
         """
+        # This time is shorter than the smallest margin, which is a sixth of the lease. Each
+        # question also replaces the connection to the leader, and that must not happen while the
+        # leader could still renew its lease.
         return Millis(self.probe_count * self.probe_gap_ms)
 
     @cached_property
@@ -526,7 +536,11 @@ class Rules:
 
 
 def with_short_waits(rules: Rules) -> Rules:
-    """Return the rules with the waits of an election shortened to fit a lease below 1 s."""
+    """Return `rules` with each of the election's fixed waits limited to a fraction of the lease.
+
+    For example, a candidate waits at most half a lease for answers. Nothing changes if the lease is
+    1 s or longer.
+    """
     lease_ms = rules.lease_ms
     return replace(
         rules,

@@ -1,15 +1,22 @@
-"""This module is the candidate's side of an election, from the leader's timeout to the result.
+"""This module is the candidate's side of an election.
 
-1. If one member does not hear the leader, the leader may still be alive. So the member asks the
-   leader while the lease runs out, by datagrams and a new connection. Then it asks all peers
-   whether they would vote for it. This pre-vote binds nobody.
-2. If the end of the leadership is proven, both steps are skipped, because the voters are free.
-3. A member waits `stagger_ms` for each head node whose turn comes earlier, so split votes are rare.
-4. Terms are unique. A candidate takes the lowest term above all known ones whose remainder by 64 is
-   its own term offset.
-5. A candidate counts its own vote only when that vote is on disk. It is written while the requests
-   for the other votes travel.
+A standby whose leader has fallen silent first asks all peers whether they would vote for it. This
+question, the pre-vote, binds nobody. If enough peers agree, the candidate asks for their votes in a
+new term. With enough votes, it becomes the leader.
 """
+
+# This module follows these rules:
+#
+# 1. If one member does not hear the leader, the leader may still be alive. So the member asks the
+#    leader while the lease runs out, by datagrams and a new connection. Then it asks all peers
+#    whether they would vote for it. This pre-vote binds nobody.
+# 2. If the end of the leadership is proven, both steps are skipped, because the voters are free.
+# 3. A member waits `stagger_ms` for each head node whose turn comes earlier, so split votes are
+#    rare.
+# 4. Terms are unique. A candidate takes the lowest term above all known ones whose remainder by 64
+#    is its own term offset.
+# 5. A candidate counts its own vote only when that vote is on disk. It is written while the
+#    requests for the other votes travel.
 
 from typing import assert_never
 
@@ -71,9 +78,10 @@ def schedule(rules: Rules, state: Draft, candidacy: Candidacy, delay_ms: int = 0
 
 
 def on_leader_timeout(rules: Rules, state: Draft) -> None:
-    """Set the time at which this member becomes a candidate, after it has waited for a leader.
+    """Plan this member's candidacy, because it has heard no leader for too long.
 
-    The leader has fallen silent, or no leader is known. The election will begin with a pre-vote.
+    The member becomes a candidate at once, or a little later if other head nodes are preferred to
+    it.
     """
     if state.leader is None:
         schedule(rules, state, Candidacy(Phase.PREVOTE, Cause.COLD_START, logged(Kind.NO_LEADER)))
@@ -89,9 +97,10 @@ def on_leader_timeout(rules: Rules, state: Draft) -> None:
 
 
 def start_candidacy(rules: Rules, state: Draft) -> None:
-    """Take the role ELECTION, and ask the peers for pre-votes or votes, as `state.wanted` says.
+    """Become a candidate as planned in `state.wanted`, and ask the peers for their support.
 
-    If this member may not become a candidate now, only set the time for the next attempt.
+    Usually the candidate first asks whether they would vote for it (the pre-vote). If this member
+    may not lead now, for example because it is unfit, only set the time for the next attempt.
     """
     wanted = state.wanted
     assert wanted is not None
@@ -125,7 +134,11 @@ def next_check_at(rules: Rules, state: State) -> Millis:
 
 
 def start_vote_at_once(rules: Rules, state: Draft, cause: Cause, reason: LogEvent) -> None:
-    """Become a candidate and begin with the pre-vote, without waiting for our turn."""
+    """Become a candidate now, without first waiting for head nodes of higher priority.
+
+    The candidate begins by asking the peers whether they would vote for it. `cause` and `reason`
+    say why this member wants to lead, for the metrics and the log.
+    """
     state.wanted = Candidacy(Phase.PREVOTE, cause, reason)
     start_candidacy(rules, state)
 
@@ -276,12 +289,13 @@ def on_prevote_reply(rules: Rules, state: Draft, sender: Name, reply: PreVoteRep
 
 
 def on_leader_elsewhere(rules: Rules, state: Draft, sender: Name, reply: PreVoteReply) -> None:
-    """Stop being a candidate, because a peer still hears a leader that we do not hear.
+    """Stop being a candidate, because `sender` replies that a leader is still alive.
 
-    We wait for that leader as long as the peer would. If the peer last heard it a lease ago, we
-    wait only for one round, and do not report that leader to others. Otherwise members that each
-    hear some of the others would keep a dead leader alive for ever.
+    Wait for that leader until one lease after `sender` last heard it. If that time is already over,
+    become a candidate again after a short wait (usually 0.5 s).
     """
+    # A leader that the peer last heard a lease ago is not reported to others. Otherwise members
+    # that each hear some of the others would keep a dead leader alive for ever.
     peer_state = reply.peer_state
     known = peer_state.leader in rules.peers and credible(state, peer_state.term)
     leader = peer_state.leader if known else None
@@ -304,7 +318,10 @@ def on_leader_elsewhere(rules: Rules, state: Draft, sender: Name, reply: PreVote
 
 
 def retry_later(rules: Rules, state: Draft, cause: Cause, event: LogEvent) -> None:
-    """Stop being a candidate for one round, and plan to begin again with a pre-vote."""
+    """Stop being a candidate, and plan a new attempt after a short wait (usually 0.5 s).
+
+    `cause` and `event` say why this attempt has ended, for the metrics and the log.
+    """
     candidacy = state.candidacy
     assert candidacy is not None
     to_passive(rules, state, cause, event)
@@ -362,11 +379,11 @@ def note_answer(rules: Rules, state: Draft, sender: Name, refusal: VoteDenial | 
 
 
 def count_answers(rules: Rules, state: Draft, *, over: bool) -> None:
-    """Act on the answers that this candidate has got in its present round of pre-votes or votes.
+    """Decide whether this candidate has won or lost its present round of pre-votes or votes.
 
-    If enough voters agree, go on to the vote, or become the leader. If too many refuse, end the
-    round as lost. Otherwise wait until the time for answers is `over`. The round is then lost, too,
-    unless slow disks may be delaying the votes. In that case, ask again.
+    `over` says that the time for answers is up. A won pre-vote leads to the vote, and a won vote
+    makes this member the leader. A round that is not won in time is lost, unless slow disks may be
+    delaying the votes. In that case, ask again.
     """
     candidacy = state.candidacy
     assert candidacy is not None
@@ -453,9 +470,11 @@ DOUBLINGS = 5
 def has_quorum(rules: Rules, state: State, candidacy: Candidacy, *, over: bool) -> bool:
     """Return whether enough voters have agreed for this candidate to win its pre-vote or vote.
 
-    The candidate needs its own vote, and a majority or the lock. An objection by a preferred head
-    node delays the result until the time for this round's answers is `over`. In mode none, the
-    candidate needs no majority, but one voter's refusal is enough to stop it.
+    The candidate needs its own vote, and a majority or the lock. In mode none, it needs the consent
+    of all voters that it reaches instead.
+
+    `over` says that the time for answers is up. Until then, the answer is False if a preferred head
+    node has replied that it wants to lead itself.
     """
     if rules.me not in candidacy.grants:
         return False
@@ -481,11 +500,13 @@ def unanswered(rules: Rules, state: State, candidacy: Candidacy) -> tuple[Name, 
 
 
 def refused_by_too_many(rules: Rules, candidacy: Candidacy, *, over: bool) -> bool:
-    """Return whether so many voters have refused that the candidate cannot win this vote.
+    """Return whether so many voters have refused that this candidate cannot win the vote.
 
-    A vote that is promised to another candidate counts as lost only when the round is `over`. A
-    candidate of lower priority gives way as soon as it hears of us, and that frees its voters.
+    `over` says that the time for answers is up. Until then, a refusal is ignored if the voter is
+    only bound to another candidate. Always return False in a pre-vote, in which the answers bind
+    nobody.
     """
+    # A candidate of lower priority gives way as soon as it hears of us, and that frees its voters.
     if candidacy.phase is Phase.PREVOTE:
         return False  # An objection ends with the round.
     refusals = [
@@ -501,10 +522,11 @@ def refused_by_too_many(rules: Rules, candidacy: Candidacy, *, over: bool) -> bo
 
 
 def waits_for_disks(rules: Rules, state: State, candidacy: Candidacy) -> bool:
-    """Return whether the candidate should ask again, because slow disks may delay the votes.
+    """Return whether a candidate that lacks votes should repeat its request instead of giving up.
 
-    It waits one lease for its own disk, and three leases for the other voters. It does not wait if
-    too few of the voters that it reaches could still agree.
+    Each vote must first be written to disk, which may be slow. So the candidate goes on for one
+    lease while its own vote is missing, and for three leases while only others are. Return False if
+    the reachable voters that have not refused are too few to elect it.
     """
     longest = rules.lease_ms if rules.me not in candidacy.grants else 3 * rules.lease_ms
     waits = candidacy.phase is Phase.VOTE and state.now - candidacy.claimed_at < longest
@@ -536,16 +558,15 @@ def next_instant(rules: Rules, candidacy: Candidacy) -> Millis:
 
 
 def round_end(rules: Rules, candidacy: Candidacy) -> Millis:
-    """Return when the candidate's present round ends, so that it asks again or gives up.
+    """Return when this candidate stops waiting for answers to its present request.
 
-    A pre-vote ends early if the refusals will probably end soon:
-
-    1. A peer still hears a leader. Our question may have overtaken that leader's Resign.
-    2. All peers that refused cannot vote yet, for example because they have just started.
-    3. Only promises to a silent leader are in the way. These end a moment after our own promise.
-
-    A round always lasts longer than the slowest answer so far.
+    Usually that is 0.5 s (`rules.round_ms`) after it has asked. In a pre-vote, the wait is shorter
+    if the refusals will probably end soon, for example because the peers have only just started.
     """
+    # Refusals end soon in three cases. A peer still hears a leader, but our question may have
+    # overtaken that leader's Resign. Or all peers that refused cannot vote yet. Or only promises to
+    # a silent leader are in the way, which end a moment after our own promise. A round always lasts
+    # longer than the slowest answer so far.
     refusals = {refusal for _, refusal in candidacy.refusals}
     wait = rules.round_ms
     if candidacy.phase is Phase.PREVOTE and VoteDenial.LEADER_ALIVE in refusals:

@@ -1,15 +1,20 @@
-"""This module is the leader's side: its heartbeats (Alive), its lease, and meetings of two leaders.
+"""This module has what a leader does: it sends heartbeats, and renews its lease from the answers.
 
-1. In mode majority, the lease is renewed by each Alive that a majority has acked. The leader counts
-   as part of that majority. In mode none, the lease is renewed by sending an Alive, so that a
-   frozen daemon loses its scheduler in that mode, too.
-2. When the lease is renewed, the deadline of the scheduler's process tree moves, too (lease.py).
-3. A leader checks its lease before it handles any event (`member.handle` does that).
-4. In mode none, a leader that learns of a higher term goes on in a new term above it, whether or
-   not anybody led that term. So the fencing token never goes back. The scheduler is not touched.
-5. When two leaders meet in mode none, the one with the higher priority stays, unless the other one
-   cannot hear it. In mode majority the later term stays, because the earlier lease is over.
+The module also decides which leader steps down when two leaders hear of each other, for example
+after a broken network was repaired.
 """
+
+# This module follows these rules:
+#
+# 1. In mode majority, the lease is renewed by each Alive that a majority has acked. The leader
+#    counts as part of that majority. In mode none, the lease is renewed by sending an Alive, so
+#    that a frozen daemon loses its scheduler in that mode, too.
+# 2. When the lease is renewed, the deadline of the scheduler's process tree moves, too (lease.py).
+# 3. A leader checks its lease before it handles any event (`member.handle` does that).
+# 4. In mode none, a leader that learns of a higher term goes on in a new term above it, whether or
+#    not anybody led that term. So the fencing token never goes back. The scheduler is not touched.
+# 5. When two leaders meet in mode none, the one with the higher priority stays, unless the other
+#    one cannot hear it. In mode majority the later term stays, because the earlier lease is over.
 
 from hadelect.core.effects import ChangeTerm, Emit, Send
 from hadelect.core.election.lease import (
@@ -122,14 +127,14 @@ def alive(rules: Rules, state: State, leading: LeaderState) -> Alive:
 
 
 def on_peer_connected(rules: Rules, state: Draft, newcomer: Name) -> None:
-    """Send our heartbeat, or our Report if we do not lead, to a peer that has just connected.
+    """Tell a peer that has just connected about this member at once.
 
-    Waiting for the next regular message could do harm in three ways:
-
-    1. A peer that knows nothing about us since a restart would become a candidate in our turn.
-    2. After a network cut, our lease may end before the next heartbeat.
-    3. While a new lease is being introduced, our interval may be longer than the peer's lease.
+    A leader sends a heartbeat, and any other member sends its report about itself.
     """
+    # Waiting for the next regular message could do harm. A peer that knows nothing about us since a
+    # restart would become a candidate in our turn. After a network cut, our lease may end before
+    # the next heartbeat. And while a new lease is being introduced, our interval may be longer than
+    # the peer's lease.
     if state.leading is None:
         state.do(Send(newcomer, Report(peer_state_of(rules, state, state.now))))
     else:
@@ -190,13 +195,13 @@ def on_rival_leader(rules: Rules, state: Draft, told_by: Name, peer_state: PeerS
 
 
 def note_senior(rules: Rules, state: Draft, rival: Name, peer_state: PeerState) -> bool:
-    """Return whether this leader must step down for `rival`, a leader with a higher priority.
+    """Return whether other members' reports prove that `rival`, a second leader, is still alive.
 
-    This is for mode none. `peer_state` is a peer's report that names the rival as leader. For the
-    first such report, only store when the rival was heard, and return False. Return True when a
-    later report shows that the rival was heard again. Until then the rival may be dead, because a
-    member that was frozen reads old messages late.
+    In mode none, this leader must then step down, because `rival` has the higher priority.
+    `peer_state` is one such report, and says when `rival` was last heard. The first report is only
+    stored, and gives False. A later report gives True if `rival` has been heard again since.
     """
+    # One report is not enough, because a member that was frozen reads old messages late.
     leading = state.leading
     assert leading is not None
     heard_at = Millis(state.now - peer_state.leader_heard_ms)
@@ -209,9 +214,9 @@ def note_senior(rules: Rules, state: Draft, rival: Name, peer_state: PeerState) 
 
 
 def is_superseded(rules: Rules, state: State, rival: Leadership) -> bool:
-    """Return whether the rival leader has itself told us that it is in a later term by now.
+    """Return whether a report about a second leader, `rival`, is out of date.
 
-    A third member's report that the rival leads is then out of date.
+    It is if we reach that member, and it has itself told us of a later term than `rival.term`.
     """
     if rival.leader not in rules.peers:
         return False
@@ -221,15 +226,14 @@ def is_superseded(rules: Rules, state: State, rival: Leadership) -> bool:
 
 
 def raise_term_if_behind(rules: Rules, state: Draft, peer_state: PeerState) -> None:
-    """Move this leader to a new term if a peer knows a higher term than ours.
+    """Let this leader go on in a new, higher term, if a peer's report shows a term above ours.
 
-    In mode none, that peer may think that our leadership is over. This happens when a leader has
-    lost its record and uses a term again.
-
-    In mode lock, this applies only to a leader that needed no lock because of a pause or disable.
-    With a low term, it could not take the lock when the pause or disable ends. In mode majority,
-    nothing happens.
+    This is done only in mode none, and in mode lock while a pause or disable makes the lock
+    unnecessary. The scheduler goes on running.
     """
+    # In mode none, that peer may think that our leadership is over. This happens when a leader has
+    # lost its record and uses a term again. In mode lock, a leader with a low term could not take
+    # the lock when the pause or disable ends.
     needed_no_lock = rules.uses_lock and (rules.me,) in rules.electorates
     if rules.counts_votes and not needed_no_lock:
         return
@@ -247,8 +251,8 @@ def yield_to(rules: Rules, state: Draft, rival: Leadership, told_by: Name) -> No
 def on_incompatible_peer(rules: Rules, state: Draft, refused: PeerRefused) -> None:
     """Make this leader step down if an incompatible peer shows that two schedulers may run.
 
-    That is so if the peer leads, too, and `yields_to` decides in the peer's favour. It is also so
-    if we lead without votes, and another HAD may be running under our own name.
+    That is so if the peer leads, too, and takes precedence by its mode or its priority. It is also
+    so if we lead without votes, and a clone of this machine may be running under our name.
     """
     rival = refused.hello
     if state.leading is None or rival is None:
@@ -264,10 +268,11 @@ def on_incompatible_peer(rules: Rules, state: Draft, refused: PeerRefused) -> No
 
 
 def stay_leader(rules: Rules, state: Draft, rival: Leadership, *, deaf: bool) -> None:
-    """Go on leading beside a rival of lower priority (mode none), in a term above the rival's.
+    """Go on leading although `rival`, which has a lower priority, leads too (mode none).
 
-    `deaf` says that the rival does not hear us, and so will never yield. If that is still so after
-    two leases, we yield instead.
+    Take a higher term than the rival's, if ours is not higher yet. `deaf` says that the rival does
+    not receive our messages, and so will never step down. If that lasts for two leases, this member
+    steps down instead.
     """
     leading = state.leading
     assert leading is not None

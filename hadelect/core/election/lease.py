@@ -1,8 +1,8 @@
-"""This module computes leases: what a voter promises, and how long a leader may act on that.
+"""This module computes how long a voter's promise lasts, and how long a leader may rely on it.
 
-Because of the leases, mode majority never has two leaders (docs/developer/election.md has the
-argument). The leader's right to act is called its authority. `handle` in member.py compares the
-authority with the time, and the init process of the scheduler enforces the deadline.
+A member that votes for a leader, or answers its heartbeat, promises to support no other leader for
+one lease. The leader's scheduler is killed before the promises of a majority end. So mode majority
+never has two schedulers (see docs/developer/election.md).
 """
 
 import hashlib
@@ -75,13 +75,13 @@ def proves(state: State, proof: DeathProof) -> bool:
 
 
 def release(state: Draft, proof: DeathProof) -> None:
-    """Add the leadership that `proof` names to the ended ones, and drop our promise to support it.
+    """Store that the leadership in `proof` has ended, and drop our promise to its leader.
 
-    From then on, this member may vote for another candidate, and ignores late heartbeats of that
-    leadership. A leader that has taken a higher term while its scheduler ran has one supervisor's
-    secret for all these terms. So every known term whose hash matches `proof.secret` has ended,
-    too. The caller must have checked that `proof` can be believed.
+    This member may then vote for another candidate, and ignores late heartbeats of that leadership.
+    The caller must have checked that `proof` can be believed.
     """
+    # A leader that has taken a higher term while its scheduler ran has one secret for all these
+    # terms. So every known term whose hash matches the secret has ended, too.
     over = [Leadership(proof.term, proof.leader)]
     over += [
         entry.leadership
@@ -97,17 +97,16 @@ def release(state: Draft, proof: DeathProof) -> None:
 
 
 def shorten_embargo(rules: Rules, state: Draft) -> None:
-    """Shorten the time in which this member may not vote, if its peers' reports allow that.
+    """End this member's vote embargo earlier, if the reports of all its peers allow that.
 
-    A member that may have forgotten a promise first waits for the longest lease that any pool may
-    have. There are two ways to wait less:
-
-    1. All peers say that they never knew a leader, so the pool is new and there was no promise. The
-       member still waits until any other member would have called, because its file may lack
-       members of an older pool.
-    2. In modes majority and lock, every peer has said how long a lease it may rely on. Then the
-       longest of these leases is enough.
+    The embargo is the wait before a member that may have forgotten a promise votes again. If no
+    peer ever knew a leader, it lasts only one and a half heartbeats from the member's start.
+    Otherwise, except in mode none, it lasts only as long as the longest lease that any peer
+    reports.
     """
+    # Without reports, the member waits for the longest lease that any pool may have. In a new pool,
+    # it still waits until any other member would have called, because its file may lack members of
+    # an older pool.
     if not state.record.started_without_record or state.now >= state.embargo_until:
         return
     peer_states = [peer.peer_state for peer in state.peers]
@@ -153,9 +152,10 @@ def grant_refusal(
 
 
 def is_owed_to(state: State, promise: Promise, sender: Name) -> bool:
-    """Return whether `sender` is the very process to which we have made this promise.
+    """Return whether `sender` is the same HAD process to which we have made `promise`.
 
-    A restarted daemon under that name is not, because it may be a second daemon on another machine.
+    Return False for another process under the same member's name. That may be a restarted HAD, but
+    also a second HAD on another machine.
     """
     return promise.leader == sender and promise.life in {"", state.peer(sender).life}
 
@@ -163,10 +163,10 @@ def is_owed_to(state: State, promise: Promise, sender: Name) -> bool:
 def is_known_only_indirectly(state: State, proof: DeathProof | None) -> bool:
     """Return whether `proof` is about our leader, and we know that leader only from peers' reports.
 
-    `proof` is a candidate's proof that a leader's scheduler is dead, or None. We cannot check such
-    a proof, because only the leader itself sends the hash for that. But we have promised that
-    leader nothing either, so we may vote.
+    `proof` is a candidate's claim that a leader's scheduler is dead. Return False if it is None. If
+    the result is True, we may vote at once, because we have promised that leader nothing.
     """
+    # We cannot check such a proof, because only the leader itself sends the hash for that.
     if proof is None or proof.leader != state.leader or proof.term < state.term:
         return False
     ours = Leadership(state.term, proof.leader)
@@ -184,11 +184,11 @@ def promise_end(state: State, leader: Name, lease_ms: Millis) -> Millis:
 
 
 def longest_owed(state: State, lease_ms: Millis) -> Millis:
-    """Return the length of lease to store on disk when we promise a leader `lease_ms` from now on.
+    """Return the length of lease to put into our record when we promise a leader `lease_ms`.
 
-    That is `lease_ms`, unless an earlier promise ends later than the new one. Then the stored
-    length does not shrink, because after a crash the member honours its promise for the stored
-    length.
+    After a crash, this member honours its promise for the recorded length. The result is
+    `lease_ms`, unless an earlier promise lasts longer than the new one. Then it is at least the
+    length that is recorded already.
     """
     held = active_promise(state, state.now)
     if held and held.until > state.now + promise_length(lease_ms):
@@ -221,10 +221,11 @@ def grant(state: Draft, sender: Name, asked: VoteRequest) -> None:
 
 
 def promise_to_leader(state: Draft, leader: Name, alive: Alive, ack: Send) -> bool:
-    """Renew our promise to the leader, and send `ack` once the disk has this leader and its lease.
+    """Renew our promise to `leader` for its heartbeat `alive`, and send our answer `ack`.
 
-    Return whether the ack is sent, now or after a write that begins here. Return False if an
-    earlier write of the promise is still under way.
+    If the promise must first be written to disk, `ack` is sent after that write. Return True in
+    both cases. Return False, and do not send `ack`, if an earlier write of the promise is still
+    under way.
     """
     until = promise_end(state, leader, alive.lease_ms)
     longest = longest_owed(state, alive.lease_ms)
@@ -288,12 +289,12 @@ def agreed_lease(state: State) -> int:
 
 
 def with_ack(rules: Rules, leading: LeaderState, sender: Name, ack: AliveAck) -> LeaderState:
-    """Return the leader's state, updated with the end of the promise that `sender` makes in `ack`.
+    """Return `leading`, updated with the promise that `sender` has made in its answer `ack`.
 
-    The promise ends one lease after the heartbeat was sent, on the leader's clock. That lease is at
-    most the one that the leader announced. The same time less the margin is stored, too, for the
-    scheduler's deadline.
+    Two times are stored for `sender`: the end of its promise, which is one lease after the
+    heartbeat was sent, and that time minus the margin.
     """
+    # No ack counts for a longer lease than we have announced.
     lease_ms = Millis(min(ack.lease_ms, leading.longest_ms))
     until = Millis(ack.sent_at + lease_ms)
     due = Millis(until - claimed_margin(rules, lease_ms))
@@ -319,8 +320,8 @@ def with_later_time(
 def claimed_margin(rules: Rules, lease_ms: Millis) -> Millis:
     """Return how long before the end of a lease of `lease_ms` the scheduler must be killed.
 
-    That is the configured margin. If we asked for a longer lease than the pool has by now, it is at
-    least a sixth of that longer lease.
+    That is the margin in `rules`. If `lease_ms` is longer than the pool's present lease, the result
+    is at least a sixth of `lease_ms`.
     """
     return Millis(max(rules.margin_ms, lease_ms // 6 if lease_ms > rules.lease_ms else 0))
 
@@ -351,9 +352,10 @@ def extend_by_acks(rules: Rules, state: Draft) -> None:
 
 
 def extend_without_acks(rules: Rules, state: Draft) -> None:
-    """Extend the leader's lease from now on, without waiting for any peer's answer.
+    """Make the leader's lease last for one more lease from now, and move the scheduler's deadline.
 
-    Sending a heartbeat is enough in mode none, in a pool of one member, and in a pause or disable.
+    This is for a leader that needs no answers to its heartbeats: in mode none, in a pool of one
+    member, and in a pause or disable.
     """
     until = Millis(state.now + rules.lease_ms)
     extend(state, until, Millis(until - rules.margin_ms))
@@ -375,10 +377,10 @@ def extend(state: Draft, until: Millis, due: Millis) -> None:
 
 
 def with_next_heartbeat(rules: Rules, leading: LeaderState, now: Millis) -> LeaderState:
-    """Return the leader's state after it has sent a heartbeat at `now`.
+    """Return `leading`, updated after the leader has sent a heartbeat at `now`.
 
-    The new state says when the next heartbeat is due, and which lease is the longest one that
-    voters may still promise.
+    The result says when the next heartbeat is due. It also has the longest lease that recent
+    heartbeats have asked for, which limits how long an answer is valid.
     """
     leading = replace(leading, alive_due=Millis(now + rules.heartbeat_ms))
     if rules.lease_ms < leading.longest_ms and now < leading.longest_until:

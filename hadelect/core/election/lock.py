@@ -1,32 +1,38 @@
-"""This module implements mode lock, in which a lock on a shared file system decides who leads.
+"""This module implements mode lock, in which a file on a shared file system decides who leads.
 
-To the rest of the core, the lock is a peer, and the only one whose vote counts. Each member has its
-own `Lock` object, which answers the member's messages from what it finds on the file system.
+The file's name says who holds the lock, in which term, and for how long. A member takes or renews
+the lock by renaming the file. If two members try that at once, only one rename succeeds.
 
-1. The lock is one file, and its name says everything: a number, the holder, the holder's term and
-   lease, and which agreed configuration is the newest. To take or renew the lock, a member renames
-   the file to a higher number. The server does that for one caller only, because for all other
-   callers the old name is gone. So nothing depends on file locks, which a server forgets when it
-   restarts. And a rename that the kernel of a dead holder sends late changes nothing.
-2. The holder renews the lock at each heartbeat. Its lease counts from before the rename was sent.
-3. Other members may take the lock when its name has not changed for the lease in the name and 1 %
-   more. They count from the answer in which they first saw that name. They need not wait if the
-   holder has given the lock back, or if the holder's scheduler is proven dead.
-4. A name may be seen late, as on NFS. Then a member waits longer than it must, or its rename fails.
-5. The answer to a rename may be lost. If the new name is there afterwards, it must come from this
-   rename, and not from an earlier one that gave less time. So no number is used twice, not even by
-   two runs of one member's daemon. The remainder of a number tells whose number it is.
-6. A name with a lower number than one seen before belongs to an older copy of the directory. It
-   says nothing about the present holder. That holder takes the lock at once, and all other members
-   wait for a lease.
-7. A standby writes into the directory once in a lease, to prove that it could take the lock. So
-   does a member whose rename has failed, because a write makes its machine forget an old listing.
-8. A second file has the state mark (scheduler/marks.py) in its name. The holder renames that file
-   before it renames the lock. So a member that sees the lock's new name sees the mark, too.
-9. A `disable` may begin while the file server is away. When the server is back, any member that
-   knows of the `disable` writes it into a lock that has no holder. So a member that loses its disk
-   later learns of the `disable` there, even if the member with the scheduler is cut off.
+To the rest of the core, the lock looks like a peer, and is the only one whose vote counts. Each
+member has its own `Lock` object, which plays that peer.
 """
+
+# This module follows these rules:
+#
+# 1. The lock is one file, and its name says everything: a number, the holder, the holder's term and
+#    lease, and which agreed configuration is the newest. To take or renew the lock, a member
+#    renames the file to a higher number. The server does that for one caller only, because for all
+#    other callers the old name is gone. So nothing depends on file locks, which a server forgets
+#    when it restarts. And a rename that the kernel of a dead holder sends late changes nothing.
+# 2. The holder renews the lock at each heartbeat. Its lease counts from before the rename was sent.
+# 3. Other members may take the lock when its name has not changed for the lease in the name and 1 %
+#    more. They count from the answer in which they first saw that name. They need not wait if the
+#    holder has given the lock back, or if the holder's scheduler is proven dead.
+# 4. A name may be seen late, as on NFS. Then a member waits longer than it must, or its rename
+#    fails.
+# 5. The answer to a rename may be lost. If the new name is there afterwards, it must come from this
+#    rename, and not from an earlier one that gave less time. So no number is used twice, not even
+#    by two runs of one member's daemon. The remainder of a number tells whose number it is.
+# 6. A name with a lower number than one seen before belongs to an older copy of the directory. It
+#    says nothing about the present holder. That holder takes the lock at once, and all other
+#    members wait for a lease.
+# 7. A standby writes into the directory once in a lease, to prove that it could take the lock. So
+#    does a member whose rename has failed, because a write makes its machine forget an old listing.
+# 8. A second file has the state mark (scheduler/marks.py) in its name. The holder renames that file
+#    before it renames the lock. So a member that sees the lock's new name sees the mark, too.
+# 9. A `disable` may begin while the file server is away. When the server is back, any member that
+#    knows of the `disable` writes it into a lock that has no holder. So a member that loses its
+#    disk later learns of the `disable` there, even if the member with the scheduler is cut off.
 
 from collections.abc import Generator
 from typing import Any, assert_never
@@ -176,10 +182,10 @@ class Lock:
     ) -> None:
         """Prepare to use the lock for the member `me`.
 
-        `suffix` is a random number below MARKS, which makes our names for the lock file unique.
-        `found` is the record of an earlier daemon since this machine booted, because that daemon
-        may have held the lock. `replicates` says that the pool replicates its state. We then store
-        the state mark with the lock.
+        `suffix` is a random number below one million. It goes into each name that we give the lock
+        file, so that no two HADs choose the same name. `found` is this member's record, if it was
+        written since the machine booted. It shows whether we may still hold the lock. With
+        `replicates`, the state mark is stored beside the lock.
         """
         self._me = me
         self._suffix = suffix
@@ -254,7 +260,11 @@ class Lock:
 
     @property
     def _lease_ms(self) -> Millis:
-        """Return for how long a holder may go on leading after the lock's name has last changed."""
+        """Return for how long the lock's holder may lead after it has last renewed the lock.
+
+        That length is written in the lock file's name. If we have seen a newer name before, the
+        longer of the two lengths applies.
+        """
         return max(self._current.lease_ms, self._newest.lease_ms)
 
     def _ask(self, request: Request) -> Generator[Request, Answered, Any]:
@@ -326,12 +336,13 @@ class Lock:
     def _take(
         self, term: Term, lease_ms: Millis, sent_at: Millis, own: StateMark | None = None
     ) -> Generator[Request, Answered, bool]:
-        """Rename the lock file to name us as its holder in `term`, and return whether that worked.
+        """Take or renew the lock in `term` by renaming its file, and return whether that worked.
 
-        This takes or renews the lock for `lease_ms` from `sent_at`. If an earlier lease of ours
-        ends later, the name gets a lease that lasts until then. `own` is the state mark of our
-        member.
+        The lock is then ours until `sent_at` + `lease_ms`, or longer if we already had it for
+        longer. `own` is this member's state mark. With replication, it is stored beside the lock if
+        it is newer than the mark there.
         """
+        # If an earlier lease of ours ends later, the name gets a lease that lasts until then.
         until = max(Millis(sent_at + lease_ms), self._owed_until)
         lease_ms = Millis(until - sent_at)
         current = replace(self._current, holder=self._me, term=term, lease_ms=lease_ms)
@@ -344,11 +355,14 @@ class Lock:
         return True
 
     def _renew(self, alive: Alive) -> Answers:
-        """Renew the lock for our own leader's heartbeat, and return the ack.
+        """Renew the lock because this member has sent the heartbeat `alive`, and return the answer.
 
-        The ack promises no lease if the renewal has failed. A member that leads without votes,
-        because of a pause or disable, also takes the lock in this way.
+        The answer is an AliveAck with the renewed lease, or with the lease 0 if the renewal has
+        failed. If we do not hold the lock, and the pool's configuration beside it is newer than
+        ours, the answer is that configuration instead.
         """
+        # A member that leads without votes, because of a pause or disable, also takes the lock in
+        # this way.
         if not self._holds and (news := (yield from self._newer_config(alive.peer_state.config))):
             return news  # The newer configuration may have ended the pause or disable.
         lease_ms = Millis(0)

@@ -1,16 +1,22 @@
-"""This module says how a leader resigns, and what the others do when a leadership is proven over.
+"""This module has the steps by which a leader resigns, for example in a planned move.
 
-1. The leader sends Alive until its scheduler is verified dead, HAD_POST_STOP has ended, and the
-   copy of its last state has succeeded or failed. Then it sends Resign, with the secret, to *all*
-   peers.
-2. The named successor becomes a candidate at once. The other head nodes wait `successor_ms`, and
-   then become candidates in their turn.
-3. A handover may be refused until the stop begins. After Resign, the old leader needs a new term.
-4. If the successor reports during the stop that it cannot take over, the leader names another one.
-   If there is no other one and the leader may stay, the leader names itself.
-5. A daemon that stops cleanly stores which promise is still valid. After that write, it promises
-   nothing.
+The leader stops its scheduler, has the last changes of the state copied, and then sends the message
+Resign to all members. They can then elect a successor without waiting for the end of the lease. The
+module also decides when `hadelect handover` is refused, and stops HAD cleanly.
 """
+
+# This module follows these rules:
+#
+# 1. The leader sends Alive until its scheduler is verified dead, HAD_POST_STOP has ended, and the
+#    copy of its last state has succeeded or failed. Then it sends Resign, with the secret, to *all*
+#    peers.
+# 2. The named successor becomes a candidate at once. The other head nodes wait `successor_ms`, and
+#    then become candidates in their turn.
+# 3. A handover may be refused until the stop begins. After Resign, the old leader needs a new term.
+# 4. If the successor reports during the stop that it cannot take over, the leader names another
+#    one. If there is no other one and the leader may stay, the leader names itself.
+# 5. A daemon that stops cleanly stores which promise is still valid. After that write, it promises
+#    nothing.
 
 from hadelect.core.effects import Answer, Quit
 from hadelect.core.election.candidate import schedule, start_candidacy
@@ -88,11 +94,11 @@ def on_tree_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
 
 
 def continue_resign(rules: Rules, state: Draft) -> None:
-    """Go on with this leader's resignation after its scheduler has ended for good.
+    """Take the next step of this leader's resignation, if its scheduler is dead by now.
 
-    First have the scheduler's last changes of the state copied to another head node, and then send
-    Resign. If the planned move was called off, become a candidate again. Do nothing while
-    HAD_POST_STOP or a request to the replication daemon is under way.
+    The steps are to have the last changes of the state copied to a standby, and then to tell all
+    peers that we resign. If the planned move was called off, this member then becomes a candidate
+    again. Do nothing while HAD_POST_STOP or the copying is still under way.
     """
     leaving, leading = state.leaving, state.leading
     if leaving is None or leading is None or not leading.closed:
@@ -217,11 +223,13 @@ def why_declined(rules: Rules, state: State, name: Name) -> str:
 
 
 def may_stay(rules: Rules, state: State, leaving: ResignState) -> bool:
-    """Return whether this leader could go on leading if its planned move is called off.
+    """Return whether this resigning leader could go on leading if its successor drops out.
 
-    A leader that is being drained does not stay just because its successor is being drained, too.
-    The successor then refuses its own drain (membership/drain.py).
+    That is possible only in a planned move, and not if the leader must go anyway, for example
+    because its HAD is stopping or an earlier order has drained it.
     """
+    # A leader that is being drained does not stay just because its successor is being drained, too.
+    # The successor then refuses its own drain (membership/drain.py).
     says = state.peer(leaving.successor).peer_state if leaving.successor else None
     is_drained = state.record.drained and not (leaving.is_drain and says and says.declines)
     must_go = state.ending or is_drained or barred_because(rules, state)
@@ -229,7 +237,10 @@ def may_stay(rules: Rules, state: State, leaving: ResignState) -> bool:
 
 
 def takes_place_back(rules: Rules, state: State, leaving: ResignState) -> bool:
-    """Return whether the planned move was called off, and this member can lead again."""
+    """Return whether this resigning leader should lead again, because no successor can take over.
+
+    Return False if it must go anyway, for example because its HAD is stopping.
+    """
     return bool(leaving.called_off) and may_stay(rules, state, leaving)
 
 
@@ -305,11 +316,13 @@ def handover_refusal(rules: Rules, state: State, asked: Handover) -> str:
 
 
 def handover_harm(rules: Rules, state: State, asked: Handover) -> str:
-    """Return why a planned move that an operator orders is unsafe now, or "" if it may begin.
+    """Return why the planned move that an operator has ordered is unsafe now, or "" if it is safe.
 
-    For example, the successor cannot take the service address, or the leader's last changes could
-    not reach it. --even-if-not-ready skips the checks of the successor and its copy. --force skips
-    all checks but the one whether the successor can take the service address and the state.
+    Three things are checked:
+
+    1. The successor can take the service address and the state. --even-if-not-ready skips this.
+    2. The leader can send its last changes, and is not changing the members. --force skips this.
+    3. The successor's copy is usable and recent. Each of the two options skips this.
     """
     to = asked.to or start_gate.successor(rules, state)
     if asked.even_if_not_ready:
@@ -420,10 +433,11 @@ def write_clean_record(rules: Rules, state: Draft) -> None:
 
 
 def quit_now(state: Draft, serial: int, because: str) -> None:
-    """Exit the daemon if the write with the number `serial` was the last one of its clean stop.
+    """Make a stopping HAD exit, if the last write of its record has ended.
 
-    Do nothing for an earlier write of the record. `because` says why the write failed, or is "" if
-    it succeeded. The daemon exits in both cases.
+    `serial` is the number of the write that has ended. Do nothing if a later write is still under
+    way. `because` is the error of a failed write, or "". An error is logged, and HAD exits all the
+    same.
     """
     if serial < state.quit_serial:
         return
@@ -471,10 +485,11 @@ def on_notice(rules: Rules, state: Draft, notice: DeathNotice) -> None:
 
 
 def released_candidacy(cause: Cause, reason: LogEvent, proof: DeathProof) -> Candidacy:
-    """Return the candidacy with which to replace a leader whose leadership is known to be over.
+    """Return a plan to become a candidate, because the leadership in `proof` has ended.
 
-    If `proof` has the secret, the candidacy skips the pre-vote, because the secret frees the voters
-    at once.
+    `cause` and `reason` say how it has ended, for the metrics and the log. If `proof` has the
+    supervisor's secret, the candidate asks for votes at once. Otherwise it first asks whether the
+    peers would vote for it.
     """
     if proof.secret:
         return Candidacy(Phase.VOTE, cause, reason, proof=proof)
@@ -484,11 +499,11 @@ def released_candidacy(cause: Cause, reason: LogEvent, proof: DeathProof) -> Can
 def on_proven_end(
     rules: Rules, state: Draft, candidacy: Candidacy, proof: DeathProof, delay: Millis
 ) -> None:
-    """Drop our promise to the ended leadership in `proof`, and set when we become a candidate.
+    """Drop our promise to the leader whose end `proof` shows, and plan to become a candidate.
 
-    We wait for `delay`, and a little longer for each head node that is preferred to us. A successor
-    that the leader has named does not wait at all. No candidacy is planned if we neither followed
-    that leader nor had promised it anything.
+    `candidacy` is that plan. It begins after `delay`, and a little later for each head node that is
+    preferred to us. It begins at once if the old leader has named us as its successor. Nothing is
+    planned if we neither followed that leader nor had promised it anything.
     """
     ours = state.promise is not None and state.promise.leader == proof.leader
     release(state, proof)

@@ -65,9 +65,10 @@ def withdraw(rules: Rules, state: Draft) -> None:
 
 
 def to_passive(rules: Rules, state: Draft, cause: Cause, event: LogEvent) -> None:
-    """Drop any planned candidacy, and make a candidate or a leader PASSIVE.
+    """Make a candidate or a leader a standby (role PASSIVE), and drop any planned candidacy.
 
-    A member in the role PRE stays in that role.
+    `cause` and `event` say why, for the metrics and the log. A member that is still starting keeps
+    its role.
     """
     state.wanted = state.stand_at = None
     if state.role not in (Role.PASSIVE, Role.PRE):

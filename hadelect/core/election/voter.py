@@ -78,10 +78,10 @@ def on_prevote(rules: Rules, state: Draft, sender: Name, asked: PreVote) -> None
 
 
 def may_object_to(rules: Rules, state: State, sender: Name) -> bool:
-    """Return whether this member may refuse a candidate in order to become the leader itself.
+    """Return whether this member may refuse the candidate `sender` in order to lead itself.
 
-    Its turn must come before the candidate's, and nothing must keep it from leading. It may object
-    only once until there has been a leader again.
+    It may if it is able to lead, and is preferred to `sender` by its readiness or its priority. It
+    may do so only once until the pool has had a leader again.
     """
     if state.objected or own_turn(rules, state) > turn_of(rules, state.peer(sender)):
         return False
@@ -109,14 +109,13 @@ def on_vote_request(rules: Rules, state: Draft, sender: Name, asked: VoteRequest
 
 
 def note_candidate(state: Draft, sender: Name, proof: DeathProof | None) -> None:
-    """Stop taking `sender` for our leader, because a member that asks for votes does not lead.
+    """Update what we know about the leader, because `sender` has asked for our vote.
 
-    Our promises to it stay valid. If peers have heard that name lead later than we did, we go on
-    following it. Two daemons then use the name, and the other one leads.
-
-    If the candidate's `proof` shows that a leader's scheduler is dead, drop our promise to that
-    leader.
+    If `sender` was our leader, stop following it, because a candidate does not lead. If its `proof`
+    shows that a leader's scheduler is dead, drop our promise to that leader.
     """
+    # Our promises to `sender` stay valid. If peers have heard that name lead later than we did, we
+    # go on following it. Two daemons then use the name, and the other one leads.
     if state.leader == sender and state.told_at <= state.heard_at:
         state.leader = None
     if proof and proves(state, proof):
@@ -137,11 +136,13 @@ def outdated_refusal(state: State, sender: Name, asked: VoteRequest) -> VoteDeni
 
 
 def has_older_config(state: State, sender: Name, theirs: ConfigId) -> bool:
-    """Return whether the candidate must be refused for an outdated agreed configuration.
+    """Return whether the candidate `sender` has older settings of the pool than we have.
 
-    A candidate of the first release has no agreed configuration. It is accepted until the pool's
-    first change of the configuration.
+    `theirs` identifies the candidate's edition of these settings, such as the list of members. If
+    the candidate's release is too old to store them, return False until the pool first changes
+    them.
     """
+    # The pool's first configuration has the number 1.
     mine = state.record.config
     if mine is None or theirs >= mine.id:
         return False
@@ -256,11 +257,13 @@ def follow(rules: Rules, state: Draft, sender: Name, alive: Alive) -> None:
 
 
 def on_indirect_leader(rules: Rules, state: Draft, peer_state: PeerState) -> None:
-    """Wait for a leader that a peer reports, until a lease after that leader was last heard.
+    """Put off our candidacy, because a peer's report says that it has recently heard a leader.
 
-    The report says how long ago the leader was heard, and this time grows from member to member. So
-    reports cannot keep a dead leader alive.
+    We then wait for that leader, although we may not hear it ourselves, until one lease after it
+    was last heard. A leader or a candidate ignores the report here.
     """
+    # The report says how long ago the leader was heard, and this time grows from member to member.
+    # So reports cannot keep a dead leader alive.
     leader = peer_state.leader
     if leader not in rules.peers or state.role in (Role.LEADER, Role.ELECTION):
         return
@@ -280,12 +283,14 @@ def on_indirect_leader(rules: Rules, state: Draft, peer_state: PeerState) -> Non
 
 
 def is_useful_report(rules: Rules, state: State, rumour: Leadership, patience: Millis) -> bool:
-    """Return whether a peer's report about a leader should change whom we wait for, or how long.
+    """Return whether we should wait for `rumour`, a leader that a peer says it has heard.
 
-    `patience` is the time until which the report would make us wait. In mode none, we switch to a
-    reported leader of higher priority even while we hear another leader. That other leader then
-    learns of its rival from our answers.
+    `patience` is the time until which we would then wait. If we hear no other leader, return
+    whether that is later than we would wait anyway. If we do hear another leader, return True only
+    in mode none, and only if `rumour` has the higher priority. Except in mode none, a leader of an
+    earlier term than ours always gives False.
     """
+    # If we switch to `rumour`, the other leader learns of its rival from our answers.
     if rules.counts_votes and rumour.term < state.term:
         return False
     if state.leader is None or state.leader == rumour.leader or not leader_lives(state, state.now):

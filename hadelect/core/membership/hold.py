@@ -1,27 +1,32 @@
-"""This module begins and ends a hold, which is a `hadelect pause` or a `hadelect disable`.
+"""This module carries out `hadelect pause` and `hadelect disable`, and the commands that end them.
 
-During a hold, one member (the holder) keeps the scheduler, and no other member may lead. `pause` is
-for work on the scheduler or the network. `disable` is for a time without high availability.
-
-1. A hold is a part of the agreed configuration (pool_config.py). It begins when all voters have it
-   on disk, except those that the operator calls lost. The lost ones must be too few to elect a
-   leader. A member that knows of the hold does not become a candidate, and refuses candidates that
-   do not know of it.
-2. In a hold without a time limit, only the holder's vote counts. So the hold begins and ends like
-   any change of the voters' list. The holder leads whatever the network does, even after a restart.
-3. A hold with a time limit is one long lease. The holder needs no acks for that time, counted from
-   before it told anybody. The others wait a fifth longer, counted from when they heard of the hold.
-   After a reboot, such a member begins its wait again, and a holder needs acks. Every election
-   needs the usual votes.
-4. The holder never resigns because its scheduler fails. In a pause, it does not restart the
-   scheduler either.
-5. Only the holder ends its hold early. If the holder's machine is gone for good, an operator must
-   vouch for that.
-6. The configuration that ends a hold has a higher number than the hold, and stays the newer one.
-   The reason is that a holder takes every newer configuration, and writes none unless the usual
-   voters answer.
-7. If no leader can be elected, the member that shall keep the scheduler begins a `disable` itself.
+During a pause or disable, one member (the holder) keeps the scheduler, and no other member may
+lead. The holder then goes on leading even if it loses its network. That is safe because all members
+that are not lost store the pause or disable before it begins.
 """
+
+# This module follows these rules:
+#
+# 1. A hold is a part of the agreed configuration (pool_config.py). It begins when all voters have
+#    it on disk, except those that the operator calls lost. The lost ones must be too few to elect a
+#    leader. A member that knows of the hold does not become a candidate, and refuses candidates
+#    that do not know of it.
+# 2. In a hold without a time limit, only the holder's vote counts. So the hold begins and ends like
+#    any change of the voters' list. The holder leads whatever the network does, even after a
+#    restart.
+# 3. A hold with a time limit is one long lease. The holder needs no acks for that time, counted
+#    from before it told anybody. The others wait a fifth longer, counted from when they heard of
+#    the hold. After a reboot, such a member begins its wait again, and a holder needs acks. Every
+#    election needs the usual votes.
+# 4. The holder never resigns because its scheduler fails. In a pause, it does not restart the
+#    scheduler either.
+# 5. Only the holder ends its hold early. If the holder's machine is gone for good, an operator must
+#    vouch for that.
+# 6. The configuration that ends a hold has a higher number than the hold, and stays the newer one.
+#    The reason is that a holder takes every newer configuration, and writes none unless the usual
+#    voters answer.
+# 7. If no leader can be elected, the member that shall keep the scheduler begins a `disable`
+#    itself.
 
 from hadelect.core.events import HoldPool
 from hadelect.core.frozen import replace
@@ -129,8 +134,8 @@ def refusal_of_leader(rules: Rules, state: State) -> str:
 def refusal_to_begin(rules: Rules, state: State, hold: Hold, asked: HoldPool) -> str:
     """Return why this leader cannot begin the pause or disable `hold`, or "" if it can.
 
-    Only a dry run may keep the scheduler on another member than the leader. The leader would have
-    to hand over to that member first.
+    For example, a member does not answer, or the pool is paused already. `asked` is the operator's
+    order. It names the members that the operator calls lost, which need not answer.
     """
     if rules.hold:
         return f"{held(rules.hold)} already"
@@ -148,8 +153,9 @@ def refusal_to_begin(rules: Rules, state: State, hold: Hold, asked: HoldPool) ->
 def refusal_of_absent(rules: Rules, absent: tuple[Name, ...], there: list[Name]) -> str:
     """Return why a pause or disable cannot begin without the `absent` members, or "" if it can.
 
-    `there` are the members that answer. If the absent members return and know nothing of the pause
-    or disable, they must not be able to elect a leader.
+    `absent` are the members that the operator has named with --lost, and `there` are those that
+    answer. The order is refused if a "lost" member answers, or if the lost members could elect a
+    leader of their own when they return.
     """
     for name in absent:
         if name not in rules.voters:
@@ -216,7 +222,11 @@ def refusal_for_the_lost(rules: Rules, state: State, asked: HoldPool) -> str:
 
 
 def refusal_without_leader(rules: Rules, state: State, hold: Hold, absent: tuple[Name, ...]) -> str:
-    """Return why this member cannot begin a `disable` while nobody leads, or "" if it can."""
+    """Return why this member cannot begin the `disable` in `hold` while nobody leads, or "".
+
+    For example, enough members answer to elect a leader in the usual way. `absent` are the members
+    that the operator has named with --lost. All other members must answer.
+    """
     config = state.record.config
     if config is None:
         return f"the pool has had no leader yet: see `{HADELECT} status`"
@@ -254,15 +264,18 @@ def refusal_without_leader(rules: Rules, state: State, hold: Hold, absent: tuple
 
 
 def required_voters(rules: Rules, absent: tuple[Name, ...]) -> list[Name]:
-    """Return the other voters that must store a `disable` that begins without a leader."""
+    """Return the members that must store a `disable` before it can begin without a leader.
+
+    These are all members but this one and the `absent` ones, which the operator has called lost.
+    """
     return [name for name in rules.voters if name != rules.me and name not in absent]
 
 
 def is_at_rest(peer_state: PeerState | None, absent: tuple[Name, ...]) -> bool:
     """Return whether a peer reports that it runs no scheduler and follows no leader.
 
-    The peer must also have left the role PRE, and must hear none of the `absent` members, which the
-    operator has called lost. Return False if there is no report.
+    Return False if there is no report, if the peer's HAD is still starting, or if the peer hears
+    one of the `absent` members, which the operator has called lost.
     """
     if (
         peer_state is None
@@ -275,22 +288,24 @@ def is_at_rest(peer_state: PeerState | None, absent: tuple[Name, ...]) -> bool:
 
 
 def without_beginning(rules: Rules, config: PoolConfig) -> PoolConfig:
-    """Return the agreed configuration without a `disable` that this member has only half begun.
+    """Return `config` as it was before this member began a `disable` that it has not completed.
 
-    A `disable` takes two writes: first the new settings beside the old ones, then the new ones
-    alone. With this result, a member that was interrupted between the writes can begin again. Any
-    other configuration is returned unchanged.
+    With the result, the member can begin that `disable` again. Return `config` unchanged if it has
+    no such unfinished `disable`.
     """
+    # A `disable` takes two writes: first the new settings beside the old ones, then the new ones
+    # alone. The member may have been interrupted between them.
     if rules.holds and config.before and not config.before.hold:
         return replace(config, now=config.before, before=None)
     return config
 
 
 def begin_without_leader(rules: Rules, state: Draft, config: PoolConfig, asked: HoldPool) -> None:
-    """Begin a `disable` while nobody leads, by writing a configuration and sending it to all peers.
+    """Begin the `disable` that an operator has ordered while nobody leads.
 
-    That configuration has the new settings beside the old ones. `go_on` completes the `disable`
-    when the voters have stored it.
+    Add the `disable` to `config`, the pool's agreed settings, write the result to disk, and send it
+    to all peers. The operator gets the answer later, when the peers have stored it or the time is
+    up.
     """
     term, config = next_own_term(rules, state, state.now), without_beginning(rules, config)
     first = PoolConfig(term, config.number + 1, with_hold(state, config, asked.hold), config.now)
@@ -310,10 +325,11 @@ def on_holds(state: Draft, sender: Name, word: HoldsConfig) -> None:
 
 
 def go_on(rules: Rules, state: Draft, begun: LeaderlessHold) -> None:
-    """Complete a `disable` that we began with no leader, once the other voters have stored `begun`.
+    """Complete `begun`, a `disable` without a leader, if the other members have stored it.
 
-    The `disable` is completed by a second write, which drops the old settings. If the voters have
-    not confirmed within two leases, take the `disable` back. In both cases, answer the operator.
+    Members that the operator has called lost need not store it. If the others have not done so
+    within two leases, take the `disable` back. In both cases, answer the operator. Until then, do
+    nothing.
     """
     first = begun.config
     assert first.before is not None
@@ -369,9 +385,11 @@ def end_expired(state: Draft) -> None:
 
 
 def end_for_the_lost(rules: Rules, state: Draft, config: PoolConfig, asked: HoldPool) -> None:
-    """End a pause or disable in place of the lost member that kept the scheduler.
+    """End a pause or disable although the member that ran the scheduler in it is gone (--lost).
 
-    If that member is alive after all, two schedulers may run. The operator vouches that it is not.
+    Write `config`, the pool's agreed settings, without the pause or disable, and send it to all
+    peers. They can then elect a leader. If the lost member is alive after all, two schedulers may
+    run.
     """
     term = next_own_term(rules, state, state.now)
     before = without_hold(config.before) if config.before else None

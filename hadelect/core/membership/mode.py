@@ -1,17 +1,20 @@
-"""This module lets the members agree on the mode (HAD_ARBITRATION), so one file cannot change it.
+"""This module makes sure that the pool's mode (HAD_ARBITRATION) changes on all members together.
 
-Leaders of two different modes need no common voter. So at most one mode may be confirmed in a pool.
-
-1. A member's record names the confirmed mode. If the member's file names another mode, the member
-   neither leads nor votes.
-2. Once that member meets a member of its new mode, it removes the old mode from its record, and
-   reports that. A member that was alone with a mistake in its file has removed nothing. When its
-   file is corrected, it goes on as before.
-3. The new mode is confirmed when all other voters report that their disks have no other mode.
-4. In a change from majority to none, the last members need not have restarted yet. If they answer
-   and are fewer than half, they can elect nobody. By rule 1, the members that have left the old
-   mode cannot simply return to it.
+Leaders in two different modes could both run a scheduler. So a member whose hadelect.conf has a new
+mode neither leads nor votes until the other members have confirmed that mode.
 """
+
+# This module follows these rules:
+#
+# 1. A member's record names the confirmed mode. If the member's file names another mode, the member
+#    neither leads nor votes.
+# 2. Once that member meets a member of its new mode, it removes the old mode from its record, and
+#    reports that. A member that was alone with a mistake in its file has removed nothing. When its
+#    file is corrected, it goes on as before.
+# 3. The new mode is confirmed when all other voters report that their disks have no other mode.
+# 4. In a change from majority to none, the last members need not have restarted yet. If they answer
+#    and are fewer than half, they can elect nobody. By rule 1, the members that have left the old
+#    mode cannot simply return to it.
 
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Hello
@@ -22,10 +25,11 @@ from hadelect.core.vocabulary import NO_MODE, Role, Rules
 
 
 def go_on(rules: Rules, state: Draft) -> None:
-    """Store the new mode from this member's file in its record, once the other voters confirm it.
+    """Take the next step in a change of the mode, if this member's file has a new HAD_ARBITRATION.
 
-    Until then, remove the old mode from the record as soon as we reach a voter that has the new
-    mode, too. Do nothing if the mode is not being changed. This is called after every event.
+    When we first reach a voter whose file has the new mode, too, remove the old mode from our
+    record. When the other voters report that they have removed it as well, store the new mode. Only
+    then may this member vote and lead again.
     """
     if mode_is_confirmed(rules, state):
         return

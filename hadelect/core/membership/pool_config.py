@@ -1,24 +1,27 @@
-"""This module manages the agreed configuration: the member lists and the lease that all share.
+"""This module manages the agreed configuration: the settings that all members store and share.
 
-The agreed configuration is one numbered value, which only leaders write. A member's own file is in
-force only until the pool has had its first leader. After that, a file only makes proposals. The
-method is Raft's joint consensus, for a single value.
-
-1. Of two values, the one with the higher (term, number) is newer. A member takes a newer value from
-   any member of its own list, and writes it to disk.
-2. A change takes two writes: first the new settings beside the old ones, then the new ones alone.
-   While both are in force, a majority of each list must vote for a candidate, and must ack a
-   leader's Alive.
-3. A leader first offers a value. It takes the value itself, and goes on, only when a majority of
-   each list in the value has it on disk. These majorities must also have promised as much time as
-   the leader relies on now. So a change never ends a scheduler, and the old lists are not needed
-   any more when they are removed.
-4. Before a change, a leader offers the present value again under its own term. That makes the
-   offers of earlier leaders older, which some member may still have on disk.
-5. A voter refuses a candidate that has an older value than the voter's.
-6. A member that is only in the old lists votes as long as these are in force, but never leads.
-7. In mode none, all members that the leader reaches must have the value, instead of a majority.
+These are the lists of head nodes and witnesses, the length of the lease, and any pause or disable.
+Until the pool's first election, each member takes them from its own hadelect.conf. After that, the
+leader changes them, for example for `hadelect member remove`. A change needs a majority of both the
+old and the new members, as in Raft's joint consensus.
 """
+
+# In these rules, a "value" is one numbered edition of the agreed configuration:
+#
+# 1. Of two values, the one with the higher (term, number) is newer. A member takes a newer value
+#    from any member of its own list, and writes it to disk.
+# 2. A change takes two writes: first the new settings beside the old ones, then the new ones alone.
+#    While both are in force, a majority of each list must vote for a candidate, and must ack a
+#    leader's Alive.
+# 3. A leader first offers a value. It takes the value itself, and goes on, only when a majority of
+#    each list in the value has it on disk. These majorities must also have promised as much time as
+#    the leader relies on now. So a change never ends a scheduler, and the old lists are not needed
+#    any more when they are removed.
+# 4. Before a change, a leader offers the present value again under its own term. That makes the
+#    offers of earlier leaders older, which some member may still have on disk.
+# 5. A voter refuses a candidate that has an older value than the voter's.
+# 6. A member that is only in the old lists votes as long as these are in force, but never leads.
+# 7. In mode none, all members that the leader reaches must have the value, instead of a majority.
 
 from collections.abc import Iterable
 
@@ -117,10 +120,10 @@ def with_config(
 
 
 def _with_config(own: Rules, config: PoolConfig | None, guests: tuple[Name, ...]) -> Rules:
-    """Return the rules of a member's file with the lists and the lease of `config`, uncached.
+    """Return `own`, the rules of this member's file, with the members and lease of `config` put in.
 
-    `guests` are names to talk to besides the voters. A member that is being removed is listed as a
-    witness.
+    If `config` is None, the file's values stay. `guests` become peers whose votes do not count. A
+    member that `config` is removing becomes a witness, so that it still votes but cannot lead.
     """
     now = config.now if config else settings_of(own)
     before = config.before if config else None
@@ -148,9 +151,10 @@ def electors(own: Rules, settings: PoolSettings) -> tuple[Name, ...]:
 
 
 def with_lease(rules: Rules, lease_ms: Millis) -> Rules:
-    """Return the rules with this lease, and with heartbeat, margin and waits adapted to it.
+    """Return `rules` with the lease `lease_ms`, and with the other times adjusted to fit it.
 
-    The values in the member's file were chosen for the lease in that file, and may not fit.
+    The margin is kept between a sixth and a half of the lease. The heartbeat interval and the waits
+    of an election are shortened if they are too long for it.
     """
     if lease_ms == rules.lease_ms:
         return rules
@@ -190,15 +194,15 @@ def settings_with(
 
 
 def term_offset_for(name: Name, taken: list[int]) -> int:
-    """Return a term offset for a new member that is not among the `taken` ones.
+    """Return a term offset (0 to 63) for the new member `name` that is not among the `taken` ones.
 
-    A member's terms all have its term offset as their remainder by 64. The choice depends on the
-    name, and not on which members have left. A removed member may still use its offset, because in
-    mode none it can go on leading beyond a split. If a new member got that offset, both could lead
-    under one term, and give one number to two versions. So new members get offsets in the upper
-    half, away from the first members. Names that differ in one digit get different offsets, even if
-    two sides of a split choose them.
+    The search begins at a number from 32 to 63 that is computed from the name.
     """
+    # The choice depends on the name, and not on which members have left. A removed member may still
+    # use its offset, because in mode none it can go on leading beyond a split. If a new member got
+    # that offset, both could lead under one term, and give one number to two versions. So new
+    # members get offsets in the upper half, away from the first members. Names that differ in one
+    # digit get different offsets, even if two sides of a split choose them.
     half = TERM_STRIDE // 2
     first = half + sum(name.encode()) % half
     term_offsets: list[int] = [*range(first, TERM_STRIDE), *range(first)]
@@ -228,15 +232,14 @@ def hear_config(own: Rules, state: Draft, event: Event) -> None:
 
 
 def on_config(own: Rules, state: Draft, sender: Name, config: PoolConfig, *, leads: bool) -> None:
-    """Put the agreed configuration that a peer has sent in force, if it is newer and is our pool's.
+    """Use `config`, the pool's settings as `sender` has sent them, if they are newer than ours.
 
-    If we have it on disk already, confirm that to the sender. `leads` says that the sender is a
-    leader.
-
-    An elected leader ignores a configuration of an earlier term from a peer that does not lead,
-    because that is an earlier leader's failed offer. Any other newer configuration shows that our
-    own is out of date, for example after a restored backup.
+    If we have the same ones on disk already, confirm that to `sender`. Settings of another pool are
+    ignored. `leads` says that `sender` is a leader. Without `leads`, an elected leader also ignores
+    settings from an earlier term than its own.
     """
+    # A newer configuration that is not ignored shows that our own is out of date, for example after
+    # a restored backup.
     leading, mine = state.leading, state.record.config
     if config.id == id_of(mine) and not wins_tie(own, config, mine):
         if state.durable >= state.config_serial:
@@ -257,28 +260,30 @@ def on_config(own: Rules, state: Draft, sender: Name, config: PoolConfig, *, lea
 
 
 def is_own_offer(offered: PoolConfig, config: PoolConfig) -> bool:
-    """Return whether a peer's `config` is only an echo of what this leader has proposed itself.
+    """Return whether `config`, which a peer has sent us, is a proposal of this leader itself.
 
-    That is so if `config` equals `offered`, the leader's present proposal, or has the number just
-    before it in the same term. That earlier proposal can come back from a peer while the leader is
-    taking a change back.
+    `offered` is the leader's present proposal for the pool's settings. The result is True for that
+    proposal, and for the one just before it.
     """
+    # The earlier proposal can come back from a peer while the leader is taking a change back.
     return config == offered or config.id == (offered.term, offered.number - 1)
 
 
 def wins_tie(own: Rules, config: PoolConfig, mine: PoolConfig | None) -> bool:
-    """Return whether `config` replaces our own configuration although both have the same id.
+    """Return whether a peer's `config` replaces ours (`mine`) although both have the same id.
 
-    In mode none, two sides of a split can write different lists under one term and number. Then the
-    list that sorts last wins. Without such a rule, two leaders could refuse each other for ever.
+    That happens only in mode none, where both sides of a split network can change the list of
+    members. The list that comes later in alphabetical order wins, so that all members end up with
+    the same one.
     """
     return not own.counts_votes and mine is not None and config.now.voters > mine.now.voters
 
 
 def take(own: Rules, state: Draft, sender: Name, config: PoolConfig) -> None:
-    """Put a peer's newer agreed configuration in force, and confirm it once it is on our disk.
+    """Replace our copy of the pool's agreed settings by `config`, a newer one from `sender`.
 
-    A candidate withdraws. A leader steps down, except in mode none if it may still lead.
+    Write it to disk, and then confirm that to `sender`. A candidate withdraws. A leader steps down,
+    except in mode none if the new settings still allow it to lead.
     """
     old = rules_in_force(own, state)
     if old.counts_votes and may_have_known_others(old, state):
@@ -302,21 +307,24 @@ def take(own: Rules, state: Draft, sender: Name, config: PoolConfig) -> None:
 
 
 def keep_current_leader(old: Rules, new: Rules, state: Draft) -> None:
-    """Do not ask the present leader to hand over, if this member has just become the primary.
+    """Keep a reload or a change of the members from moving the scheduler to this member.
 
-    `old` and `new` are the rules before and after a reload or a change of the members. Such a
-    change must not move the scheduler.
+    `old` and `new` are the rules before and after that change. If it has made this member the
+    primary, note that this member must not ask the present leader to hand over.
     """
     if new.primary == new.me and old.primary != old.me and leader_lives(state, state.now):
         state.spares, state.ask_at = state.leader, None
 
 
 def rebase_change(state: Draft, sender: Name, config: PoolConfig) -> None:
-    """Adapt this leader's unfinished change to the newer configuration that `sender` has brought.
+    """Adapt this leader's unfinished change of the pool's settings, because `config` is newer.
 
-    An operator's order is refused, because it was meant for the old list. Any other change keeps
-    only its lease. This matters in mode none, where the leader may stay.
+    `sender` is the peer that has sent `config`. If an operator has ordered the change, cancel it
+    and tell the operator. Otherwise go on with a change that only sets the planned lease in
+    `config`.
     """
+    # This matters in mode none, where the leader may stay. An operator's order was meant for the
+    # old list.
     leading = state.leading
     change = leading.change if leading else None
     if leading is None or change is None:
@@ -331,18 +339,15 @@ def rebase_change(state: Draft, sender: Name, config: PoolConfig) -> None:
 
 
 def is_ours(own: Rules, state: State, sender: Name, config: PoolConfig) -> bool:
-    """Return whether the configuration that `sender` has sent belongs to our pool.
+    """Return whether `config`, the pool's settings as `sender` has sent them, is from our own pool.
 
-    Another pool may list this member by mistake. So the sender must be one of our voters or the
-    lock, except in these cases:
-
-    1. Our file names the sender, and we have started without a record or are in mode none. In that
-       mode, a member that one side of a split has removed may have the newer configuration.
-    2. The configuration lists us, and our file names the sender, or we have no agreed configuration
-       or may have forgotten our peers.
-    3. The configuration lists us, and nobody in our own list answers. All other members may have
-       been replaced while this member was off.
+    Another pool may list this member by mistake. The result is True if `sender` is one of our
+    voters or the lock. Another sender is believed only if our own list of members may be out of
+    date, for example because we have lost our record, or because none of those members answers.
     """
+    # In mode none, a member that one side of a split has removed may have the newer configuration.
+    # And if nobody in our own list answers, all other members may have been replaced while this
+    # member was off.
     rules, mine = rules_in_force(own, state), state.record.config
     in_file, none = sender in own.voters, not rules.counts_votes
     if (
@@ -362,9 +367,10 @@ def is_ours(own: Rules, state: State, sender: Name, config: PoolConfig) -> bool:
 
 
 def may_have_known_others(rules: Rules, state: State) -> bool:
-    """Return whether a member that needs no votes may have forgotten its former peers.
+    """Return whether this member could lead alone, but may have forgotten members of its pool.
 
-    That is possible if its record was missing at the start, or may be an old one.
+    It could lead alone if it knows no peers, or if a pause or disable keeps the scheduler here. It
+    may have forgotten members if its record was missing at the start, or may be an old one.
     """
     return (not rules.peers or rules.elects_itself) and state.record.started_without_record
 
@@ -394,12 +400,14 @@ def write_config(state: Draft, *then: Send) -> None:
 
 
 def with_hold_time(me: Name, record: Record, config: PoolConfig, now: Millis) -> Record:
-    """Return the record with the end time of the pause or disable in `config`.
+    """Return `record` with the end time of the pause or disable (`held_until`) set to fit `config`.
 
-    The time of a new pause or disable begins to run now. The member that keeps the scheduler gives
-    up its remaining time with the first write that ends the pause or disable, before any other
-    member may lead.
+    `config` is the pool's agreed settings that this member is about to store. If it has a new pause
+    or disable with a time limit, a standby's wait begins `now`. The end time becomes 0 if the pause
+    or disable is over.
     """
+    # The member that keeps the scheduler gives up its remaining time with the first write that ends
+    # the pause or disable, before any other member may lead.
     hold = config.hold
     if hold != (record.config.hold if record.config else None):
         return replace(record, held_until=waits_until(me, hold, now), hold_expired=False)
@@ -409,10 +417,11 @@ def with_hold_time(me: Name, record: Record, config: PoolConfig, now: Millis) ->
 
 
 def waits_until(me: Name, hold: Hold | None, now: Millis) -> Millis:
-    """Return until when this member must not lead because of a pause or disable with a time limit.
+    """Return until when the member `me` must not lead because of `hold`, a pause or disable.
 
-    Return 0 if there is no time limit, or if this member keeps the scheduler. The wait is a fifth
-    longer than the limit, because two clocks may be slewed in opposite directions.
+    That is `now` plus 1.2 times the time limit of `hold`. The extra fifth allows for clocks that
+    run at different speeds. Return 0 if there is no time limit, or if `me` is the member that runs
+    the scheduler in `hold`.
     """
     if hold is None or hold.holder == me or not hold.length_ms:
         return Millis(0)
@@ -420,11 +429,12 @@ def waits_until(me: Name, hold: Hold | None, now: Millis) -> Millis:
 
 
 def update_peers(own: Rules, state: Draft) -> None:
-    """Make `state.peers` match the peers of the rules in force, and keep what we know of each.
+    """Make `state.peers` list exactly the members that this member must talk to now.
 
-    The peers can change with the agreed list, with the leader, with an offer and with a reload. A
-    leader that resigns forgets a successor that is not a peer any more.
+    What is known about a peer that stays is kept. If a resigning leader's successor is not a peer
+    any more, the leader names no successor.
     """
+    # The peers can change with the agreed list, with the leader, with an offer and with a reload.
     names = rules_in_force(own, state).peers
     if names != tuple([peer.name for peer in state.peers]):
         known = {peer.name: peer for peer in state.peers}
@@ -582,9 +592,10 @@ def change_refusal(rules: Rules, state: State, asked: ChangePool) -> str:
 
 
 def too_few_answer(rules: Rules, there: tuple[Name, ...], wanted: tuple[Name, ...]) -> str:
-    """Return a refusal if the `wanted` members would have no majority that answers, or else "".
+    """Return a refusal if too few members of the proposed list `wanted` answer, or else "".
 
-    `there` are the peers that we reach. New members are assumed to answer.
+    More than half must answer. `there` are the peers that we reach, and members that are new to us
+    are assumed to answer. Always return "" in modes none and lock.
     """
     silent = [name for name in wanted if name in rules.others and name not in there]
     if rules.identity.arbitration is not Arbitration.MAJORITY or 2 * len(silent) < len(wanted):
@@ -593,12 +604,14 @@ def too_few_answer(rules: Rules, there: tuple[Name, ...], wanted: tuple[Name, ..
 
 
 def may_be_outdated(rules: Rules, state: State, staying: tuple[Name, ...]) -> str:
-    """Return why a member that leads without votes may not write a configuration now, or "".
+    """Return why this leader must not change the pool's settings during a pause or disable, or "".
 
-    Such a member leads because of a pause or disable, which the others may have ended without it. A
-    configuration that it wrote would then overrule that end. So a majority of `staying`, the voters
-    after the change, must answer first.
+    The reason is that too few members confirm that our settings are still the newest. A majority of
+    `staying`, the voters after the change, must do so (in mode lock, the lock). Always return ""
+    outside a pause or disable, and in one with a time limit.
     """
+    # The others may have ended the pause or disable without this member. A configuration that it
+    # wrote would then overrule that end.
     voters = tuple([name for name in rules.voters if name in staying])
     return too_few_confirm(rules, state, voters) if rules.elects_itself else ""
 
@@ -623,9 +636,10 @@ def too_few_confirm(rules: Rules, state: State, voters: tuple[Name, ...]) -> str
 
 
 def change_under_way(rules: Rules, state: State) -> str:
-    """Return a sentence that says what this leader's unfinished change is waiting for.
+    """Return a sentence if this leader is still changing the pool's settings, or else "".
 
-    Return "" if no change of the agreed configuration is under way.
+    The sentence names the peers that have not stored the change yet, as in "a change is under way;
+    it waits for cm2:51450".
     """
     leading, config = state.leading, state.record.config
     assert leading is not None
@@ -679,10 +693,10 @@ def impose(rules: Rules, state: Draft, config: PoolConfig) -> None:
 
 
 def force_refusal(rules: Rules, state: State, asked: ForcePool) -> str:
-    """Return why `member force` is refused on this member, or "" if it may remove the lost members.
+    """Return why `hadelect member force` may not remove the lost members now, or "" if it may.
 
-    The order is for a pool that has lost its majority. It also helps a member that waits for lost
-    members to confirm its mode, and a member that was removed.
+    That command removes members without a majority's consent. It is refused, for example, if the
+    pool has a leader or could elect one, or if a lost member might still be running a scheduler.
     """
     now = state.now
     if state.role is Role.LEADER or leader_lives(state, now):
@@ -714,7 +728,10 @@ def force_refusal(rules: Rules, state: State, asked: ForcePool) -> str:
 
 
 def offer_to(state: Draft, newcomer: Name) -> None:
-    """Send the configuration that this leader is offering to a peer that has just connected."""
+    """Send a peer that has just connected the settings that this leader has proposed to the pool.
+
+    Do nothing if no proposal is open, or if that peer has stored it already.
+    """
     offer = state.leading.offer if state.leading else None
     if offer is not None and newcomer not in offer.holders:
         state.do(Send(newcomer, OffersConfig(offer.config)))
@@ -733,11 +750,11 @@ def on_holds(state: Draft, sender: Name, held: HoldsConfig) -> None:
 
 
 def go_on(own: Rules, state: Draft) -> None:
-    """Advance a change of the agreed configuration. This is called after every event.
+    """Take the next step in a change of the pool's agreed settings, such as its members or lease.
 
-    A leader offers the next configuration to its peers, repeats that offer, or puts the
-    configuration in force when enough peers have stored it. Every member also updates its list of
-    peers, and asks for the new lease if its file has one.
+    A leader sends the new settings to its peers, sends them again, or begins to use them once
+    enough peers have stored them. Any member whose hadelect.conf has a new lease asks the leader
+    for that lease. This is called after every event.
     """
     update_peers(own, state)
     if state.lease_proposal is not None:
@@ -808,12 +825,12 @@ def make_offer(own: Rules, state: Draft, config: PoolConfig) -> None:
 
 
 def is_accepted(own: Rules, state: State, offer: Offer) -> bool:
-    """Return whether enough members have stored the offered configuration to put it in force.
+    """Return whether this leader may begin to use `offer`, its proposal for the pool's settings.
 
-    That needs a majority of each list of voters in the offer, or in mode none all peers that we
-    reach. These majorities must also have promised to support the leader until its present lease
-    ends. Unless the change is forced, the members that `still_required` names must have the offer,
-    too.
+    A majority of both the old and the new members (in mode lock, the lock) must have stored the
+    proposal, and must have promised their support until the leader's lease ends. In mode none, all
+    reachable peers must have stored it instead. Without --force, each new member must have stored
+    it, too. A new pause or disable needs every voter that is not lost.
     """
     leading = state.leading
     assert leading is not None
@@ -834,10 +851,11 @@ def is_accepted(own: Rules, state: State, offer: Offer) -> bool:
 
 
 def still_required(own: Rules, leading: LeaderState, offer: Offer) -> list[Name]:
-    """Return the members that lack this offer, and that must store it even if a majority has it.
+    """Return the members that this leader must wait for, even if a majority has stored `offer`.
 
-    These are the members that the offer adds. If a pause or disable begins, they are also all
-    voters that are not lost.
+    `offer` is the leader's proposal for the pool's settings. Each member that it adds must store
+    it. If it begins a pause or disable, every voter must, except those that the operator has called
+    lost. Members that have stored it already are left out.
     """
     now, before = offer.config.now, offer.config.before or offer.config.now
     needed = [name for name in now.voters if name not in before.voters]
@@ -891,10 +909,11 @@ def offer_again(own: Rules, state: Draft, offer: Offer) -> None:
 
 
 def patience_until(rules: Rules, leading: LeaderState, offer: Offer) -> Millis:
-    """Return when the leader stops waiting for its offer to be accepted, and takes the change back.
+    """Return when this leader gives up `offer`, its proposal for the pool's settings.
 
-    The leader waits two leases. Once all required members have the offer, it also allows for the
-    longest time in which a member that has just started may not vote.
+    That is two leases after the proposal was first sent. If only a majority is missing, and no
+    particular member, the leader waits about 15 s longer, because voters that have just started may
+    be in their vote embargo.
     """
     embargo = 0 if still_required(rules, leading, offer) else promise_length(LONGEST_LEASE_MS)
     return Millis(offer.since + 2 * rules.lease_ms + embargo)

@@ -1,18 +1,20 @@
-"""This module makes sure that two machines under one name (twins) have only one vote.
+"""This module makes sure that two machines under one member's name (twins) have only one vote.
 
-Login nodes often share a name and boot one image. Each member talks to only one such twin at a
-time. But after a split, one side may hear the first twin and the other side the second, and both
-sides would have a majority. So in mode majority:
-
-1. A Hello names the sender's machine. A member that sees two machines answer under one name says so
-   in its reports.
-2. The leader then writes the machine that it hears into the agreed configuration. That machine is
-   "counted", and from then on all members refuse every other machine under that name.
-3. If nobody hears the counted machine while another one calls, the leader counts that one instead.
-   While this change is under way, neither machine counts (`counted_machines`). So a majority of the
-   other voters refuses the first machine before any member accepts the second.
-4. A pool of two voters needs none of this, because the other voter is in every majority.
+Login nodes that serve as the witness often share a name. After a network split, each side could
+hear one of them, and both sides would have a majority. So in mode majority, the leader chooses one
+of the machines, and all members store its id and refuse the other one.
 """
+
+# This module follows these rules:
+#
+# 1. A Hello names the sender's machine. A member that sees two machines answer under one name says
+#    so in its reports.
+# 2. The leader then writes the machine that it hears into the agreed configuration. That machine is
+#    "counted", and from then on all members refuse every other machine under that name.
+# 3. If nobody hears the counted machine while another one calls, the leader counts that one
+#    instead. While this change is under way, neither machine counts (`counted_machines`). So a
+#    majority of the other voters refuses the first machine before any member accepts the second.
+# 4. A pool of two voters needs none of this, because the other voter is in every majority.
 
 from hadelect.core.events import PeerRefused
 from hadelect.core.frozen import replace
@@ -27,12 +29,14 @@ FEWEST_VOTERS = 3
 
 
 def counted_machines(rules: Rules, config: PoolConfig | None) -> Machines:
-    """Return (name, id of the machine that may vote) for each name that two machines have used.
+    """Return (name, id of the one machine that may vote) for each name that two machines have used.
 
-    While the pool changes from one machine to the other, the id matches neither. The member that
-    keeps the scheduler in a pause or disable is left out, because nobody could lead in its place.
-    The result is empty in every mode but majority.
+    The pairs come from `config`, the pool's agreed settings. While the pool switches from one
+    machine to the other, the id is "-", so that neither may vote. The result is empty in every mode
+    but majority.
     """
+    # The member that keeps the scheduler in a pause or disable is left out, because nobody could
+    # lead in its place.
     if config is None or rules.identity.arbitration is not Arbitration.MAJORITY:
         return ()
     counted = dict(config.before.machines if config.before else ())
@@ -54,7 +58,10 @@ def still_needed(machines: Machines, voters: tuple[Name, ...]) -> Machines:
 
 
 def objection(rules: Rules, name: Name, hello: Hello) -> str:
-    """Return why the machine that sends this Hello under `name` is refused, or "" if it is not."""
+    """Return a refusal if the pool has chosen another machine to vote as the member `name`, or "".
+
+    `hello` is the first message of the machine that connects, and has that machine's id.
+    """
     if rules.counts_machine(name, hello.machine):
         return ""
     return (
@@ -65,12 +72,13 @@ def objection(rules: Rules, name: Name, hello: Hello) -> str:
 
 
 def on_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
-    """Store in a peer's view that a second machine has tried to connect under that peer's name.
+    """Note that a second machine has tried to connect under a peer's name, and was refused.
 
-    Log a warning once it is certain that there are two machines. One refusal proves nothing,
-    because a machine that reboots may call before its old stream has ended. Two machines run only
-    if the first is heard between two calls of the second.
+    Log a warning once it is certain that there are two machines, for example because the first one
+    is heard between two attempts of the second.
     """
+    # One refusal proves nothing, because a machine that reboots may call before its old stream has
+    # ended.
     view, hello = state.peer(refused.sender), refused.hello
     assert hello is not None
     twin = Twin(hello.machine, hello.life, refused.because, since=state.now, at=state.now)
@@ -136,10 +144,10 @@ def machine_to_count(rules: Rules, state: State, name: Name, counted: str | None
 
 
 def successor_of_counted(rules: Rules, state: State, view: PeerView) -> str | None:
-    """Return the id of a second machine that should take over this peer's vote, or None.
+    """Return the id of a machine that should vote in place of the silent peer `view`, or None.
 
-    The second machine must have been calling for a lease, and the first one must have been silent
-    for a lease. The leader must also reach a majority.
+    That is a second machine with the same name, which has been trying to connect for a lease. The
+    peer itself must have been silent for a lease, and this leader must reach a majority.
     """
     twin = view.twin
     if twin is None or not is_calling(rules, view, state.now):

@@ -54,7 +54,8 @@ def ask(
 ) -> None:
     """Queue the hook `action` to run, if the administrator has configured that hook.
 
-    `change` names the leader before and the leader after, for the hook's information.
+    The hook is told `cause`, which is why it runs (such as a handover or a restart), and `change`,
+    which is the old and the new leader.
     """
     if action in rules.actions:
         enqueue(state, Run(state.next_run_id(), action, state.term, cause, *change))
@@ -203,12 +204,13 @@ def run_post_stop(
 
 
 def hooks_reloaded(rules: Rules, new: Rules, state: Draft) -> None:
-    """Prepare for the hooks that a reload has added.
+    """Decide when the hooks that a reload has added run for the first time.
 
-    A new HAD_ON_LEADER_CHANGE does not run for the present leader. A new HAD_POST_STOP will run for
-    a scheduler that is already running or starting. A removed hook that still waits needs no care
-    here, because the runtime skips it.
+    `rules` are from before the reload, and `new` from after it. A new HAD_ON_LEADER_CHANGE first
+    runs at the next change of the leader. A new HAD_POST_STOP already runs when the present
+    scheduler ends.
     """
+    # A removed hook that still waits needs no care here, because the runtime skips it.
     come = [action for action in new.actions if action not in rules.actions]
     if ActionKind.ON_LEADER_CHANGE in come:
         state.hooks = replace(state.hooks, announced=state.leader)

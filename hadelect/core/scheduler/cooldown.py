@@ -1,17 +1,21 @@
-"""This module implements cooldowns, which keep the scheduler from moving in circles.
+"""This module implements cooldowns, which keep the scheduler from moving back and forth.
 
-Some trouble shows only while a member leads: its scheduler crashes, it cannot get the state, or it
-cannot take the service address. Once that member has handed over, it looks well again.
-
-1. So after a leader has handed over because of its own trouble, other head nodes are preferred for
-   a cooldown. Each relapse doubles the cooldown.
-2. A member in its cooldown still leads if no other member can (`obstacles` in queries.py).
-3. A leader whose scheduler runs hands over ("makes way") only to a member that is ready. If both
-   have made way before, the trouble is probably the same on both, and the scheduler stays where it
-   is. A member that leads without trouble for half a cooldown has shown that its trouble is over.
-4. A primary that crashes has forgotten its cooldown when it returns. So the member that takes over
-   counts these crashes, and lets the primary wait.
+Some trouble shows only while a member leads: for example, its scheduler crashes. Once that member
+has handed over, it looks well again. So for some minutes, other head nodes are preferred to it. The
+module also delays the move back to a primary that fails whenever it leads.
 """
+
+# This module follows these rules:
+#
+# 1. So after a leader has handed over because of its own trouble, other head nodes are preferred
+#    for a cooldown. Each relapse doubles the cooldown.
+# 2. A member in its cooldown still leads if no other member can (`obstacles` in queries.py).
+# 3. A leader whose scheduler runs hands over ("makes way") only to a member that is ready. If both
+#    have made way before, the trouble is probably the same on both, and the scheduler stays where
+#    it is. A member that leads without trouble for half a cooldown has shown that its trouble is
+#    over.
+# 4. A primary that crashes has forgotten its cooldown when it returns. So the member that takes
+#    over counts these crashes, and lets the primary wait.
 
 from hadelect.core.events import MakeWay
 from hadelect.core.frozen import replace
@@ -26,7 +30,8 @@ RELAPSES_COUNTED = 6  # Relapses double the cooldown up to 2^6 times its length.
 def length_ms(rules: Rules, relapses: int) -> int:
     """Return the length of a cooldown that follows `relapses` earlier cooldowns in a row.
 
-    That is HAD_UNFIT_COOLDOWN, doubled for each of the earlier ones, but at most six times.
+    That is HAD_UNFIT_COOLDOWN, doubled for each earlier cooldown, up to 64 times
+    HAD_UNFIT_COOLDOWN.
     """
     return rules.unfit_cooldown_ms << min(relapses, RELAPSES_COUNTED)
 
@@ -49,9 +54,9 @@ def end(state: Draft) -> None:
 
 
 def watch_leader(rules: Rules, state: Draft) -> None:
-    """Forget that this leader has handed over for trouble before, once it has led well for a while.
+    """Forget that this leader once handed over because of a fault, if it has led well since.
 
-    It must lead for half a cooldown without being "not ready".
+    It must have been the leader, and ready, for half of HAD_UNFIT_COOLDOWN without a break.
     """
     fitness = state.fitness
     if fitness.unready:
@@ -78,8 +83,8 @@ def make_way_refusal(rules: Rules, state: State, asked: MakeWay) -> str:
 def on_primary_served(state: Draft) -> None:
     """Store the time at which this leader begins to hand over to the primary.
 
-    With that time, `on_elected` can tell whether the primary has failed within HAD_RESTART_WINDOW
-    after the move.
+    If this member has to take over again soon after that time, it counts that as a failure of the
+    primary.
     """
     state.primary = replace(state.primary, served_at=state.now)
 
@@ -93,13 +98,14 @@ def on_primary_declined(rules: Rules, state: Draft) -> None:
 
 
 def on_elected(rules: Rules, state: Draft, old: Name | None, cause: Cause) -> None:
-    """End the cooldown of this newly elected leader, and delay the return of a primary that fails.
+    """End this new leader's cooldown, and count a failure of the primary if there was one.
 
-    `old` is the previous leader, and `cause` says why we have taken over. The primary has failed if
-    it is `old`, has not left on purpose, and we had handed over to it less than HAD_RESTART_WINDOW
-    ago. After HAD_RESTART_LIMIT such failures in a row, we ignore the primary's requests to hand
-    over for the length of a cooldown. Each further failure doubles that time, up to a limit.
+    `old` is the previous leader, and `cause` says why we have replaced it. If the primary has
+    failed soon after a handover HAD_RESTART_LIMIT times in a row, we do not hand over to it again
+    for at least HAD_UNFIT_COOLDOWN.
     """
+    # The primary has failed if it has not left on purpose, and we had handed over to it less than
+    # HAD_RESTART_WINDOW ago. Each failure beyond the limit doubles its wait.
     end(state)
     if old is None or old != rules.primary:
         return

@@ -77,10 +77,11 @@ NO_PROGRAM = "it was started as a witness: put it into HAD_LIST in its file, and
 
 
 def on_supervisor_ready(rules: Rules, state: Draft, ready: SupervisorReady) -> None:
-    """Stop being unfit because of an earlier scheduler, of which the supervisor finds no process.
+    """Let this member take part, because the supervisor finds no process of an earlier scheduler.
 
-    Store the hash of the supervisor's secret for the next leadership. A member in the role PRE
-    becomes PASSIVE, and runs HAD_POST_STOP, which its previous daemon may have missed.
+    Store the hash of the secret for the member's next leadership. If HAD has just started, the
+    member becomes a standby (role PASSIVE), and runs HAD_POST_STOP in case the previous HAD has
+    missed that hook.
     """
     state.secret_hash, state.report_due = ready.secret_hash, state.now
     program = "" if ready.has_program else NO_PROGRAM
@@ -129,10 +130,10 @@ def on_foreign(rules: Rules, state: Draft, seen: ForeignControllee) -> None:
 
 
 def on_activation(rules: Rules, state: Draft, changed: ActivationChanged) -> None:
-    """Make this member unfit before `hadelect activate`, and again after `hadelect deactivate`.
+    """Store whether `hadelect activate` is in force on this member, and log a change.
 
-    A candidate that is not activated withdraws. A leader stays the leader, because `hadelect
-    deactivate` stops it in order afterwards.
+    A member that is not activated is unfit, and withdraws if it is a candidate. A leader goes on
+    leading until `hadelect deactivate` stops it.
     """
     fitness = replace(
         state.fitness, inactive=changed.because, is_deactivated=changed.is_deactivated
@@ -256,11 +257,10 @@ def on_running(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
 
 
 def verified_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
-    """Mark the scheduler as stopped, after the supervisor has ended it and its leadership.
+    """Handle the supervisor's report that the scheduler is dead, and cannot restart in its term.
 
-    The scheduler can never start again in that term. A leader goes on with its resignation. A
-    member that has already lost the leadership sends its peers the proof that the scheduler is
-    dead, and runs HAD_POST_STOP.
+    Mark the scheduler as stopped, and run HAD_POST_STOP. A leader goes on to resign. A member that
+    has already lost the leadership sends its peers the proof that the scheduler is dead.
     """
     if state.leading and not is_ours(rules, state, event.term):
         return
@@ -376,10 +376,11 @@ def on_hold_changed(rules: Rules, state: Draft) -> None:
 
 
 def restart_after_pause(state: Draft) -> None:
-    """Start the stopped scheduler now, after the replication daemon has checked the state again.
+    """Plan an immediate start of the scheduler that a pause or an operator has left stopped.
 
-    An administrator may have changed the state files while the scheduler was stopped.
+    With replication, that start first asks the replication daemon for a new permit.
     """
+    # An administrator may have changed the state files while the scheduler was stopped.
     allow_restart(state)
     state.restart_at = state.now
 
@@ -425,12 +426,13 @@ def restart(rules: Rules, state: Draft) -> None:
 
 
 def make_way_for_newer_state(rules: Rules, state: Draft, leading: LeaderState) -> None:
-    """Resign, because our scheduler has never run and another head node has a newer state.
+    """Resign, because another head node has a newer state, and our scheduler has not run yet.
 
-    Every exec has failed so far, and only a new leadership fetches another member's state. Example
-    in mode none: cm2 is cut off and cannot start. Meanwhile cm3 leads and writes. The network
-    heals, and cm2 stays the leader. Its next start must not replace what cm3 wrote.
+    Every attempt to execute the scheduler's program here has failed. Another attempt must not
+    overwrite the newer state with ours.
     """
+    # Only a new leadership fetches another member's state. Example in mode none: cm2 is cut off and
+    # cannot start. Meanwhile cm3 leads and writes. The network heals, and cm2 stays the leader.
     state.leading = replace(leading, started=False)  # So no last writes are copied.
     why = "its scheduler has not run, and another head node has a newer state"
     begin_resign(rules, state, ResignState(start_gate.successor(rules, state), Cause.UNFIT, why))
@@ -683,7 +685,11 @@ def on_action_finished(rules: Rules, state: Draft, ran: ActionFinished) -> None:
 
 
 def on_hook(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
-    """Log a hook that has failed, and continue the start or stop that has waited for the hook."""
+    """Act on `ran`, the result of the hook that `run` has started, and log it if it is a failure.
+
+    After HAD_PRE_START, go on with the scheduler's start if the hook has succeeded. After
+    HAD_PRE_STOP, stop the scheduler in any case.
+    """
     if run.action is ActionKind.COMPARE_STATE:  # If that failed, FLUSH_STATE only takes longer.
         assert state.leaving is not None
         runs_still = state.controllee.state is ControlleeState.STOPPING

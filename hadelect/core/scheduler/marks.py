@@ -1,20 +1,23 @@
-"""This module manages the state mark, which records the last start of a scheduler and its state.
+"""This module manages the state mark, which says in which term a scheduler last started.
 
-With the mark, the voters remember that the pool has a state, and which leader last ran on it.
-
-1. Before a leader starts the scheduler, it writes a mark with its term and the id of its state. The
-   mark travels in its Alives, and every follower stores it.
-2. In modes majority and lock, the leader starts only when a majority or the lock has stored the
-   mark. Every later winner needs a vote of one of these voters, and a Vote carries the mark. So the
-   winner knows of every start, and a leader without a mark has never started.
-3. A leader that replicates nothing starts at once, so it writes its mark when it is elected. A
-   leader of an earlier release writes no mark, so its followers store one without an id for its
-   term.
-4. Rule 2 does not apply in mode none, in a pool of one, in a pause or disable, or beside a voter of
-   an earlier release. There every leadership counts as a start, unless its leader says otherwise.
-
-The replication daemon compares its copy with the result (`last_start`).
+The mark also has the id of the state on which that scheduler ran. The leader sends the mark in its
+heartbeats, and every member stores it. So a later leader's replication daemon can tell whether its
+own copy is from the last scheduler that ran.
 """
+
+# This module follows these rules:
+#
+# 1. Before a leader starts the scheduler, it writes a mark with its term and the id of its state.
+#    The mark travels in its Alives, and every follower stores it.
+# 2. In modes majority and lock, the leader starts only when a majority or the lock has stored the
+#    mark. Every later winner needs a vote of one of these voters, and a Vote carries the mark. So
+#    the winner knows of every start, and a leader without a mark has never started.
+# 3. A leader that replicates nothing starts at once, so it writes its mark when it is elected. A
+#    leader of an earlier release writes no mark, so its followers store one without an id for its
+#    term.
+# 4. Rule 2 does not apply in mode none, in a pool of one, in a pause or disable, or beside a voter
+#    of an earlier release. There every leadership counts as a start, unless its leader says
+#    otherwise.
 
 from hadelect.core.effects import Record, Send
 from hadelect.core.frozen import replace
@@ -44,10 +47,11 @@ def newest(state: State) -> StateMark:
 
 
 def last_start(rules: Rules, state: State) -> StateMark:
-    """Return the state mark of the last leadership in which a scheduler may have run.
+    """Return a state mark with the last term in which a scheduler may have run in this pool.
 
-    If a later leader may have started a scheduler without leaving a mark, return a mark with that
-    leader's term and no state id.
+    Usually that is the newest mark that we or a peer have stored. But a later leader may have
+    started a scheduler without leaving a mark, as in mode none. The result then has that leader's
+    term, and does not say on which state it ran.
     """
     mark = newest(state)
     led = state.leading.after if state.leading else last_led(state)
@@ -57,13 +61,14 @@ def last_start(rules: Rules, state: State) -> StateMark:
 
 
 def voters_store_marks(rules: Rules, state: State, mark: StateMark) -> bool:
-    """Return whether the voters had to store a state mark for each scheduler start after `mark`.
+    """Return whether any scheduler start after `mark` must have left a newer mark on the voters.
 
-    Only then does the lack of a newer mark prove that there was no such start. Return False if
-    leaders here start without the voters, or if a peer's release stores no marks. Also return False
-    if the agreed configuration has a later term than `mark`, because it may have ended a pause or
-    disable, or removed members by force.
+    If so, and no newer mark is known, there was no such start. Return False where a leader may
+    start without waiting for the voters, for example in mode none, in a pause, or if a peer's
+    release stores no marks.
     """
+    # An agreed configuration with a later term than `mark` may have ended a pause or disable, or
+    # removed members by force.
     config = state.record.config
     if not needs_voters(rules) or (config is not None and config.term > mark.term):
         return False
@@ -76,10 +81,11 @@ def needs_voters(rules: Rules) -> bool:
 
 
 def is_denied(rules: Rules, state: State, term: Term) -> bool:
-    """Return whether the member that led in `term` shows that it has started no scheduler in it.
+    """Return whether it is certain that the leader of `term` started no scheduler in that term.
 
-    Call this only if no state mark for `term` is known. That member writes a mark for each start.
-    So if its record still has the term, but no mark for it, there was no start.
+    Call this only if no state mark for `term` is known. A leader writes such a mark before each
+    start. So the missing mark proves that there was no start, but only if that leader's own record
+    still has the term.
     """
     term_offset = term % TERM_STRIDE
     if term_offset == rules.term_offset(rules.me):
@@ -156,12 +162,13 @@ def has_stored(peer_state: PeerState | None, mark: StateMark | None) -> bool:
 
 
 def at_boot(rules: Rules, record: Record) -> Record:
-    """Return the record that was read from disk, with a state mark for a start that it may lack.
+    """Return `record`, which HAD has read at its start, with a state mark added if one is missing.
 
-    The new mark assumes that a scheduler has started in the last term that had a leader. It is
-    needed in two cases. A record of an earlier release has no mark. And a leader that needs no
-    voters starts without waiting for its own disk, so a crash may have lost its last mark.
+    The added mark assumes that a scheduler has started in the last term that had a leader. The mark
+    can be missing if an earlier release wrote the record, or if this member crashed as the leader.
     """
+    # A leader that needs no voters starts without waiting for its own disk, so a crash may have
+    # lost its last mark.
     led_last = record.led % TERM_STRIDE == rules.term_offset(rules.me)
     if record.mark is None:
         stopped_as_leader = record.clean and led_last

@@ -31,14 +31,13 @@ def lacks_majority(rules: Rules, state: State) -> bool:
 
 
 def is_deserted(rules: Rules, state: State) -> bool:
-    """Return whether the leader should stop its scheduler now, because its voters were stopped.
+    """Return whether the leader should stop its scheduler now, because too many voters have left.
 
-    That is so if the voters that have not left are no majority, and the scheduler would be killed
-    within 5 s (SAVE_MS).
-
-    Example: the standby and the witness say Goodbye at 10.0, and the scheduler would be killed at
-    12.5. So the leader stops it at once. With a lease of 15 s, the voters have 7 s to come back.
+    That is so if HAD was stopped on so many members that the rest is no majority, and the scheduler
+    would be killed within 5 s. An orderly stop lets the scheduler save its state first.
     """
+    # Example: the standby and the witness say Goodbye at 10.0, and the scheduler would be killed at
+    # 12.5. So the leader stops it at once. With a lease of 15 s, the voters have 7 s to come back.
     voters = rules.electorates[0]
     gone = [peer for peer in state.peers if peer.gone and peer.name in voters]
     too_few = len(voters) - len(gone) < rules.majority and lacks_majority(rules, state)

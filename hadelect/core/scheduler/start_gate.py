@@ -1,14 +1,20 @@
-"""This module decides when a leader may start its scheduler on the replicated state.
+"""This module makes a leader wait for its replication daemon before a start and after a stop.
 
-1. An election never waits for the state, but the winner does. It asks its replication daemon for a
-   permit (Prepare), and runs HAD_PRE_START. Then it has the voters store its state mark (marks.py),
-   and starts the scheduler.
-2. Only the restart of a scheduler that has just ended needs no new permit, because nobody else has
-   had time to change its files. After a backoff, the leader asks again, unless the daemon is away.
-   After a pause, it always waits for the daemon.
-3. Before a leader resigns, the last writes of its scheduler are copied to another member (Flush).
-4. Without replication (`state.replica` is None), the functions here add no step.
+Before the scheduler starts, the daemon must give a permit, which says that the scheduler may use
+the files here. Before the leader resigns, the daemon copies the scheduler's last writes to a
+standby. The module also chooses a successor whose copy is recent enough.
 """
+
+# This module follows these rules:
+#
+# 1. An election never waits for the state, but the winner does. It asks its replication daemon for
+#    a permit (Prepare), and runs HAD_PRE_START. Then it has the voters store its state mark
+#    (marks.py), and starts the scheduler.
+# 2. Only the restart of a scheduler that has just ended needs no new permit, because nobody else
+#    has had time to change its files. After a backoff, the leader asks again, unless the daemon is
+#    away. After a pause, it always waits for the daemon.
+# 3. Before a leader resigns, the last writes of its scheduler are copied to another member (Flush).
+# 4. Without replication (`state.replica` is None), the functions here add no step.
 
 from collections.abc import Iterator
 
@@ -56,8 +62,9 @@ UNKNOWN_YET = Replica(problem="the replication daemon has not answered yet")
 def start(rules: Rules, state: Draft, cause: Cause, old: Name | None = None) -> None:
     """Begin the steps that start the scheduler on this leader.
 
-    With replication, the first step is to ask the replication daemon whether the state is ready,
-    unless its last permit is still valid.
+    With replication, first ask the replication daemon for a permit, unless the last one is still
+    valid. Then run HAD_PRE_START. That hook is told `cause`, the reason for the start, and `old`,
+    the previous leader.
     """
     mine = state.replica
     if mine is None or has_permit(state, mine):
@@ -70,7 +77,11 @@ def start(rules: Rules, state: Draft, cause: Cause, old: Name | None = None) -> 
 
 
 def has_permit(state: State, mine: Replica) -> bool:
-    """Return whether the scheduler may restart without asking the replication daemon again."""
+    """Return whether the scheduler may restart without a new permit from the replication daemon.
+
+    It may if the restart comes at once and `mine`, the report about our copy, still says "ready".
+    It may also use an earlier permit if the daemon has stopped answering while the copy was ready.
+    """
     leading = state.leading
     assert leading is not None
     if state.silent_when_ready:
@@ -79,7 +90,11 @@ def has_permit(state: State, mine: Replica) -> bool:
 
 
 def ask_for_permit(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> None:
-    """Ask the replication daemon to prepare the state files, so that the scheduler may start."""
+    """Ask the replication daemon to prepare the state files, so that the scheduler may start.
+
+    `cause` is the reason for the start, and `old` is the previous leader. Both are kept for
+    HAD_PRE_START, which runs after the daemon's answer.
+    """
     assert state.leading is not None
     run = Run(state.next_run_id(), ActionKind.PREPARE_STATE, state.term, cause, old, rules.me)
     state.leading = replace(state.leading, considered=newest_heard(state))
@@ -99,7 +114,10 @@ def on_prepared(rules: Rules, state: Draft, run: Run) -> None:
 
 
 def run_hook(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> None:
-    """Run HAD_PRE_START now that the state is ready. Without that hook, go on with the start."""
+    """Run HAD_PRE_START now that the state is ready. Without that hook, go on with the start.
+
+    The hook is told `cause`, the reason for the start, and `old`, the previous leader.
+    """
     assert state.leading is not None
     state.leading = replace(state.leading, permit=Permit.GIVEN)
     if not actions.begin_start(rules, state, cause, old):
@@ -132,11 +150,13 @@ def ask_again_if_outdated(rules: Rules, state: Draft) -> None:
 
 
 def heard_of_newer(state: State) -> bool:
-    """Return whether a newer version of the state has become known since the start was permitted.
+    """Return whether this leader has learned of a newer version of the state since its permit.
 
-    Always return False once the scheduler has run in this leadership. Example in mode none: cm2 has
-    no copy, and nobody answers. During cm2's HAD_PRE_START, cm1 comes up with a copy.
+    The permit to start the scheduler is then out of date. Always return False without replication,
+    and once the scheduler has run in this leadership.
     """
+    # Example in mode none: cm2 has no copy, and nobody answers. During cm2's HAD_PRE_START, cm1
+    # comes up with a copy.
     leading, mine = state.leading, state.replica
     assert leading is not None
     if mine is None or leading.has_run:
@@ -146,11 +166,13 @@ def heard_of_newer(state: State) -> bool:
 
 
 def mark_start(rules: Rules, state: Draft) -> bool:
-    """Store the term and the state on which this leader's scheduler runs, or is about to start.
+    """Write this leader's state mark into its record, and return whether the mark has changed.
 
-    Return whether this state mark is new. The mark can change after the first start, because the
-    leader may take a higher term, and an operator may restore another state.
+    The mark has the term and the id of the state on which the scheduler runs. Write nothing, and
+    return False, until the scheduler has started or waits only for this mark.
     """
+    # The mark can change after the first start, because the leader may take a higher term, and an
+    # operator may restore another state.
     leading, mine = state.leading, state.replica
     assert leading is not None
     assert mine is not None
@@ -161,11 +183,11 @@ def mark_start(rules: Rules, state: Draft) -> bool:
 
 
 def id_for_copy_without(state: State, leading: LeaderState, mine: Replica) -> str:
-    """Return the id of the state for this leader's state mark, if its copy `mine` has no such id.
+    """Return a state id for this leader's copy `mine`, which has none yet.
 
-    The id tells the pool's state from an unrelated one. A copy from an earlier release gets the id
-    in the newest known mark, if there is one. Otherwise the id is new, and is taken from the hash
-    of this leadership's secret.
+    A state id tells the pool's state from an unrelated one, and goes into the state mark. If the
+    copy has a version, and the newest known mark has an id, return that id. Otherwise return a new,
+    random one.
     """
     pools = marks.newest(state)
     is_pools = mine.version is not None and pools.names_state
@@ -180,10 +202,9 @@ def start_if_marked(rules: Rules, state: Draft) -> None:
 
 
 def tick(rules: Rules, state: Draft) -> None:
-    """Repeat a failed request to prepare the state for a start, when the time for that has come.
+    """Ask the replication daemon again for a permit to start, if the wait after a failure is over.
 
-    Go on with the start instead if the last permit is enough, as when the replication daemon is
-    away during a restart.
+    If an earlier permit is still valid, go on with the scheduler's start instead.
     """
     run, retry_at, mine = state.gate.run, state.gate.retry_at, state.replica
     if run is None or mine is None or retry_at is None or state.now < retry_at:
@@ -210,7 +231,11 @@ def cancel(state: Draft) -> None:
 
 
 def waits_for(rules: Rules, state: State, mine: Replica) -> str:
-    """Return a sentence that says why the scheduler's start has to wait."""
+    """Return a sentence that says why the scheduler's start has to wait.
+
+    `mine` is the report about our copy. An example is "waits for state 64.42 from cm1:51450, here
+    is 64.40".
+    """
     if state.gate.awaits_mark:
         return "the members have not stored its start yet: see whether their disks take writes"
     wanted = missing_version(rules, state, mine)
@@ -247,11 +272,12 @@ def replicas(rules: Rules, state: State) -> Iterator[tuple[PeerView, Replica]]:
 
 
 def newest_heard(state: State) -> Version | None:
-    """Return the newest version of the state that any peer has reported, or None.
+    """Return the newest version of the state that the peers' last reports name, or None.
 
-    The last report of a peer that is gone counts, too. Our replication daemon may never have
-    received it, and must know of it before it calls our copy the newest.
+    This includes the last report of a peer that we do not reach any more.
     """
+    # Our replication daemon may never have received that report, and must know of it before it
+    # calls our copy the newest.
     copies = [copy for peer in state.peers if (copy := reported_copy(peer))]
     return newest(version for copy in copies for version in (copy.version, copy.known))
 
@@ -265,7 +291,11 @@ def prepare(rules: Rules, state: State, run: Run) -> Prepare:
 
 
 def leader_update(rules: Rules, state: State) -> LeaderUpdate:
-    """Return what the replication daemon must know about the leadership and the last start."""
+    """Return the message that tells our replication daemon who leads, and in which term.
+
+    It also has the state mark of the last scheduler start. On the leader, it says whether the
+    scheduler has started, has stopped, or is being stopped.
+    """
     leading, mark = state.leading, marks.last_start(rules, state)
     is_certain, planned_end = marks.is_certain(rules, state, mark), state.record.planned_end
     if leading is None:
@@ -293,21 +323,20 @@ def leader_update(rules: Rules, state: State) -> LeaderUpdate:
 def is_stopped(rules: Rules, state: State, leading: LeaderState) -> bool:
     """Return whether the leader's scheduler is not running, and will not start again at once.
 
-    That is so if it stays stopped in a pause, by an operator's order, or during the wait before a
-    restart. It is also so while the leader waits for its replication daemon. For a restart that
-    comes at once, return False, because that restart must not wait until the last writes are
-    recorded as a version.
+    That is so if it has ended and stays stopped: in a pause, by an operator's order, or during the
+    wait before a restart. It is also so while a request to the replication daemon is open.
     """
+    # A restart that comes at once must not wait until the last writes are recorded as a version.
     ended = state.controllee.state is ControlleeState.STOPPED
     waits = rules.paused or leading.permit is Permit.LAPSED or leading.stays_stopped
     return (ended and waits) or state.gate.run is not None
 
 
 def may_lead_on(rules: Rules, state: State) -> bool:
-    """Return whether a leader that we do not hear may still be leading, because we are cut off.
+    """Return whether our silent leader may still be leading, and only this member is cut off.
 
-    That is so in mode majority if we reach too few members, and the other voters are a majority
-    without us.
+    That is possible if we reach no majority (in mode lock, not the lock), but the leader could have
+    one without us. Return False in mode none, and if the leader's scheduler is proven dead.
     """
     others = [name for name in rules.electorates[0] if name != rules.me]
     elsewhere = len(others) >= rules.majority
@@ -318,15 +347,15 @@ def may_lead_on(rules: Rules, state: State) -> bool:
 
 
 def writes_under(rules: Rules, state: State) -> Term:
-    """Return the term that this leader's new versions of the state carry.
+    """Return the term for this leader's new versions of the state, such as the 64 in `64.42`.
 
-    This term is not below any known term, so that these versions count as the newest. Usually it is
-    the leader's own term.
-
-    In mode majority, a leader can have a lower term than an earlier leader if members have lost
-    their records. Its versions then get a higher term, while the fencing token stays the term that
-    was voted for. In mode none, the leadership itself takes a higher term.
+    Usually that is the leader's own term. If a higher term is known from an earlier leader, return
+    a term that is at least as high, so that the new versions count as the newest. In mode none,
+    always return the leader's own term.
     """
+    # In mode majority, a leader can have a lower term than an earlier leader if members have lost
+    # their records. The fencing token then stays the term that was voted for. In mode none, the
+    # leadership itself takes a higher term.
     forgotten = [copy.forgotten_term for _, copy in replicas(rules, state)]
     known = max([term_known_to(state.replica), marks.newest(state).term, *forgotten])
     if not known or not rules.counts_votes:
@@ -357,10 +386,10 @@ def flush(rules: Rules, state: Draft, leaving: ResignState) -> None:
 
 
 def record_planned_end(rules: Rules, state: Draft, leaving: ResignState) -> None:
-    """Write this leader's term into `planned_end` of its record, if it resigns on purpose.
+    """Store in the record that this leader stops its scheduler on purpose in the present term.
 
-    Nothing that its scheduler has written may then be lost without an alarm. Do nothing without
-    replication, or if no scheduler was started in this leadership.
+    If changes of that term are lost later, there is an alarm. Do nothing if the leader resigns
+    because of a failure, if it has started no scheduler, or if nothing is replicated.
     """
     assert state.leading is not None
     if state.replica is None or not state.leading.started or leaving.cause not in PLANNED:
@@ -397,9 +426,10 @@ def too_old(rules: Rules, state: State, copy: Replica | None) -> bool:
 
 
 def no_link(rules: Rules, state: State, name: Name | None) -> str:
-    """Return why our replication daemon cannot talk to that of the member `name`, or "" if it can.
+    """Return why our replication daemon cannot talk to that of the member `name`, or "".
 
-    The report of either daemon is enough. Members of earlier releases do not report this.
+    The reason is the one that either of the two daemons has reported. Return "" if neither has
+    reported one.
     """
     if state.replica is None or name is None:
         return ""
@@ -424,14 +454,15 @@ def successor(rules: Rules, state: State) -> Name | None:
 
 
 def member_able_to_start(rules: Rules, state: State, mine: Replica) -> Name | None:
-    """Return a head node that could start on its own copy when this leader cannot start, or None.
+    """Return another head node that could start the scheduler on its own copy, or None.
 
-    Neither we nor a peer that we reach may have a newer copy than that head node.
-
-    A replication daemon that has heard of our leadership stops calling its copy ready, because we
-    might have written since. So it is also enough that our copy has a problem and that head node's
-    copy has none.
+    This leader asks that when it cannot start on its own copy, which `mine` describes. The head
+    node must be able to lead, its copy must be usable, and no reachable member may have a newer
+    copy. Of several, the first in HAD_LIST is returned.
     """
+    # A replication daemon that has heard of our leadership stops calling its copy ready, because we
+    # might have written since. So it is also enough that our copy has a problem and that head
+    # node's copy has none.
     copies = list(replicas(rules, state))
     fit = [peer.name for peer in candidates(rules, state, state.now)]
     held = [mine.version, *(copy.version for _, copy in copies)]
@@ -501,7 +532,10 @@ def at_risk(rules: Rules, state: State, to: Name | None) -> str:
 
 
 def age(copy: Replica) -> str:
-    """Return a copy's version and lag as text, such as `7.42, 3.1 s behind`, or else `none`."""
+    """Return a copy's version and lag as text, such as `7.42, 3.1 s behind`.
+
+    Return the word `none` if the copy has no version yet.
+    """
     if copy.version is None:
         return "none"
     return f"{copy.version}, {lag_in_words(seconds(copy.lag_ms))}"
