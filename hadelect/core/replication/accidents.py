@@ -44,8 +44,9 @@ class Shrunk:
 
 @frozen_struct
 class Losses:
-    """Losses describes which files a new version has lost, compared with the versions of the last
-    seconds.
+    """Losses describes what a new version lacks, compared with the versions of the last seconds:
+    how many files are gone, which files have shrunk, and whether a file was replaced by an older
+    one.
     """
 
     entries: int  # `entries` is the number of entries in the fullest of those versions.
@@ -59,8 +60,8 @@ class Losses:
 
 
 def is_mass_deletion(entries: int, gone: int) -> bool:
-    """Return whether at least FEW files and directories are `gone` from a state that had `entries`
-    of them, and these are at least the share MOST_GONE of all.
+    """Return whether at least three quarters of the state's files and directories have vanished,
+    and at least 20 of them. `entries` is how many there were, and `gone` is how many have vanished.
     """
     return gone >= max(FEW, MOST_GONE * entries)
 
@@ -93,22 +94,24 @@ def accident_in(losses: Losses) -> BreakCause | None:
 
 
 def has_shrunk_much(losses: Losses) -> bool:
-    """Return whether the previous version should become a saved copy without an alarm, because the
-    new version has emptied or shortened files.
+    """Return whether a new version has emptied or shortened so many files that the previous version
+    should become a saved copy without an alarm.
 
-    That is so if MANY_EMPTIED files have shrunk in the last seconds, or if the files that have just
-    shrunk had at least NOTABLE_SHARE of the state's bytes.
+    That is so if a file has just shrunk, and at least five have done so in the last seconds. It is
+    also so if the files that have just shrunk had at least a quarter of the state's bytes.
     """
     new = [one.share for one in losses.shrunk if one.is_new]
     return bool(new) and (len(losses.shrunk) >= MANY_EMPTIED or sum(new) >= NOTABLE_SHARE)
 
 
 def is_habit(cause: BreakCause | None, alarms: Iterable[BreakCause | None]) -> bool:
-    """Return whether a supposed accident of the kind `cause` has happened so often (HABIT times)
-    that it must be the scheduler's normal behaviour.
+    """Return whether a loss of files that looks like an accident has happened so often that it must
+    be the scheduler's normal behaviour, and needs no further alarm.
 
-    The next saved copy then gets no alarm. `alarms` has the cause of each saved copy that has an
-    alarm. hadelect never deletes such a copy, so a scheduler that looks like an accident every
-    second would otherwise fill the disk.
+    `cause` is the kind of this loss. `alarms` has the cause of each existing saved copy with an
+    alarm. Return True if `cause` is deleted or rolled-back files, and occurs there at least HABIT
+    times.
     """
+    # A saved copy with an alarm is never deleted automatically. So a scheduler that looks like an
+    # accident every second would fill the disk.
     return cause in GUESSED and sum(one is cause for one in alarms) >= HABIT

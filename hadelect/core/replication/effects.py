@@ -1,8 +1,9 @@
-"""This file defines the effects: everything that the replication policy can tell the daemon to do.
+"""This file defines the effects: the orders that the replication daemon's deciding code (policy.py)
+gives to the rest of the daemon, such as "fetch this version" or "send this report to HAD".
 
-The policy asks for work on files (Scan, OpenTerm, Snapshot, Fetch, Install, Restore) one piece at a
-time. Each piece is answered exactly once, either by the event that its docstring gives or by
-Failed, with the same `id`. All other effects are carried out at once, and get no answer.
+Six effects are work on files: Scan, OpenTerm, Snapshot, Fetch, Install and Restore. Only one of
+them runs at a time. Each is answered exactly once, by an event with the same `id`: its result, or
+Failed. All other effects are carried out at once, and get no answer.
 """
 
 from collections.abc import Iterable
@@ -30,8 +31,10 @@ LEFTOVER_MS = Millis(30_000)
 
 
 class Concern(Enum):
-    """A Concern says how much a saved copy should worry an operator. The values are stored on
-    disk.
+    """A Concern says how much a saved copy should worry an operator. From low to high, the levels
+    are LEFTOVER (the last seconds before a failover), KEPT (probably harmless) and ALARM.
+
+    The values are stored on disk.
     """
 
     # The copy has the last seconds before a failover. Only the newest few such copies are kept.
@@ -74,12 +77,11 @@ class Scan:
 
 @frozen_struct
 class OpenTerm:
-    """OpenTerm tells the daemon to make the first version of `term`, with the same content as the
-    last version here.
+    """OpenTerm tells the daemon to record the first version of `term`, without reading any file.
+    That version has the same content as the held version, and `onto` as its parent.
 
-    No file is read. A new leader does this first, so that its lineage differs from all others.
-    `onto` is the version that the new one has as its parent. The daemon answers with the event
-    TermOpened.
+    A new leader does this first, so that its lineage differs from those of all other head nodes.
+    The daemon answers with the event TermOpened.
     """
 
     id: int
@@ -93,13 +95,9 @@ class Snapshot:
     """A Snapshot tells the daemon to record the scheduler's files as a new version of `term`, with
     the version `onto` as its parent. The daemon answers with the event Snapped.
 
-    The new version may be marked as a break, which is a version that is not just the scheduler's
-    work. That happens if `gap` gives the cause of a break, or if the store finds that most files
-    are gone or that files were replaced by older ones. The previous version then becomes a saved
-    copy first (saving.py). If `gap` is POWER_CUT, files that the power cut has emptied first get
-    their content back.
-
-    If there is no version here yet, the files are accepted as they are.
+    `gap` is None if only the scheduler is known to have changed the files. Otherwise it says what
+    else has happened to them, such as an edit or a power cut. The new version is then marked with
+    that cause, and the previous version first becomes a saved copy.
     """
 
     id: int
@@ -107,6 +105,10 @@ class Snapshot:
     term: Term
     full: bool  # `full` asks to read all files, not only those with reported writes.
     empty: bool = False  # `empty` means that an operator has accepted an empty state.
+    # Even without a `gap`, the store marks the version if it finds that most files are gone, or
+    # that files were replaced by older ones (accidents.py). If `gap` is POWER_CUT, files that the
+    # power cut has emptied first get their content back. If there is no version here yet, the files
+    # are accepted as they are.
     gap: BreakCause | None = None
     # `unsaved` means that an operator allows the work even without room to save.
     unsaved: bool = False
@@ -182,10 +184,10 @@ class Cancel:
 
 @frozen_struct
 class CompareInBackground:
-    """CompareInBackground tells the daemon to compare all of the scheduler's files with their last
+    """CompareInBackground tells the daemon to compare all of the scheduler's files with the held
     version, without blocking other work.
 
-    A difference reaches the policy as a Changed event.
+    If the files differ, the daemon reports that with a Changed event.
     """
 
     # `is_written` means that our scheduler runs. Then the files are read, as in a full Snapshot.
@@ -221,11 +223,12 @@ class Report:
 
 @frozen_struct
 class ActionDone:
-    """ActionDone tells the daemon to answer HAD's request with this id. HAD has asked either to
-    make the files ready for a start (Prepare), or to copy the scheduler's last writes (Flush).
+    """ActionDone tells the daemon to send HAD the answer to its request number `id`. The request
+    was to make the files ready for a start (Prepare), or to copy the scheduler's last writes
+    (Flush).
 
-    `because` says why the request failed. After a success it may have a remark for people, such as
-    an accepted loss.
+    If `ok` is False, `because` says why the request has failed. Otherwise `because` is empty, or is
+    a remark for operators, for example about the changes that the start loses.
     """
 
     id: int
@@ -262,16 +265,17 @@ class Persist:
 
 @frozen_struct
 class Note:
-    """A Note tells the daemon to store how current its copy of the state is, for the daemon's next
-    run.
+    """A Note tells the daemon to write to disk what it needs to compute its lag after a restart.
 
-    The daemon also stores the time, so that the next run can add the time that has passed. `known`
-    is the newest version that the daemon has learned of. `highest_foreign` is the term in which a
-    scheduler was last started, or NO_TERM if that scheduler ran on the files here.
+    The main values are how long ago the local copy had all writes (`age_ms`), and the newest
+    version that is known to exist (`known`). The daemon also stores the present time, so that it
+    can add the time that passes until the restart.
     """
 
     known: Version | None
     age_ms: Millis  # `age_ms` says how long ago the held version had all of the leader's state.
+    # `highest_foreign` is the term in which a scheduler was last started, or NO_TERM if that
+    # scheduler ran on the files here.
     highest_foreign: Term = NO_TERM
     lag: LagRecord | None = None  # `lag` has its times on a clock that shows 0 now.
     lag_of: TermEnd | None = None  # `lag_of` is the version that `lag` describes.
@@ -280,10 +284,11 @@ class Note:
 
 
 class Matter(Enum):
-    """A Matter is the category of a log message of the replication policy.
+    """A Matter is the category of a log message of the replication daemon, such as INSTALLED (a
+    version was installed) or LOSS (a start loses changes).
 
-    The daemon writes the category into the field `matter` of its log. Messages of some categories,
-    such as LOSS, are also passed on to HAD.
+    The category appears in the field `matter` of the log. It also decides whether the message is
+    passed on to HAD.
     """
 
     ROLE = "role"
@@ -300,8 +305,8 @@ class Matter(Enum):
 
 @frozen_struct
 class Emit:
-    """Emit tells the daemon to write a message to its log, and for some categories to HAD's
-    history. No decision depends on it.
+    """Emit tells the daemon to write the message `because` to its log. Messages about saved copies,
+    losses, refused starts and operators' commands also go to HAD, for its history.
     """
 
     matter: Matter
@@ -329,10 +334,10 @@ Effect = (
 
 
 class Decided(Protocol):
-    """Decided is the result of one step of the policy, as the daemon sees it: the next state, and
-    the effects to carry out.
+    """Decided is the type of what the replication daemon's `step` function returns for one event:
+    the next state, and the effects to carry out.
 
-    The daemon only stores that state and passes it to the next step.
+    The caller does not look into that state. It only passes the state to the next call of `step`.
     """
 
     @property
@@ -342,8 +347,9 @@ class Decided(Protocol):
 
 
 class ReplicationEffectHandler(Protocol):
-    """A ReplicationEffectHandler carries out the effects of the policy, with one method for each
-    kind.
+    """A ReplicationEffectHandler does what the replication daemon has decided, with one method for
+    each kind of effect. For example, `begin` starts work on the files, and `report` sends a report
+    to HAD.
 
     The real daemon (replication/daemon/driver.py) and the simulator
     (tests/simulator/replication.py) each implement one.

@@ -80,7 +80,9 @@ class Advert:
 
 @frozen_struct
 class Tick:
-    """A Tick tells the policy that the time has come for which it asked to be woken (`wake_at`)."""
+    """A Tick says that the replication daemon's timer has expired, so that deadlines and regular
+    work are checked. `policy.wake_at` says when the next Tick is due.
+    """
 
 
 # --- The local HAD ---
@@ -118,8 +120,8 @@ class LeaderUpdate:
 
 @frozen_struct
 class HadGone:
-    """HadGone says that the connection to the local HAD has ended. The policy then assumes that
-    this head node does not lead.
+    """HadGone says that the connection to the local HAD has ended. The replication daemon then
+    assumes that this head node does not lead.
     """
 
 
@@ -128,7 +130,7 @@ class Prepare:
     """A Prepare is HAD's request to make the files ready, so that the scheduler of `term` can start
     on the newest state.
 
-    The policy answers with ActionDone.
+    The replication daemon answers with ActionDone, which permits or refuses the start.
     """
 
     id: int
@@ -141,7 +143,8 @@ class Prepare:
 class Flush:
     """A Flush is HAD's request to copy the last writes of the ended scheduler to the next leader.
 
-    The policy answers with ActionDone.
+    The replication daemon answers with ActionDone, which says whether the writes have arrived
+    there.
     """
 
     id: int
@@ -199,25 +202,22 @@ class Heard:
 class Changed:
     """Changed says that somebody has written to the scheduler's files.
 
-    The event comes with `settled` False at the first write since the daemon last began to compare
-    the files or to take a version. From then on, a crash loses something.
-
-    It comes with `settled` True when it is time to take a version. That is after REPLICATION_SETTLE
-    without a write, or after 1 s of continuous writes, but not too soon after a version that took
-    long.
+    With `settled` False, this is the first write since the files were last read for a comparison or
+    a version. With `settled` True, it is time to record a new version. That is normally so after
+    REPLICATION_SETTLE without a write, or after 1 s of continuous writes.
     """
 
+    # After a version that took long, `settled` True comes later than usual.
     settled: bool
 
 
 @frozen_struct
 class Checked:
-    """Checked says that every write to the scheduler's files before the time `at` has been reported
-    to the policy.
+    """Checked says that the daemon's file watcher has noticed every write to the scheduler's files
+    before the time `at`, and has reported it in a Changed event.
 
-    The absence of a Changed event proves nothing, so the lag is measured from the leader's last
-    Checked. The event comes twice a second while a scheduler may run, or as often as the files can
-    be checked.
+    The lag of an idle leader's standbys is measured from this time. The event comes up to twice a
+    second while a scheduler may run.
     """
 
     at: Millis  # `at` is a time on the clock of `step`.
@@ -248,7 +248,9 @@ class Warned:
 
 @frozen_struct
 class Saved:
-    """Saved describes a saved copy that was made of some files before they were replaced."""
+    """Saved reports that the daemon has made a saved copy. It has the copy's name, the reason why
+    the copy was made, and whether the copy has an alarm.
+    """
 
     name: str  # `name` is what `hadelect state restore` takes as its argument.
     because: str
@@ -257,8 +259,9 @@ class Saved:
 
 @frozen_struct
 class Scanned:
-    """Scanned reports the result of a comparison (a Scan). It says whether and how the scheduler's
-    files differ from the last version that was taken or installed here.
+    """Scanned is the result of comparing the scheduler's files with the held version. It says
+    whether the files differ (`dirty`), whether they are missing, and whether a scheduler was
+    running on them.
     """
 
     id: int
@@ -339,7 +342,8 @@ class Restored:
 
 
 class Failure(Enum):
-    """A Failure says why a piece of work on the files, such as a snapshot or a fetch, was not done.
+    """A Failure is the reason why work on the scheduler's files was not done. Examples are a full
+    disk (DISK), and a head node that does not answer a download (PEER).
 
     In every case the scheduler's files and the held version are as they were before.
     """
@@ -385,8 +389,10 @@ class Accept:
 
 @frozen_struct
 class AskRestore:
-    """AskRestore is an operator's request (`state restore` or `state adopt`) to make the content of
-    `source` the newest version of the state.
+    """AskRestore is an operator's request to replace the pool's state.
+
+    For `hadelect state restore`, `source` is the version or the name of the saved copy to go back
+    to. For `hadelect state adopt`, `source` is None, and the present files become the state.
     """
 
     id: int
@@ -407,12 +413,12 @@ class Reloaded:
 
 @frozen_struct
 class Found:
-    """Found holds what a starting replication daemon has found on its disk. The policy builds its
-    first state from it.
-
-    The store has dealt with any interrupted installation before these values are read.
+    """Found holds what a starting replication daemon has read from its disk. The main values are
+    the held version, how long ago that version was current, who last wrote the scheduler's files,
+    and whether the machine was rebooted since.
     """
 
+    # The store has dealt with any interrupted installation before these values are read.
     held: Lineage | None = None
     known: Version | None = None
     # `age_ms` is the age in the last Note, plus the time since that note.

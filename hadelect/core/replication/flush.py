@@ -89,16 +89,16 @@ def flush_outcome(rules: ReplicationRules, state: State, flushing: Flushing) -> 
 
 
 def may_be_reached(rules: ReplicationRules, state: State, flushing: Flushing) -> bool:
-    """Return whether the replication daemon of the next leader, which must get the scheduler's last
-    writes, is connected or is still worth waiting for.
+    """Return whether to go on waiting for the next leader's replication daemon to get the
+    scheduler's last writes. `flushing` is HAD's request to copy them, and names the next leader.
 
-    A daemon that is not connected may be restarting. HAD's request `flushing` says how long to wait
-    for it. The wait is only `rules.silent_ms` if a third head node has our version, because the
-    next leader can fetch it from there.
+    Return True if that daemon is connected, or has been away so briefly that it may be restarting.
     """
     wanted = [peer for peer in state.peers if flushing.successor in {None, peer.name}]
     if any(peer.up for peer in wanted) or state.now < state.began + rules.silent_ms:
         return True
+    # HAD says how long to wait. The wait is short if a third head node has our version, because the
+    # next leader can fetch it from there.
     patience = flushing.patience_ms
     if patience is None or is_elsewhere(rules, state, None):
         patience = rules.silent_ms

@@ -22,12 +22,12 @@ GAIN_MS = 500
 
 
 def vouched_at(state: State) -> Millis:
-    """Return the last time at which the local copy had all writes of the pool, according to head
-    nodes that pass this on second-hand, rather than as the leader.
+    """Return the last time at which the local copy had all writes, according to the reports of
+    other standbys.
 
-    Return LONG_AGO if these reports are not to be used. They are not used if a scheduler has
-    started in a term that the reporter did not know, or if the voters can prove in which term a
-    scheduler was last started.
+    Return LONG_AGO if a scheduler has started in a later term than the reports cover. Also return
+    LONG_AGO if the voters can prove in which term a scheduler last started, because then only the
+    leader's own word is used.
     """
     vouched = state.lag.vouched
     is_believed = not state.had.update.is_certain and vouched.term >= state.terms.last_start
@@ -35,12 +35,12 @@ def vouched_at(state: State) -> Millis:
 
 
 def on_vouched(state: Draft, new: Confirmation, ours: Millis) -> None:
-    """Store `new`, another head node's second-hand report of when the local copy last had all
-    writes, so that it shortens the lag.
+    """Store another standby's report that the local copy had all writes at the time `new.at`, if
+    that shortens the lag by more than GAIN_MS or brings it to 0.
 
-    `ours` is that time as we know it so far. The report must be GAIN_MS later than `ours`, or must
-    bring the lag to 0. It is ignored if it does not cover the last start of a scheduler, or if the
-    voters can prove that start.
+    `ours` is the last time at which the copy is known to have had all writes without this report.
+    Ignore the report if a scheduler has started after the term `new.term`, or if the voters can
+    prove in which term a scheduler last started.
     """
     if state.had.update.is_certain or new.term < state.terms.last_start:
         return
@@ -51,12 +51,12 @@ def on_vouched(state: Draft, new: Confirmation, ours: Millis) -> None:
 def adopt_end_of_leadership(
     rules: ReplicationRules, state: Draft, advert: Advert, late_ms: int
 ) -> None:
-    """Copy from a peer's status message `advert` the time at which the last leader's term ended, if
-    we saw no end or an earlier one.
+    """Learn from a peer's status message `advert` since when the pool has had no leader. The lag
+    stops growing at that time.
 
-    The lag stops growing at that time. `late_ms` says how much longer than usual the message was on
-    its way. Do nothing while there is a leader, or if the voters can prove in which term a
-    scheduler was last started.
+    The peer's time is used if this daemon does not know the time itself, or knows a clearly earlier
+    one. `late_ms` is how much longer than usual the message was on its way. Do nothing while there
+    is a leader, or if the voters can prove in which term a scheduler last started.
     """
     ours = state.writer
     if state.had.update.is_certain or ours.exists or state.leads or advert.idle_ms >= UNKNOWN_MS:

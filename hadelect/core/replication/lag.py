@@ -1,27 +1,23 @@
-"""These functions compute the lag of our copy: how many seconds of writes a start on that copy
-could lose now.
+"""These functions compute the lag of this head node's copy: how many seconds of writes would be
+lost if the scheduler were started on that copy now.
 
-The lag runs from `current_as_of` to the end of the last term, or to the present while somebody
-leads. The lag may be too long, but it is never too short, with two exceptions. It omits the usual
-time that an advert (a daemon's status message) is on its way. And it shows 0 for up to FRESH_MS
-after an idle leader has checked its files.
+The leader regularly confirms to the standbys when its version had all writes. The lag is the time
+since the last confirmation for the version that is here. It stops growing when the leader's term is
+seen to end. Example: at 10.3 s, the leader says that our version had all writes at 10.0 s. If
+nothing more comes, the lag at 14.0 s is 4 s.
 
-1. The voters' state mark says in which term a scheduler last ran, and on which state (terms.py). A
-   copy of another state has an unknown lag.
-2. The leader of that term confirms our version: "this version had all of my files 0.3 s ago". After
-   its scheduler has ended, the leader confirms that the version has everything. Then the lag is 0
-   for as long as the voters say that no scheduler has started since.
-3. If the last leader has never confirmed our version, it may have started on other files than ours.
-   The lag is then measured from the last time at which we had everything that this head node had.
+There are three special cases:
 
-Example of 2: the leader checks its files at 10.0, and sends age_ms = 300 at 10.3. We have that
-version, so our copy is current as of 10.0. If nothing more comes, the lag at 14.0 is 4 s.
+1. The lag is 0 if the last leader has confirmed, after its scheduler's end, that our version has
+   everything, and the voters say that no scheduler has started since.
+2. The lag is unknown if the last scheduler ran on an unrelated state, for example after a restore.
+3. If the last leader has never confirmed our version, the lag runs from the last time at which we
+   had all of that head node's files. Example: cm1 is cut off at 10:00:00. cm2 takes over, and
+   confirms our copy until 10:00:40. Then cm1 leads again, out of our reach. The lag runs from
+   10:00:00.
 
-Example of 3: cm1 is cut off at 10:00:00 and goes on writing. cm2 takes over, and confirms our copy
-until 10:00:40. Then cm1 leads again, out of our reach. We last had all of cm1's files at 10:00:00.
-
-Second-hand confirmations are used only if the voters cannot prove which start was the last one
-(hearsay.py).
+The computed lag is never too short, with two exceptions. It omits the usual travel time of the
+leader's message. And it is 0 for up to FRESH_MS after an idle leader has checked its files.
 """
 
 from hadelect.core.frozen import replace
@@ -77,10 +73,11 @@ def too_old(rules: ReplicationRules, state: State) -> bool:
     """Return whether a start on the local copy could lose more than REPLICATION_MAX_LAG, and so
     needs an operator's consent.
 
-    The last leader needs no consent for its own state, although a silent head node may have led
-    since. In mode majority the voters would have reported such a leader, and mode none never waits
-    for a silent member.
+    If the last known scheduler ran on this very copy, only the writes that a power cut may have
+    lost are counted.
     """
+    # A silent head node may have led since. But in mode majority the voters would have reported
+    # such a leader, and mode none never waits for a silent member.
     is_own = wrote_newest(state) and not is_other_state(state)
     return (state.lag.cut_ms if is_own else lag_ms(rules, state)) > rules.max_lag_ms
 
@@ -128,9 +125,10 @@ def wrote_newest(state: State) -> bool:
 
 
 def nobody_led_unheard(rules: ReplicationRules, state: State) -> bool:
-    """Return whether it is certain that no head node has led in a term that we do not know of.
+    """Return whether this daemon can rule out that another head node has led without its knowledge.
 
-    It is certain if the voters say so, if we saw the last term end, or if we reach all peers.
+    It can if the voters confirm the last start of a scheduler, if it has seen the last leader's
+    term end, or if it reaches all other head nodes.
     """
     is_known = state.had.update.is_certain or state.writer.end_seen
     return is_known or not lineages.unreachable(rules, state)
@@ -171,10 +169,11 @@ def age_ms(state: State) -> Millis:
 
 
 def parted_ms(rules: ReplicationRules, state: State, lineage: Lineage) -> Millis:
-    """Return how many milliseconds ago the version `lineage`, or one of its ancestors, last had all
-    writes of the state on this head node. Return UNKNOWN_MS if that time is not known.
+    """Return for how many milliseconds the version `lineage` has been missing the writes that this
+    head node's copy got. Return UNKNOWN_MS if that is not known.
 
-    Writes that were made here since then may be missing in `lineage`.
+    Example: cm1 is cut off, and goes on writing. cm2 continues from a copy that had all of cm1's
+    writes 40 s ago. For a version of cm2, the result on cm1 is 40,000.
     """
     ends = (*lineage.ends, lineage.end)
     times = [
@@ -188,11 +187,11 @@ def parted_ms(rules: ReplicationRules, state: State, lineage: Lineage) -> Millis
 
 
 def is_within_any(version: TermEnd, ends: tuple[TermEnd, ...]) -> bool:
-    """Return whether an ancestry includes `version`. `ends` gives the ancestry as the last version
-    of each of its terms.
+    """Return whether `version` is part of a lineage. `ends` describes that lineage by the last
+    version of each of its terms.
 
-    That is so if `version` is one of `ends`, or if the same store wrote it earlier in the same
-    term.
+    Example: 64.3 is part of the lineage (64.7, 129.2), provided that the same store wrote 64.3 and
+    64.7. 64.8 is not.
     """
     return any(within(version, end) for end in ends)
 
@@ -223,11 +222,11 @@ def at_boot(rules: ReplicationRules, found: Found, now: Millis) -> LagRecord:
 
 
 def without_times(record: LagRecord) -> LagRecord:
-    """Return a record that only says which head node led which term, without any time at which the
-    local copy had all writes.
+    """Return the lag record `record` without any of the times at which the local copy was known to
+    be current. Only the last term that each head node led is left.
 
-    Such times become invalid when the copy is replaced by a version that no scheduler made from it,
-    for example after a restore.
+    This is for a copy whose content was replaced, as by a restore, so that those times no longer
+    apply.
     """
     return LagRecord(matches=tuple([Match(match.name, match.led) for match in record.matches]))
 
@@ -236,11 +235,12 @@ def without_times(record: LagRecord) -> LagRecord:
 
 
 def on_started(rules: ReplicationRules, state: Draft) -> None:
-    """Discard the earlier leaders' confirmations that the local copy was current, because the local
-    scheduler was started in a new term.
+    """Reset the record from which the lag is computed, because the local scheduler was started in a
+    new term.
 
-    Instead, record until when the last version has all writes to the files here. Call this before
-    `provenance.on_started`, because the files may have old writes that are in no version yet.
+    The confirmations of earlier leaders are discarded. In their place, record until when the held
+    version has all writes to the files here. Call this before `provenance.on_started`, which
+    overwrites what is known about the files.
     """
     update = state.had.update
     # A restarted daemon may find a scheduler that has run ever since the election.
@@ -256,11 +256,11 @@ def on_started(rules: ReplicationRules, state: Draft) -> None:
 
 
 def on_permitted(rules: ReplicationRules, state: Draft) -> None:
-    """Record that the files equal the last version at the moment at which HAD is allowed to start
-    the scheduler.
+    """Record that the scheduler's files equal the held version now, when HAD gets the permit to
+    start the scheduler. Do nothing if they may differ, or if the scheduler is only restarted.
 
-    If the daemon crashes before it learns of the start, its next run can bound the loss by this
-    time. Do nothing if the files have changed, or if this is a restart of the scheduler.
+    If the daemon crashes during the start, its next run knows that only later writes can be missing
+    in that version.
     """
     if state.clean and not state.writes:
         mine = replace(state.lag.match(rules.me), copied_until=state.now)
@@ -283,10 +283,10 @@ def on_taken(rules: ReplicationRules, state: Draft, until: Millis) -> None:
 
 
 def on_break_taken(rules: ReplicationRules, state: Draft) -> None:
-    """Forget the times at which other head nodes confirmed that the local copy was current. Call
-    this after taking a version that no scheduler made from the previous one (a break).
+    """Forget the times at which other head nodes confirmed that the local copy was current.
 
-    The new version, for example of a deleted state, may lack what the other head nodes have.
+    Call this after recording a version that is not the scheduler's work, such as one of a deleted
+    state. That version may lack what was confirmed.
     """
     old, record = state.lag, without_times(state.lag)
     if old.confirmed.term == state.provenance.term:
@@ -331,11 +331,11 @@ def on_advert(rules: ReplicationRules, state: Draft, peer: Peer, advert: Advert)
 def proof_of(
     state: State, peer: Peer, advert: Advert, lineage: Lineage, sent_at: Millis
 ) -> LagProof:
-    """Return until when the peer's version `lineage` had all writes of the pool, according to the
-    peer's status message `advert`.
+    """Return what the peer's status message `advert` proves about the peer's version `lineage`: the
+    time at which that version had all writes, and up to which term that is known.
 
-    The result also says whether the peer speaks as the leader, as the last leader, or second-hand.
-    `sent_at` is when the message was sent, on the local clock.
+    The result also says whether the peer is the leader, was the last leader, or only repeats what
+    it has heard. `sent_at` is when the message was sent, on the local clock.
     """
     current_at = Millis(sent_at - advert.age_ms) if advert.age_ms < UNKNOWN_MS else LONG_AGO
     if advert.leads:
@@ -353,13 +353,12 @@ def proof_of(
 
 
 def has_lost_store(state: State, peer: Peer, lineage: Lineage) -> bool:
-    """Return whether the peer's version `lineage` is older than a version that this peer once took
-    itself.
-
-    Then the peer has lost its stored versions, and its copy says nothing about what its scheduler
-    had written.
+    """Return whether the peer has evidently lost its stored versions. That is so if the version
+    `lineage`, which it reports now, is older than a version that the peer itself recorded as the
+    leader.
     """
     known = state.known
+    # The copy of such a peer says nothing about what its scheduler had written.
     is_peers = known is not None and known.term == state.lag.match(peer.name).led
     return is_peers and newer(known, lineage.version)
 
@@ -374,10 +373,10 @@ def is_held(state: State, lineage: Lineage) -> bool:
 
 
 def apply(state: Draft, proof: LagProof) -> None:
-    """Add `proof`, a peer's statement of when a version had all writes, to the record from which
-    the lag is computed (`state.lag`).
+    """Use a peer's statement that the version `proof.lineage` had all writes at a certain time, to
+    shorten the lag of the local copy.
 
-    The caller must have checked that the held version has all writes of that version.
+    Call this only if the held version has all writes of `proof.lineage`.
     """
     record, match = state.lag, state.lag.match(proof.peer)
     match = replace(match, copied_until=max(match.copied_until, proof.complete_at))
@@ -407,11 +406,12 @@ def later(old: Confirmation, new: Confirmation) -> Confirmation:
 
 
 def on_installed(state: Draft, *, continues_last: bool) -> None:
-    """Update the record from which the lag is computed, after a version was installed. Add what the
-    peers had said earlier about when this version had all writes.
+    """Update the record from which the lag is computed, after a version was installed here. The
+    peers' earlier statements about when that version had all writes take effect now.
 
-    `continues_last` says whether a scheduler made the new version from the previous one. If not,
-    the times that were recorded for the previous version are discarded.
+    `continues_last` is True if the installed version is the previous held version plus a
+    scheduler's writes. If it is False, as after a restore, all times recorded for the previous
+    version are discarded.
     """
     if not continues_last:
         state.lag = without_times(state.lag)
@@ -424,17 +424,18 @@ def on_installed(state: Draft, *, continues_last: bool) -> None:
 
 
 def shortest_delay(peer: Peer, advert: Advert, now: Millis) -> Millis | None:
-    """Return the shortest time that a message of this peer has taken to arrive, including this
-    message. Return None if no time is known.
+    """Return the shortest travel time of this peer's status messages so far, including `advert`,
+    which arrives at `now`. Return None if no message had a time of sending.
 
-    The earlier minimum may rise by 1 % of the time that has passed, to allow for clock drift. The
-    result includes the offset between the two clocks, so it may be negative.
+    A travel time is the arrival on our clock minus the sending on the peer's clock, so it may be
+    negative.
     """
     if advert.sent_at is None:
         return peer.usual
     took = Millis(now - advert.sent_at)
     if peer.usual is None:
         return took
+    # The earlier minimum may rise by 1 % of the time that has passed, to allow for clock drift.
     return Millis(min(took, peer.usual + (now - peer.heard_at) // 100))
 
 

@@ -18,12 +18,12 @@ from hadelect.core.vocabulary import Millis, Name
 
 
 def awaited(rules: ReplicationRules, state: State) -> Name | None:
-    """Return the name of the last leader, if the start of the scheduler should still wait for that
-    head node's last writes. Otherwise return None.
+    """Return the name of the previous leader, if this head node should not start the scheduler yet
+    because that one may still deliver newer writes. Otherwise return None.
 
-    The wait ends REPLICATION_FLUSH_TIMEOUT after this daemon has started, or when an operator
-    accepts a loss. The lag grows during the wait. So the wait also ends shortly before the lag
-    would exceed REPLICATION_MAX_LAG.
+    This happens after a restart of the whole pool. The wait ends at the latest
+    REPLICATION_FLUSH_TIMEOUT after this daemon's start, when an operator accepts a loss, or shortly
+    before the lag would exceed REPLICATION_MAX_LAG.
     """
     term = state.terms.last_start
     last = state.peer(Name(lineages.leader_of(rules, term)))

@@ -81,21 +81,19 @@ def leader_of(rules: ReplicationRules, term: Term) -> Name | str:
 
 
 def has_heard_all(rules: ReplicationRules, state: State) -> bool:
-    """Return whether every peer has reported its version, or this daemon has run for
-    `rules.young_ms` and so stops waiting for the reports.
+    """Return whether the wait for the peers after this daemon's start is over: every peer has
+    reported its version, or 5 s (`rules.young_ms`) have passed.
     """
     waited = state.now >= state.began + rules.young_ms
     return waited or all(peer.advert is not None for peer in state.peers)
 
 
 def lineage_to_continue(rules: ReplicationRules, state: State, term: Term) -> Lineage | None:
-    """Return the parent for the next version that this head node takes in `term`. That is almost
-    always the held version. Return None if there is no version to follow.
+    """Return the parent of the next version that this head node records in `term`. That is normally
+    the held version, or None if there is none.
 
-    The exception is a head node that has lost its stored versions while it led `term`. The peers
-    may then know later versions of that term, and no version number may be used twice. If no
-    version is held, return the peers' version. Otherwise return the held lineage, with the number
-    of the peers' version.
+    If this head node has lost versions of `term` that its peers still know, the result has the
+    highest version number that they know. So no number is used twice.
     """
     held = lineage = state.held
     for _, theirs in reachable(rules, state):

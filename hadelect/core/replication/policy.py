@@ -124,8 +124,8 @@ def boot(rules: ReplicationRules, found: Found, now: Millis) -> Decision:
 
 
 def step(rules: ReplicationRules, state: State, event: Event, now: Millis) -> Decision:
-    """Run the replication policy for one event at the time `now`. Return the next state, and the
-    effects that the daemon must carry out. `state` itself is not changed.
+    """Decide what the replication daemon does about one event at the time `now`. Return the next
+    state, and the effects that the daemon must carry out. `state` itself is not changed.
     """
     draft = Draft.of(state)
     draft.now = now
@@ -141,15 +141,12 @@ def step(rules: ReplicationRules, state: State, event: Event, now: Millis) -> De
 
 
 def facts_about_last_end(state: State) -> tuple[Term, Term, Term, Millis, bool]:
-    """Return the facts about how the last scheduler ended, as a tuple that `step` compares before
-    and after each event.
-
-    The daemon's next run needs these facts, so `step` writes them to disk as soon as one of them
-    changes. They are:
+    """Return five values that describe how the last scheduler ended. Whenever one of them changes,
+    they must be written to disk at once.
 
     1. The term whose leader has confirmed that the local copy has all its writes.
     2. The last term in which the local scheduler was stopped on purpose.
-    3. The term of a planned stop whose last writes may be missing.
+    3. The term of another head node's planned stop whose last writes may be missing here.
     4. How many milliseconds of writes a power cut may have lost.
     5. Whether a power cut may have damaged the files.
     """
@@ -160,8 +157,10 @@ def facts_about_last_end(state: State) -> tuple[Term, Term, Term, Millis, bool]:
 
 
 def finish_step(rules: ReplicationRules, state: Draft) -> Decision:
-    """Do what follows every event: advance HAD's open requests, begin the next work on the files,
-    and send the reports that are due. Return the result of the step.
+    """Do what is due after every event, and return the next state with all effects.
+
+    Go on with HAD's requests to prepare a start or to copy the last writes. Begin the next work on
+    the files. Send the reports that are due to HAD and to the peers.
     """
     reports.persist(state)
     if not late_leader.delays_prepare(rules, state):
@@ -292,10 +291,10 @@ def on_leader_update(rules: ReplicationRules, state: Draft, update: LeaderUpdate
 
 
 def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
-    """Begin to take versions of the state under the term that HAD has just reported.
+    """Begin to record versions of the state in this head node's new term, because HAD reports that
+    the local scheduler was started or runs in that term.
 
-    This is called when the local scheduler was started, when it goes on under a new term, and when
-    a restarted daemon first learns that the scheduler runs.
+    Warn if the scheduler was started on an older version than the newest known one.
     """
     had, term = state.had, state.had.update.term
     lost = newer(state.known, state.version) and state.known != had.given_up
@@ -329,14 +328,11 @@ def on_controllee_started(state: Draft) -> None:
 
 
 def on_controllee_ended(state: Draft) -> None:
-    """Record that the local scheduler has ended, and make a snapshot of its last writes due at
-    once.
-
-    The last writes may be in no version yet, even if a snapshot is running. The new snapshot does
-    not wait for a backoff, because until it is taken, anybody's changes would be mistaken for the
-    scheduler's.
+    """Record that the local scheduler has ended. Make a new version of its files due at once, even
+    after a recent failure, because its last writes may be in no version yet.
     """
     state.writer = replace(state.writer, own_end=state.now)
+    # Until that version is taken, anybody's changes would be mistaken for the scheduler's.
     state.job = replace(state.job, again_at=state.now)
     if state.shares_with and not state.writes:
         state.provenance = Provenance()
@@ -363,8 +359,9 @@ def on_changed(state: Draft, event: Changed) -> None:
 
 
 def on_checked(rules: ReplicationRules, state: Draft, event: Checked) -> None:
-    """Record that all writes up to `event.at` have been reported. If the leader's files are
-    unchanged, confirm to the standbys at once that its version is current.
+    """Record that the file watcher has noticed all writes to the scheduler's files before
+    `event.at`. If this head node leads and its files are unchanged, tell the standbys at once that
+    its version is still current.
     """
     state.live = replace(state.live, checked_at=max(state.live.checked_at, event.at))
     if state.writes and state.clean:
@@ -382,7 +379,9 @@ def lag_at(rules: ReplicationRules, state: State, now: Millis) -> Millis:
 
 
 def wake_at(rules: ReplicationRules, state: State) -> Millis:
-    """Return the time at which the policy must get its next Tick event."""
+    """Return the next time at which `step` must be called, with a Tick, even if no other event
+    comes. That is the earliest deadline, or the time of the next regular report or comparison.
+    """
     sent, had = state.sent, state.had
     due: list[int] = [sent.advert_due, sent.report_due, state.live.scan_due, state.job.again_at]
     due += [state.began + rules.young_ms, had.away_until]
@@ -441,11 +440,11 @@ def on_advert(rules: ReplicationRules, state: Draft, event: Heard) -> None:
 
 
 def with_our_origin(state: State, advert: Advert) -> Advert:
-    """Return the peer's advert, with our state id (origin) put in if the peer reports the same
-    version as ours.
+    """Return a peer's status message `advert`. If it reports the very version that we hold, its
+    `origin` (the id of the state) is replaced by ours.
 
-    An earlier release drops the origin of a version. Without this correction, two lineages of the
-    same version would not compare equal.
+    A peer of an earlier release sends no such id. Without this correction, its version would not
+    compare equal to ours.
     """
     held, lineage = state.held, advert.lineage
     if (

@@ -62,9 +62,8 @@ def needs_no_work(rules: ReplicationRules, state: State) -> bool:
     """Return whether a new leader may start its scheduler at once, without asking the peers for
     their versions.
 
-    The files must need no comparison or repair, and no newer version may be known. The start also
-    waits while the last leader is still comparing its files, because that head node may find last
-    writes in them.
+    It may if its files are ready, no newer version is known, and the previous leader is not still
+    searching its own files for last writes.
     """
     if state.writes or newer(state.known, state.version) or not verdict(rules, state)[0]:
         return False
@@ -175,12 +174,13 @@ def start_on_own_copy(rules: ReplicationRules, state: Draft, preparing: Preparin
 
 
 def may_start_unrepaired(state: State) -> bool:
-    """Return whether the scheduler may start although its files are missing, or differ from the
-    last version.
+    """Return whether the scheduler may start without first resetting its missing or changed files
+    to the held version.
 
-    A start without files needs an operator's consent, given now or for the first start of this
-    term. A start on other files is allowed only if the last version is damaged on this disk, and
-    then only with consent or after a power cut.
+    - If the files are missing, return True only if an operator has accepted an empty state for this
+      start, or for an earlier start in this term.
+    - If the files are changed, return True only if the stored held version is damaged, and either
+      an operator has accepted a loss or a power cut has left these files.
     """
     if state.live.missing:
         return bool(state.consent.empty) or began_empty(state)
@@ -197,11 +197,11 @@ def began_empty(state: State) -> bool:
 
 
 def may_fetch_later(rules: ReplicationRules, state: State, preparing: Preparing) -> bool:
-    """Return whether the start of the scheduler should be refused because the fetch of a newer
-    version has failed, so that a retry or another leader can still use that version.
+    """Return whether a newer version, whose download has failed, may still be obtained later. The
+    scheduler should then not start on the older copy yet.
 
-    Return False if no fetch has failed. Also return False once each failing peer was tried
-    `work.TRIES` times, and no other head node has taken over after an earlier refusal.
+    Return False if no download has failed. Also return False if there is no hope left: each source
+    has failed `work.TRIES` times, and no other head node took over when this one refused to start.
     """
     failing = [peer for peer in state.peers if peer.name in preparing.without]
     hopeless = all(peer.failures >= work.TRIES for peer in failing)
@@ -210,8 +210,8 @@ def may_fetch_later(rules: ReplicationRules, state: State, preparing: Preparing)
 
 
 def what_would_be_lost(rules: ReplicationRules, state: State, preparing: Preparing) -> str:
-    """Return a text that says what a start on the local copy would lose, or "" if no loss is
-    known.
+    """Return a phrase for operators that says what a start on the local copy would lose, such as
+    "cm1 led since, and what it wrote is not here". Return "" if no loss is known.
     """
     if state.writes:
         return ""
@@ -264,9 +264,10 @@ def loss_in_words(rules: ReplicationRules, state: State) -> str:
 
 
 def finish_prepare(rules: ReplicationRules, state: Draft, request: int, lost: str) -> None:
-    """Permit HAD to start the scheduler, by answering HAD's request with the id `request`.
+    """Answer HAD's request number `request` with the permit to start the scheduler.
 
-    `lost` is a text for the log that says which changes the start loses, or "" if it loses nothing.
+    `lost` says in words which changes this start loses, and is logged as a warning. It is "" if the
+    start loses nothing.
     """
     because = ""
     if lost:

@@ -1,20 +1,19 @@
 """These functions keep the provenance up to date, which is the record of who last wrote the live
-files (STATE_FILE).
+files (STATE_FILE). Only files on which this head node's scheduler has run may become a new version
+of the state.
 
-Only what our own scheduler wrote may continue the state. The provenance has these phases:
+The record is in one of six phases. In the first three, the files may become a version. In the
+others, the newest version replaces them.
 
-    COPY ──start──▶ RUNNING ──its last writes are a version──▶ ENDED ──they change──▶ EDITED
-                       │                                         │                      │
-                       ├── power cut, and the held version ──────┴──▶ CRASHED           │
-                       │   is of its last seconds                                       │
-                       └── seen missing ──▶ COPY         seen missing ──▶ REPLACED ◀────┘
+    RUNNING   The local scheduler may have written since the held version was recorded.
+    ENDED     The scheduler has ended, and its last writes are in a version.
+    EDITED    Somebody else has changed the files after the scheduler's end.
+    COPY      The files are a standby's copy.
+    CRASHED   A power cut may have damaged the files.
+    REPLACED  The files were seen missing, so whatever is there now is not the state.
 
-If the files are missing when HAD begins to stop the scheduler, they go from RUNNING to REPLACED. A
-start of the scheduler leads from every phase to RUNNING. The installation of another head node's
+A start of the scheduler leads from every phase to RUNNING. The installation of another head node's
 version leads from every phase to COPY.
-
-Files in RUNNING, ENDED and EDITED become versions. Files in any other phase are replaced by the
-newest version.
 """
 
 from hadelect.core.frozen import replace
@@ -30,6 +29,16 @@ from hadelect.core.vocabulary import NO_TERM, Millis, Term
 RECENT_MS = 15_000
 OURS = (Phase.RUNNING, Phase.ENDED, Phase.EDITED)
 
+# Between two starts or installations, the phase changes like this:
+#
+#     COPY ──start──▶ RUNNING ──its last writes are a version──▶ ENDED ──they change──▶ EDITED
+#                        │                                         │                      │
+#                        ├── power cut, and the held version ──────┴──▶ CRASHED           │
+#                        │   is of its last seconds                                       │
+#                        └── seen missing ──▶ COPY         seen missing ──▶ REPLACED ◀────┘
+#
+# If the files are missing when HAD begins to stop the scheduler, they go from RUNNING to REPLACED.
+
 
 # --- Questions ---
 
@@ -38,9 +47,9 @@ def may_become_version(state: State) -> bool:
     """Return whether the scheduler's files on this head node may be recorded as a new version of
     the state.
 
-    They may if the local scheduler ran on them last, and they are still in the same directory.
-    Files that somebody has edited since may become a version only if no newer version is known, or
-    if this head node has started its scheduler in the current term.
+    They may if the local scheduler was the last to run on them, and they are still in the same
+    directory. There is one exception: a former leader's files may not if somebody has edited them
+    and a newer version is known.
     """
     phase = state.provenance.phase
     if phase is Phase.EDITED and not state.writes and newer(state.known, state.version):
@@ -81,15 +90,12 @@ def complete_term(state: State) -> Term:
 
 
 def at_boot(rules: ReplicationRules, found: Found) -> Provenance:
-    """Return the provenance (who last wrote the scheduler's files) with which a restarted daemon
-    begins.
+    """Return the record of who last wrote the scheduler's files, for a daemon that has just
+    started. `found` is what the daemon has read from its disk.
 
-    That is the stored record, corrected for a start or an end of the scheduler that the daemon has
-    missed.
-
-    Example: the daemon is killed at 10:00, the scheduler ends at 10:05, and the daemon starts at
-    10:10. The files differ from the version of 10:00, and nobody saw who changed them. They become
-    a new version, but the version of 10:00 is saved first.
+    The result is normally the stored record. If the scheduler has started or ended while the daemon
+    was down, the result says that nobody watched the files. Then the held version becomes a saved
+    copy before the next version is recorded.
     """
     record = found.provenance or from_catalog(rules, found.held, found.store)
     if found.held is not None and record.term < found.held.version.term:
@@ -104,37 +110,40 @@ def at_boot(rules: ReplicationRules, found: Found) -> Provenance:
 
 
 def with_power_cut_bound(lag: LagRecord, record: Provenance) -> LagRecord:
-    """Return the lag record `lag`, corrected to say that a power cut may have lost RECENT_MS of the
-    scheduler's writes.
+    """Return the lag record `lag`, making sure that it counts the writes that a power cut may have
+    lost.
 
-    The correction is made only if `record` (who last wrote the files) shows a power cut, and `lag`
-    shows none. The two records are stored separately, so a full disk or a second power cut may have
-    lost the newer `lag`.
+    If `record` says that a power cut has left the scheduler's files, but `lag` counts no such loss,
+    the result counts 15 s (RECENT_MS).
     """
+    # The two records are stored separately, so a full disk or a second power cut may have lost the
+    # newer `lag`.
     is_forgotten = record.phase is Phase.CRASHED and not lag.cut_ms
     return replace(lag, cut_ms=Millis(RECENT_MS)) if is_forgotten else lag
 
 
 def from_catalog(rules: ReplicationRules, held: Lineage | None, store: int) -> Provenance:
-    """Guess who last wrote the scheduler's files, for a disk that has no record of that.
+    """Return a guess of who last wrote the scheduler's files, for a disk that has no record of
+    that.
 
-    If this head node took the version `held` itself, assume that its scheduler may have written
-    since. Otherwise treat the files as a standby's copy.
-
-    `store` is the id of this head node's store. A version normally has the id of the store that
-    took it. Only if it has none does its term decide, because under an earlier HAD_LIST that term
-    may have belonged to another head node.
+    If this head node recorded the held version itself, assume that its scheduler may have written
+    since. Otherwise treat the files as a standby's copy. `store` is the id of the local store, by
+    which its own versions are recognized.
     """
+    # The term decides only if the version has no store id, because under an earlier HAD_LIST that
+    # term may have belonged to another head node.
     if held is None or not (held.store == store if held.store else rules.wrote(held.version)):
         return Provenance()
     return Provenance(held.version.term, Phase.RUNNING)
 
 
 def cut_before(record: Provenance, found: Found, now: Millis) -> Millis | None:
-    """Return the instant before which changes of the scheduler's files are treated as damage from a
-    power cut.
+    """Return the time that decides, after a reboot, whether to trust the scheduler's files. If they
+    were last changed before that time, they may be half-written, and the held version normally
+    replaces them. If they were changed later, they are kept.
 
-    Return None unless the machine was rebooted, and the local scheduler had last run on the files.
+    `record` says who last wrote the files, and `found` is what the daemon has read from its disk.
+    Return None if there was no reboot, or if the files are not the local scheduler's.
     """
     if not found.rebooted or record.phase not in OURS:
         return None
@@ -150,8 +159,8 @@ def on_started(state: Draft) -> None:
     """Record that the local scheduler was started on the live files, which makes them the pool's
     state.
 
-    If the files do not come from the last version, for example because they were deleted, also
-    record that cause. The next version is marked with it.
+    If these files do not come from the held version, also record why, for example because they were
+    deleted or another disk was mounted. The next version will carry that reason.
     """
     gap = state.provenance.gap
     if state.live.missing and state.consent.empty:
@@ -207,10 +216,11 @@ def on_scanned(state: Draft, event: Scanned) -> None:
 
 
 def on_copy_scanned(state: Draft, event: Scanned) -> None:
-    """Record whether somebody has edited a standby's copy after that head node was elected.
+    """Record whether the comparison `event` has found that somebody edited this head node's copy
+    between its election and the start of the scheduler.
 
-    A changed copy is normally repaired before the scheduler starts. An edit after the last check is
-    not repaired, so the next version must be marked as edited.
+    The scheduler may start on these files without a repair. Its first version is then marked as
+    edited.
     """
     if event.in_use:
         return
@@ -219,11 +229,11 @@ def on_copy_scanned(state: Draft, event: Scanned) -> None:
 
 
 def is_emptied_by_cut(state: State, event: Scanned) -> bool:
-    """Return whether the scheduler's files are empty because of a power cut, rather than a
-    deletion.
+    """Return whether a power cut, rather than a deletion, explains why the comparison `event` has
+    found the scheduler's files empty.
 
-    A power cut can empty a state that has only a few files. If no file is left, there is no ctime
-    to tell the two cases apart, and the result is False.
+    That is assumed after a reboot if the files were last changed around the time of the cut. Return
+    False if no file is left, because then the time of the change is unknown.
     """
     cut = state.live.cut_before
     if cut is None or state.provenance.phase is Phase.EDITED or event.changed_ms >= UNKNOWN_MS:
@@ -232,14 +242,12 @@ def is_emptied_by_cut(state: State, event: Scanned) -> bool:
 
 
 def on_crash_image(state: Draft, *, beyond_ms: int) -> None:
-    """Record after a power cut whether the state goes on from the last version, or from the files
-    that were left on disk.
+    """Decide after a power cut whether the state goes on from the held version or from the files on
+    disk, which differ from it. Record the decision.
 
-    `beyond_ms` is the time of the files' last change, minus the time up to which changes are
-    treated as damage from the power cut. The files stay if it is positive.
-
-    Example: the last version is of 10:00:00. If the last write was at 10:00:02, that version
-    replaces the files. If the last write was at 10:30, the files stay, and the version becomes a
+    The held version is preferred if it lacks only the last seconds, because the files may be
+    half-written. `beyond_ms` says by how much the files' last change is later than the limit for
+    that (`Live.cut_before`). If it is positive, the files are kept, and the held version becomes a
     saved copy.
     """
     record = state.provenance
@@ -259,8 +267,8 @@ def on_crash_image(state: Draft, *, beyond_ms: int) -> None:
 def on_missing(state: Draft) -> None:
     """Record that the scheduler's files have vanished.
 
-    If the scheduler may still write here, the files that appear in their place become a version
-    that is marked as following a deletion. Otherwise such files do not become a version.
+    If the scheduler may still run here, whatever it writes next becomes a version that is marked
+    "files were deleted". Otherwise, files that appear in their place do not become a version.
     """
     record = state.provenance
     if record.phase is Phase.COPY:
@@ -278,13 +286,11 @@ def on_missing(state: Draft) -> None:
 
 
 def on_all_taken(state: Draft, *, in_use: bool, new_version: bool = False) -> None:
-    """Record that the scheduler's files equal the last version, so that no writes are left to take.
+    """Record that the scheduler's files equal the held version, so that every write is in a
+    version. If the scheduler has ended, any later change is known to be somebody else's.
 
-    `in_use` means that a scheduler may still run on the files. `new_version` means that a version
-    was just taken of them.
-
-    While an administrator goes on editing the files, they stay marked as edited. So only the first
-    version of these edits is marked as a break (a change that no scheduler made).
+    `in_use` means that a scheduler may still run on the files. `new_version` means that they are
+    equal because a version was just recorded, and not because a comparison found no change.
     """
     record, phase = state.provenance, Phase.ENDED
     if record.phase is Phase.COPY:
@@ -292,15 +298,18 @@ def on_all_taken(state: Draft, *, in_use: bool, new_version: bool = False) -> No
     if state.activity is Activity.WRITING or (in_use and record.phase is Phase.RUNNING):
         phase = Phase.RUNNING
     elif record.phase is Phase.EDITED and (record.gap is None or new_version):
+        # While an administrator goes on editing, the files stay EDITED. So only the first version
+        # of these edits is a break.
         phase = Phase.ENDED if record.gap is BreakCause.POWER_CUT else Phase.EDITED
     state.provenance = Provenance(record.term, phase)
 
 
 def on_snapshot_failed(state: Draft) -> None:
-    """Record that the snapshot after the end of the local scheduler has failed.
+    """Record that the last writes of the ended scheduler could not be recorded as a version. Do
+    nothing if the scheduler still runs.
 
-    From now on, the scheduler's last writes cannot be told from changes that somebody else makes.
-    Do nothing if the scheduler still runs.
+    From now on, those writes cannot be told from changes that somebody else makes. So the held
+    version will become a saved copy before the next version is recorded.
     """
     record = state.provenance
     if record.phase is Phase.RUNNING and state.activity is not Activity.WRITING:

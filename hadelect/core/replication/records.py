@@ -1,10 +1,10 @@
-"""This file defines the two records that a replication daemon stores for its next run.
+"""This file defines the two records that a replication daemon stores on disk for its next run.
 
-The provenance says who wrote the scheduler's files. Like raft's HardState, it is on disk before the
-next piece of work on the files begins.
+A Provenance says who last wrote the scheduler's files. It must be on disk before the daemon works
+on those files again.
 
-The lag record says until when the local copy was current. It is written in the background, because
-an outdated record only makes the lag look longer.
+A LagRecord says until when the local copy was current. It is written in the background, because an
+outdated record only makes the lag look longer.
 """
 
 from enum import Enum
@@ -21,8 +21,9 @@ FORMER_MEMBER = Name("")
 
 
 class Phase(Enum):
-    """A Phase says what has happened to the live files (STATE_FILE) since the scheduler was last
-    started on them on this head node.
+    """A Phase says what has last happened to the live files (STATE_FILE) on this head node. For
+    example, they are a standby's copy (COPY), the local scheduler writes to them (RUNNING), or
+    somebody has edited them after its end (EDITED).
     """
 
     # Our scheduler never ran on the files, or another head node's version has replaced them.
@@ -70,10 +71,13 @@ class Confirmation:
 
 @frozen_struct
 class Match:
-    """A Match records until when the local copy had everything that the head node `name` had, and
-    the other way round. It is like raft's match index.
+    """A Match says how the local copy compares with the copy on the head node `name`.
 
-    This head node also has a Match for itself, which compares its last version with its live files.
+    The local copy has everything that `name` had at the time `copied_until`. The copy on `name`
+    last had all of our writes at the time `current_until`.
+
+    In a head node's Match about itself, `copied_until` says until when the held version has all
+    writes to the live files.
     """
 
     name: Name

@@ -117,12 +117,12 @@ def report(rules: ReplicationRules, state: Draft) -> None:
 
 
 def forgotten_term(rules: ReplicationRules, state: State) -> Term:
-    """Return the term in which a scheduler last ran, if the election has forgotten that term and
-    the lag is therefore above REPLICATION_MAX_LAG. Otherwise return NO_TERM.
+    """Return the term in which another head node last ran the scheduler, if the present leader has
+    a lower term and the local copy is too old for a start. Otherwise return NO_TERM.
 
-    A term is forgotten if it is higher than the present leader's. Example: we know that a scheduler
-    ran in term 257. Then all HADs lose their records, and elect a leader for term 1. No
-    confirmation of that leader covers what was written in term 257, so our lag would grow for ever.
+    Example: a scheduler ran in term 257. Then all HADs lose their records, and elect a leader for
+    term 1. Return 257, so that later versions can get a higher term. Otherwise the lag would grow
+    for ever.
     """
     term, update = terms.foreign_term(state), state.had.update
     is_forgotten = update.leader is not None and term > update.term and lag.too_old(rules, state)
@@ -149,29 +149,30 @@ def lag_is_due(state: State, new: Replica, old: Replica) -> bool:
 
 
 def persist(state: Draft) -> None:
-    """Write the provenance (who last wrote the scheduler's files) to disk if it has changed.
+    """Add an effect that writes the record of who last wrote the scheduler's files to disk, if that
+    record has changed.
 
-    After a reboot, the write waits until the files have been compared with the last version,
-    because only the old record on disk shows that there was a reboot.
+    After a reboot, do nothing until the files have been checked for damage from a power cut.
     """
+    # Only the old record on disk shows that there was a reboot, so it stays until the first Scan.
     if state.provenance != state.sent.provenance and state.live.cut_before is None:
         state.sent = replace(state.sent, provenance=state.provenance)
         state.do(Persist(state.provenance))
 
 
 def note_at_once(rules: ReplicationRules, state: Draft) -> None:
-    """Make the daemon store the age of its copy at the end of this step, instead of at the next
-    regular time.
+    """Make the daemon write to disk at the end of this step how long ago its copy had all writes,
+    instead of waiting for the next regular time.
     """
     state.sent = replace(state.sent, note_due=Millis(state.now - rules.note_ms))
 
 
 def note(rules: ReplicationRules, state: Draft) -> None:
-    """Write to disk how long ago the local copy had all writes, so that the daemon's next run knows
-    its lag.
+    """Add an effect that writes to disk how long ago the local copy had all writes, if that is due.
+    A restarted daemon computes its lag from this.
 
-    This is done about every `rules.note_ms`. It is done sooner if a scheduler has started
-    elsewhere, if the version that we lack has changed, or if the age has become known or unknown.
+    It is due about every 10 s (`rules.note_ms`), and sooner after news, for example that a
+    scheduler has started on another head node.
     """
     sent, age, foreign = state.sent, lag.age_ms(state), terms.foreign_term(state)
     lacking = state.known if newer(state.known, state.version) else None

@@ -1,5 +1,5 @@
-"""These functions update the policy's state when a piece of work on the files has finished or
-failed.
+"""These functions update what the replication daemon knows when work on the files has finished or
+failed, such as a comparison, a download or the installation of a version.
 """
 
 from typing import assert_never
@@ -78,11 +78,11 @@ def on_result(rules: ReplicationRules, state: Draft, event: Result) -> None:
 
 
 def on_scanned(rules: ReplicationRules, state: Draft, event: Scanned) -> None:
-    """Record whether the scheduler's files are unchanged, changed or missing, after a Scan has
-    compared them with the last version. Also set the time of the next periodic Scan.
+    """Record the result `event` of comparing the scheduler's files with the held version: they are
+    unchanged, changed or missing. Set the time of the next periodic comparison.
 
-    A write during the Scan may or may not be in the result. A head node without a running scheduler
-    must then scan again, unless the Scan found a difference anyway.
+    On a head node without a running scheduler, the result "unchanged" is not trusted if somebody
+    wrote during the comparison. The files are then compared again.
     """
     old, writing = state.live, state.activity is Activity.WRITING
     if event.dirty or not old.touched:
@@ -104,11 +104,11 @@ def on_scanned(rules: ReplicationRules, state: Draft, event: Scanned) -> None:
 
 
 def scan_again_if_in_use(rules: ReplicationRules, state: Draft) -> None:
-    """Make the next comparison of the files with the last version due within `rules.slow_beat_ms`,
-    if the processes of the last scheduler may still be running.
+    """Make the daemon check the scheduler's files again within a second, if HAD reports no running
+    scheduler but its processes may not all have exited.
 
-    Each comparison also shows whether the files are in use. The daemon must see the scheduler's
-    end, or it cannot tell who made later changes.
+    The check also shows whether the files are still in use. The daemon must know when that ends, to
+    tell the scheduler's writes from later edits.
     """
     if (
         state.provenance.phase is Phase.RUNNING
@@ -264,22 +264,22 @@ def learn_from_failure(state: Draft, work: Work, event: Failed) -> None:
 
 
 def fail_preparation(state: Draft, work: Work, event: Failed) -> None:
-    """Mark HAD's open request to start the scheduler as failed, because `work` on the files has
-    failed. Do nothing if no request is open, or if the work began before the request.
+    """Decide what the failure `event` of `work` on the files means for HAD's waiting request to
+    start the scheduler. Normally, mark the request to be refused.
 
-    A failed snapshot does not make the request fail, but a new comparison must then confirm that
-    the files exist.
-
-    The snapshot after a power cut is an exception, because it first repairs the emptied files, on
-    which a scheduler would crash. If that repair may have failed, the start is refused.
+    If only the recording of a new version has failed, the request goes on, unless the files may
+    still be damaged by a power cut. Do nothing if no request waits, or if the work began before the
+    request.
     """
     preparing = state.had.preparing
     if preparing is None or work.id <= preparing.before:
         return
-    # These two failures can occur only after the emptied files were repaired.
+    # The snapshot after a power cut first repairs the emptied files, on which a scheduler would
+    # crash. These two failures can occur only after that repair.
     is_repaired = event.failure in {Failure.EMPTY, Failure.NO_ROOM_TO_SAVE}
     if isinstance(work, Snapshot) and (work.gap is not BreakCause.POWER_CUT or is_repaired):
         state.had = replace(state.had, preparing=replace(preparing, snapped=True))
+        # A new comparison must confirm that the files exist.
         state.live = replace(state.live, scanned=event.failure is Failure.EMPTY)
     else:
         state.had = replace(state.had, preparing=replace(preparing, broken=state.job.trouble))

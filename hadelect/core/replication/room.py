@@ -37,7 +37,9 @@ class Disk:
 
     @property
     def reserve(self) -> int:
-        """Return how many bytes of this disk are left to other programs."""
+        """Return how many bytes of this disk replication should leave free for other programs: 1/32
+        of the disk, but at most 128 MiB.
+        """
         return min(self.size // RESERVE_SHARE, MOST_RESERVE)
 
     @property
@@ -73,24 +75,25 @@ def inodes_lacking(disk: Disk, entries: int) -> int:
 
 
 def is_small_pack(disk: Disk, size: int) -> bool:
-    """Return whether `size` bytes are few enough to be stored even if room on the disk is short.
+    """Return whether `size` bytes of an older version's data are so few that they may be kept even
+    if the disk is short of room.
 
-    These bytes are the blocks of the previous version that a new version overwrites. A peer may be
-    fetching the previous version. Without these blocks, a busy leader could never deliver a whole
-    version.
+    A standby may still be downloading that older version. If its data were always dropped at once,
+    a busy leader could never deliver a whole version.
     """
     return size <= min(disk.reserve // 8, disk.free // 2)
 
 
 def may_grow(disk: Disk, growth: int, *, is_own: bool) -> bool:
-    """Return whether the disk has room for the shadow (the copy beside STATE_FILE in which the next
-    version is built) to grow by `growth` bytes.
+    """Return whether the disk has room for the shadow (the second copy of the state) to grow by
+    `growth` bytes.
 
-    Once the room that is reserved for other programs is being used, one version takes at most half
-    of the free room. A standby stops before its disk is full. `is_own` means that the version comes
-    from this head node's own scheduler. Small versions of this kind are allowed until the disk is
-    full, because they let the scheduler move to a head node with more room.
+    It has if the reserve for other programs stays free, or else if at least `growth` bytes stay
+    free. In the second case, 16 MiB must stay free, too, unless `is_own` says that the new data
+    comes from this head node's own scheduler.
     """
+    # Small versions of our own scheduler are allowed until the disk is full, because they let the
+    # scheduler move to a head node with more room.
     stays_free = growth if is_own else max(growth, LEAST_AFTER_COPY)
     return growth <= 0 or disk.free - growth >= min(disk.reserve, stays_free)
 
@@ -103,8 +106,8 @@ LEAST_BYTES = MIB  # Each precaution counts as at least so many bytes.
 
 
 class Series(Enum):
-    """A Series is a kind of saved copy that has no alarm and is made again and again. Only the
-    newest copies of each series are kept.
+    """A Series is a kind of routine saved copy, such as the copies made before a drill, or those of
+    the last writes before a failover. Only the newest copies of each series are kept.
     """
 
     LEFTOVER = "leftover"  # The copy has the last writes that a failover left behind.
@@ -113,10 +116,11 @@ class Series(Enum):
 
 
 def count_kept(series: Series, sizes: Sequence[int]) -> int:
-    """Return how many of the newest saved copies of this series are kept. The older ones are
-    deleted.
+    """Return how many saved copies of one routine kind (`series`) to keep, counted from the newest.
+    `sizes` has the size of each existing copy in bytes, newest first.
 
-    `sizes` has the size of each copy in bytes, newest first. The newest copy is always kept.
+    The result is NEWEST_KEPT. For the series PRECAUTION, it is as many as fit into
+    PRECAUTIONS_BYTES, but the newest copy is always kept.
     """
     if series is not Series.PRECAUTION:
         return NEWEST_KEPT

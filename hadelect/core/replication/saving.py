@@ -42,21 +42,20 @@ def is_enough(concern: Concern, how: Save) -> bool:
 
 
 def after_last_write(how: Save, written_ms: float) -> Save:
-    """Return the instruction `how` for a saved copy, with an alarm added if the files to save have
-    more writes than a normal failover leaves behind.
+    """Return `how`, the reason and alarm level for a saved copy. The level becomes ALARM if the
+    files have more than 30 s (LEFTOVER_MS) of writes that the version which replaces them lacks.
 
-    That is so if they were written more than LEFTOVER_MS after the replacing state last had all
-    their content. `written_ms` says how long ago the files were last written.
+    These writes began `how.parted_ms` ago, and ended `written_ms` ago.
     """
     is_long = how.parted_ms is not None and how.parted_ms - written_ms > LEFTOVER_MS
     return replace(how, concern=Concern.ALARM) if is_long else how
 
 
 def before_break(cause: BreakCause) -> Save:
-    """Return the reason and the alarm level for the saved copy of a version that is replaced for
-    this `cause`, rather than by a scheduler's normal writes.
+    """Return the reason and the alarm level for a saved copy of the version from before an unusual
+    change of the state. `cause` is that change, such as a restore or a deletion.
 
-    The saved copy gets an alarm unless the cause is harmless, such as an operator's restore.
+    The saved copy gets an alarm unless the cause is harmless, as an operator's restore is.
     """
     return Save(CAUSES[cause], Concern.KEPT if cause in HARMLESS else Concern.ALARM)
 
@@ -80,11 +79,12 @@ def how_to_save_held(rules: ReplicationRules, state: State, lineage: Lineage) ->
 
 
 def left_behind(rules: ReplicationRules, state: State, lineage: Lineage, because: str) -> Save:
-    """Return the instruction to make a saved copy of a scheduler's writes that the new version
-    `lineage` lacks. `because` is the reason that operators will see.
+    """Return the reason and the alarm level for a saved copy of local writes that are missing in
+    `lineage`, the version that will replace them. `because` is the reason that operators will see.
 
-    Usually these are the last seconds before a failover, which need no alarm. If the state was
-    restored, deleted or otherwise replaced since our version, that cause decides about the alarm.
+    Normally the result has no alarm, because these are the last seconds before a failover. It has
+    one if `lineage` comes from an accident after the held version, such as a deletion of the
+    leader's files.
     """
     cause = break_after(lineage, state.held) if state.held else None
     concern = before_break(cause).concern if cause else Concern.LEFTOVER
@@ -92,8 +92,8 @@ def left_behind(rules: ReplicationRules, state: State, lineage: Lineage, because
 
 
 def is_adopted_since(lineage: Lineage, held: Lineage) -> bool:
-    """Return whether an operator has adopted other files as the state since the version `held`, and
-    `lineage` has had no restore or accident after that.
+    """Return whether the version `lineage` comes from a `hadelect state adopt` that happened after
+    the version `held`. Return False if a restore or an accident has followed that adoption.
     """
     last = lineage.last_break
     return last is not None and last.cause is BreakCause.ADOPTED and last.place > held.version.place
@@ -154,8 +154,8 @@ def live_files_continue_held(state: State) -> bool:
 
 
 def begins_with_adoption(lineage: Lineage) -> bool:
-    """Return whether `lineage` comes from files that an operator has adopted, and has at most one
-    earlier term. This is typical of a new pool.
+    """Return whether the version `lineage` looks like that of a newly set up pool: it comes from
+    adopted files, and its ancestry has at most one earlier term.
     """
     first = lineage.last_break
     return first is not None and first.cause is BreakCause.ADOPTED and len(lineage.ends) <= 1

@@ -1,5 +1,5 @@
-"""This file defines the configuration of the replication policy (`ReplicationRules`), and
-everything that the policy knows (`State`).
+"""This file defines the replication daemon's settings (`ReplicationRules`), and all that it knows
+between two events (`State`), such as its held version, who leads, and what its peers report.
 
 `State` is the daemon's memory, not the scheduler's files. policy.py explains the words that the
 comments use.
@@ -21,8 +21,9 @@ from hadelect.core.vocabulary import NO_TERM, TERM_STRIDE, Millis, Name, Term
 
 @frozen_struct
 class ReplicationRules:
-    """ReplicationRules holds the configuration of the replication policy: the head nodes of the
-    pool, and all intervals and timeouts in milliseconds.
+    """ReplicationRules holds the settings that the replication daemon's decisions depend on: this
+    head node's name, the list of all head nodes, and times such as REPLICATION_MAX_LAG, in
+    milliseconds.
     """
 
     # `me` is this machine's entry in HAD_LIST. Replication daemons know each other by these
@@ -112,7 +113,10 @@ class Activity(Enum):
 
 @frozen_struct
 class Peer:
-    """A Peer holds what this daemon knows of the replication daemon on another head node."""
+    """A Peer holds what this daemon knows of the replication daemon on another head node: whether
+    it is connected, its last status message and when that came, and how often downloads from it
+    have failed.
+    """
 
     name: Name
     up: bool = False  # `up` means that the stream to the peer is open.
@@ -135,8 +139,9 @@ class Peer:
 
 @frozen_struct
 class Live:
-    """Live holds what the daemon knows of the live files, which are the files that the scheduler
-    uses (STATE_FILE).
+    """Live holds what the daemon knows of the scheduler's files in STATE_FILE: whether they differ
+    from the held version, whether they are missing, and when they must next be compared with that
+    version.
     """
 
     # `scanned` means that the daemon has compared all files with `held` since it started. While no
@@ -160,8 +165,9 @@ class Live:
 
 @frozen_struct
 class Preparing:
-    """Preparing holds the progress of a Prepare, which is HAD's request to make the files ready for
-    a start of the scheduler.
+    """Preparing holds the progress of HAD's request to make the files ready for a start of the
+    scheduler. It has the deadline for the peers to report their versions, the peers from which a
+    download has failed, and any failure that forbids the start.
     """
 
     id: int
@@ -180,8 +186,9 @@ class Preparing:
 
 @frozen_struct
 class Flushing:
-    """Flushing holds the progress of a Flush, which is HAD's request to copy the last writes of the
-    ended scheduler to another head node.
+    """Flushing holds the progress of HAD's request to copy the ended scheduler's last writes to
+    another head node. It says who must get them (`successor`), when the request came, and whether
+    they are recorded as a version yet (`snapped`).
     """
 
     id: int
@@ -197,8 +204,9 @@ class Flushing:
 
 @frozen_struct
 class Had:
-    """Had holds what the HAD on this machine has last told the replication daemon, and the requests
-    of HAD that are not answered yet.
+    """Had holds what the replication daemon knows from the HAD on this machine: who leads, whether
+    the scheduler runs here, and any unanswered request to prepare a start or to copy the last
+    writes.
     """
 
     update: LeaderUpdate = LeaderUpdate(None)
@@ -222,8 +230,8 @@ class Had:
 
 @frozen_struct
 class Job:
-    """A Job holds the piece of work on files that is running now (such as a snapshot or a fetch),
-    and the outcome of the last pieces.
+    """A Job holds the work on files that is running now, such as a comparison or a download. It
+    also says how often such work has failed in a row, why, and when to try again.
     """
 
     work: Work | None = None
@@ -259,8 +267,11 @@ class Consent:
 
 @frozen_struct
 class Terms:
-    """Terms holds the highest term in which a scheduler may have written. It also holds this head
-    node's last term without a start, and its last term that ended with a planned stop.
+    """Terms holds three terms that the replication daemon remembers:
+
+    - `last_start` is the highest term in which a scheduler may have run on any head node.
+    - `unstarted` is the last term that this head node led without starting its scheduler.
+    - `planned_end` is the last term in which its scheduler was stopped on purpose.
     """
 
     # `last_start` is the highest term in which a scheduler may have written. It never falls.
@@ -291,8 +302,9 @@ class Writer:
 
 
 class Source(Enum):
-    """A Source says who has confirmed that a version had all writes: the leader, the last leader
-    after its scheduler's end, or another head node second-hand.
+    """A Source says who has stated that a version had all writes at a certain time: the present
+    leader, a leader whose term or scheduler has ended, or a standby that only repeats what it has
+    heard.
     """
 
     LEADER = "leader"  # The leader said it while its scheduler could write.
@@ -321,8 +333,9 @@ class LagProof:
 
 @frozen_struct
 class Sent:
-    """Sent holds what the daemon has last sent to its peers, to HAD and to its disk, and when each
-    of these messages is due again.
+    """Sent holds the replication daemon's last status message to its peers, its last report to HAD,
+    and the last records that it wrote to disk. With these, and the times at which the next ones are
+    due, the daemon knows when to send or write again.
     """
 
     advert: Advert | None = None  # `advert` is stored without its ages and `echoes`.
@@ -338,8 +351,10 @@ class Sent:
 
 
 class State(Frozen):
-    """State holds everything that the replication policy knows between two steps. It is the
-    daemon's memory, not the scheduler's files.
+    """State holds all that the replication daemon knows between two events, such as the held
+    version, whether the files have changed, who leads, what the peers report, and the running work.
+
+    It is the daemon's memory, not the scheduler's files.
     """
 
     now: Millis  # `now` is the time of the last step.
@@ -432,8 +447,8 @@ class State(Frozen):
 
 @frozen_struct
 class Decision:
-    """A Decision is the result of one step of the policy: the next state, and the effects to carry
-    out.
+    """A Decision is what the replication daemon's `step` function returns for one event: the next
+    state, and the effects to carry out.
     """
 
     state: State
@@ -441,11 +456,11 @@ class Decision:
 
 
 class Draft(State, frozen=False):
-    """A Draft is a mutable copy of the policy's State that one step works on. It also collects the
-    effects of that step.
+    """A Draft is a mutable copy of the replication daemon's State, on which the handlers of one
+    event work. It also collects their effects.
 
-    A Draft never leaves its step. A function that takes a Draft may change it, and a function that
-    takes a State only reads.
+    `step` freezes the Draft again before it returns. A function that takes a Draft may change it,
+    and a function that takes a State only reads.
     """
 
     # `effects` must stay the only field that Draft adds, because `decision` cuts off the last

@@ -52,14 +52,14 @@ def on_leader_update(rules: ReplicationRules, state: Draft, before: LeaderUpdate
 
 
 def on_advert(rules: ReplicationRules, state: Draft, advert: Advert) -> None:
-    """Record the starts of schedulers that a peer reports in its status message.
-
-    A peer may mistake an election for a start. So its word that a scheduler ran in one of our own
-    terms is believed only if it also reports a version of that term.
+    """Record the terms in which a scheduler was started, according to a peer's status message
+    `advert`. Also record the newest version that the message mentions.
     """
     on_version_mentioned(rules, state, advert.lineage.version if advert.lineage else None)
     on_version_mentioned(rules, state, advert.known)
     on_started(rules, state, max(advert.leads, advert.wrote))
+    # A peer may mistake an election for a start. So `highest_foreign` is not believed if it is one
+    # of our own terms.
     if not rules.leads(advert.highest_foreign):
         on_started(rules, state, advert.highest_foreign)
 
@@ -74,8 +74,8 @@ def on_version_mentioned(rules: ReplicationRules, state: Draft, version: Version
 
 
 def foreign_term(state: State) -> Term:
-    """Return the term in which a scheduler was last started. Return NO_TERM if that scheduler ran
-    on the files of this head node.
+    """Return the term of the pool's last start of a scheduler, if that scheduler did not run on
+    this head node's files. Otherwise return NO_TERM.
     """
     last = state.terms.last_start
     return NO_TERM if last == state.provenance.term else last
@@ -92,11 +92,12 @@ def others_led_since(state: State) -> bool:
 
 
 def update_writer(state: Draft) -> None:
-    """Update `state.writer`, which says whether the pool has a leader whose scheduler may write,
-    from HAD's news and the peers' messages.
+    """Update `state.writer`, which says whether the pool has a leader whose scheduler may be
+    writing, and if not, since when.
 
-    A leader that falls silent may still lead behind a broken link. So its term is treated as ended
-    only if the local HAD knew of that term, and now reports no leader.
+    There is such a leader if the local HAD or a connected peer reports one. If neither does any
+    more, the leader may only be cut off. So its term is recorded as ended only if the local HAD had
+    known of that term.
     """
     other = state.had.update.leader is not None and not state.leads
     heard = any(peer.up and peer.advert and peer.advert.leads for peer in state.peers)
@@ -109,8 +110,9 @@ def update_writer(state: Draft) -> None:
 
 
 def ended_at(state: State) -> Millis:
-    """Return the last instant at which a leader's scheduler may have written. Return the present
-    time unless we saw the last term end.
+    """Return the latest time at which any scheduler of the pool may have written. That is the end
+    of the last leader's term. If there is a leader, or that end is not known, it is the present
+    time.
     """
     writer = state.writer
     return writer.lost_at if writer.end_seen and not writer.exists else state.now
@@ -129,7 +131,7 @@ def idle_ms(state: State) -> Millis:
 
 
 def is_abandoned(rules: ReplicationRules, state: State) -> bool:
-    """Return whether the pool has had no leader for at least `rules.young_ms`.
+    """Return whether the pool has had no leader for at least 5 s (`rules.young_ms`).
 
     If a head node with a newer copy could lead, it would have taken over within that time.
     """

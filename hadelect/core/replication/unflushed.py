@@ -31,15 +31,15 @@ def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
 
 
 def on_advert(rules: ReplicationRules, state: Draft, sender: Name, advert: Advert) -> None:
-    """End the warning that the previous leader could not hand over its last writes, if `sender` is
-    that head node and its status message reports a version that ours contains.
+    """End the warning that the previous leader could not hand over its last writes, if the status
+    message `advert` from `sender` shows that the previous leader is back with its disk.
 
-    If the old leader had more writes, it has made a saved copy of them by then, and the alarm of
-    that copy replaces the warning.
-
-    The old leader's HAD must be connected, because only HAD shows that alarm to the pool. That HAD
-    must also remember the planned stop. If it does not, it has lost its disk, and the writes too.
+    For that, `sender` must be the previous leader, its HAD must remember the planned stop, and its
+    version must be the held version or an ancestor of it.
     """
+    # If the old leader had more writes, it has made a saved copy of them by now, and the alarm of
+    # that copy replaces the warning. Its HAD must be connected, because only HAD shows that alarm
+    # to the pool. A HAD that does not remember the planned stop has lost its disk, and the writes.
     remembers = advert.planned_end == state.unflushed != NO_TERM
     is_old_leader = remembers and rules.leader_of(state.unflushed) == sender
     if is_old_leader and advert.sure and advert.lineage and contains(state.held, advert.lineage):

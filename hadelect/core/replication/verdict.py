@@ -29,7 +29,8 @@ def judge_start(rules: ReplicationRules, state: State) -> tuple[bool, str]:
     """Return a pair: whether a scheduler could start on the files here now, and the problem to show
     to operators, or "" if there is none.
 
-    Unlike `verdict`, this returns the problem even if an operator has accepted a loss.
+    The problem is returned even if an operator has already accepted it with `hadelect state
+    accept`.
     """
     hopeless = state.job.failures >= work.TRIES
     if state.shares_with and not state.writes:
@@ -119,20 +120,21 @@ def is_needed(state: State, peer: Peer) -> bool:
 
 
 def all_sure(rules: ReplicationRules, state: State) -> bool:
-    """Return whether every peer is connected, and none is still worth waiting for.
+    """Return whether there is no need to wait for any peer to report its newest version.
 
-    Each peer must have reported that its files have no writes beyond the version that it announces,
-    or must have been silent for `rules.silent_ms`.
+    Every peer must be connected. Each must also have reported that all writes in its files are in
+    its version, unless it has been silent for 3 s (`rules.silent_ms`).
     """
     return not any(not peer.up or has_not_answered(rules, state, peer, 0) for peer in state.peers)
 
 
 def has_not_answered(rules: ReplicationRules, state: State, peer: Peer, ask: int) -> bool:
-    """Return whether it is still worth waiting for this peer to report its newest version.
+    """Return whether this peer has yet to report its newest version, including any writes in its
+    own files. Return False if it has been silent for 3 s (`rules.silent_ms`), and so is not worth
+    waiting for.
 
-    We number our requests for a fresh status message. The wait lasts until the peer has answered
-    number `ask`, and has made a version of any writes in its own files. With `ask` 0, any status
-    message is an answer. Return False for a peer that has been silent for `rules.silent_ms`.
+    `ask` is the serial number of our request for a fresh report. Only an answer to that request, or
+    to a later one, is accepted. With `ask` 0, an old report will do.
     """
     if state.now - peer.heard_at >= rules.silent_ms:
         return False
@@ -152,8 +154,9 @@ def later_state_problem(state: State) -> str:
 
 
 def fetch_problem(state: State) -> str:
-    """Return the message that the newest version cannot be fetched, or "" while a peer that has it
-    is still worth trying.
+    """Return the message for operators that the newest version cannot be downloaded, with the peers
+    that have it and the error. Return "" if one of these peers has failed fewer than `work.TRIES`
+    times.
     """
     holders = [peer for peer in state.peers if is_needed(state, peer)]
     if any(peer.failures < work.TRIES for peer in holders):

@@ -1,21 +1,17 @@
-"""This file defines the versions of the scheduler's state, and says whether one version contains
-another.
+"""This file defines the versions of the scheduler's state, and the functions that compare them.
 
-A lineage is a version together with its ancestry. A store is the directory in which one head node
-keeps its versions, and each store has a number.
+A Lineage is a version together with its ancestry: the last version of each earlier term that it was
+made from. So two lineages can be compared without any other history. There are three comparisons:
 
-1. Only the leader of a term writes the versions of that term, one after the other.
-2. A lineage lists the last version of each earlier term that it was made from (`ends`). So two
-   lineages can be compared without any other history.
-3. "Newer" does not mean "contains". If two lineages have forked, the one with the higher term is
-   newer. The other one must be saved before it is replaced.
-4. In mode none, a head node that has lost its store may lead a term again, and use the same version
-   numbers again. So a lineage also lists the stores that wrote it. If two stores wrote in one term,
-   neither contains what the other wrote.
+1. `newer` compares only the term and the sequence number.
+2. `contains` says whether one version is an ancestor of the other. A newer version need not contain
+   an older one, because two leaders may have gone on from the same version.
+3. `continues` also demands that only schedulers made the changes in between, and no restore, edit
+   or deletion. Only then can one version replace the other without any loss.
 
-A break is a version that no scheduler made from the version before it, such as a restored backup or
-a deleted state. A break is numbered like any other version, but each head node saves the files that
-the break replaces (`continues`).
+Only the leader of a term writes the versions of that term. But in mode none, a head node that has
+lost its store may lead a term again, and use the same numbers again. So a lineage also has the id
+of each store that wrote it.
 """
 
 import hashlib
@@ -32,11 +28,11 @@ ENDS_KEPT = 64
 
 @frozen_struct
 class Version:
-    """A Version identifies the content that all of the scheduler's files had at one instant.
+    """A Version identifies the content that all of the scheduler's files had at one instant, such
+    as version 64.42.
 
-    The leader of `term` has taken it, and `sequence` numbers the versions of that term from 1.
-    Versions are ordered only by term and sequence. Two versions with the same numbers and different
-    digests are a conflict.
+    The leader of `term` has recorded it, and `sequence` numbers the versions of that term from 1.
+    `digest` is a hash of the content. Versions are ordered only by term and sequence.
     """
 
     term: Term
@@ -64,7 +60,8 @@ class TermEnd(NamedTuple):
 
 
 class BreakCause(Enum):
-    """A BreakCause says why a version was not made by a scheduler from the version before it.
+    """A BreakCause says what has changed the state other than a scheduler's normal writes, such as
+    a restore, an edit by hand, a deletion or a power cut.
 
     The values are stored on disk and sent to other head nodes, so they must not change.
     """
@@ -133,7 +130,9 @@ class StateMark:
 
     @property
     def place(self) -> tuple[int, int]:
-        """Return the pair (term, number), by which marks are ordered."""
+        """Return the sort key of this mark: its term, and how often an operator has replaced the
+        state in that term. A later mark has a higher key.
+        """
         return self.term, self.number
 
     @property
@@ -165,13 +164,16 @@ class Lineage:
 
     @property
     def end(self) -> TermEnd:
-        """Return the entry under which later terms will list this version among their ancestors."""
+        """Return this version's term, sequence number and store id. In this short form, a version
+        is listed in the ancestry of later versions.
+        """
         return TermEnd(self.version.term, self.version.sequence, self.store)
 
 
 @frozen_struct
 class Replica:
-    """A Replica is a head node's report about its copy of the state.
+    """A Replica is a head node's report about its copy of the state: the version, the lag, whether
+    a scheduler could start on it, and any problem or warnings.
 
     The replication daemon sends the report to its own HAD, which passes it on to the other members
     and to `hadelect status`.
@@ -236,7 +238,7 @@ def contains(lineage: Lineage | None, older: Lineage | None) -> bool:
     """Return whether `older` is the same version as `lineage`, or is one of its ancestors.
 
     None stands for "no state", which every lineage contains. Two versions with the same term and
-    sequence are the same only if their digests are equal.
+    sequence number are the same only if their content is equal, too.
     """
     if older is None:
         return True
@@ -295,11 +297,11 @@ def is_state_id(text: str) -> bool:
 
 
 def is_marked_state(lineage: Lineage, mark: StateMark) -> bool:
-    """Return whether the version `lineage` belongs to the state on which the scheduler was started,
-    by comparing its state id with the id that the voters have stored in `mark`.
+    """Return whether the version `lineage` belongs to the state on which a scheduler was started
+    according to `mark`, rather than to an unrelated state. This compares their state ids.
 
-    Also return True for a state that an operator has adopted or restored after that start, and if
-    the lineage or the mark has no state id.
+    Also return True if either has no state id, or if an operator has restored or adopted the state
+    of `lineage` after that start.
     """
     origin = lineage.origin
     if origin is None or not mark.names_state:
@@ -310,15 +312,14 @@ def is_marked_state(lineage: Lineage, mark: StateMark) -> bool:
 def continued(
     lineage: Lineage | None, term: Term, digest: str, store: int, origin: Origin | None = None
 ) -> Lineage:
-    """Return the next version after `lineage`, with its ancestry. The new version is taken in
-    `term`, and `digest` is the hash of its content. `store` is the random id of the store that
-    writes it.
+    """Return a new version with its ancestry, whose parent is `lineage`. If `lineage` is None,
+    return the first version of a state.
 
-    If `lineage` is None, return the first version of a state. `origin` says which state the version
-    belongs to, and is by default that of `lineage`. If `origin` has an empty id, the result gets a
-    new state id, which is derived from `store`.
+    The new version gets the next sequence number in `term`. `digest` is the hash of its content,
+    and `store` is the id of the store that writes it. `origin` has the id of the state that it
+    belongs to: None keeps the parent's id, and an empty id asks for a new one.
 
-    Raise ValueError if `lineage` has a higher term than `term`, because terms never go back.
+    Raise ValueError if `lineage` has a higher term than `term`.
     """
     if lineage is not None and term < lineage.version.term:
         raise ValueError(
@@ -337,7 +338,8 @@ def continued(
 
 
 def as_break(lineage: Lineage, cause: BreakCause | None) -> Lineage:
-    """Return `lineage`, marked as a version that no scheduler made from the version before it.
+    """Return `lineage` with a mark that says that its version comes from `cause`, such as a restore
+    or a deletion, and not from a scheduler's normal writes.
 
     If `cause` is None, return `lineage` unchanged.
     """

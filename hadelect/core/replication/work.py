@@ -178,8 +178,11 @@ def version_of_stopped(rules: ReplicationRules, state: State) -> Make | None:
 
 
 def last_version(rules: ReplicationRules, state: State) -> Make | None:
-    """Return the next piece of work that records the last writes of the ended scheduler as a
-    version. Return None if the files may not become a version.
+    """Return the next work that is needed to record the ended scheduler's last writes as a version:
+    a comparison of the files, the term's first version, or the version with these writes.
+
+    Return None if the files are no longer the scheduler's own, for example because they were
+    deleted and replaced.
     """
     if not state.live.scanned and state.provenance.phase is not Phase.RUNNING:
         return scan(state)
@@ -189,11 +192,12 @@ def last_version(rules: ReplicationRules, state: State) -> Make | None:
 
 
 def open_term(rules: ReplicationRules, state: State) -> Make | None:
-    """Return the work that makes the first version of the current term, with unchanged content.
-    Return None if that is not needed or not possible now.
+    """Return the work that gives the held version a new number in this leader's term, without
+    reading any file.
 
-    The work is also due if the peers know later versions of this term than we do, so that our
-    numbering continues after theirs.
+    Return None if it already has the highest known number of that term, or if there is no held
+    version. Also return None if the last work has failed, or if something other than the scheduler
+    has changed the files.
     """
     term = state.provenance.term
     onto = lineages.lineage_to_continue(rules, state, term)
@@ -236,11 +240,12 @@ def work_on_own_files(rules: ReplicationRules, state: State) -> Make | None:
 
 
 def should_take_own_files(rules: ReplicationRules, state: State) -> bool:
-    """Return whether a head node without a running scheduler should make a version of its changed
-    files now.
+    """Return whether this head node, whose scheduler has ended, should now record the changes in
+    its files as a version.
 
-    If the changes may not be the scheduler's own, first wait for the peers' reports. Such a version
-    is needless if a peer has a newer one.
+    The scheduler's own last writes are recorded, unless that keeps failing and a peer has a newer
+    version. Changes that may be somebody else's are recorded only after the wait for the peers'
+    reports, and only if no peer has a newer version.
     """
     if not provenance.has_unsaved_writes(state):
         return False
@@ -251,8 +256,8 @@ def should_take_own_files(rules: ReplicationRules, state: State) -> bool:
 
 
 def install(rules: ReplicationRules, state: State, lineage: Lineage) -> Make:
-    """Return the work that installs `lineage`, and that first saves whatever would be lost by
-    it.
+    """Return the work that replaces the scheduler's files by the version `lineage`. The work first
+    makes a saved copy of any local files or held version whose content would be lost.
     """
     live, held = (
         saving.how_to_save_live(rules, state, lineage),
@@ -268,10 +273,8 @@ def install(rules: ReplicationRules, state: State, lineage: Lineage) -> Make:
 
 
 def lacks_planned_end(state: State, lineage: Lineage) -> bool:
-    """Return whether the version `lineage` lacks writes that the local scheduler made before its
-    last planned stop, and that the held version has.
-
-    Only the writes of the term that ended with that stop are considered.
+    """Return whether replacing the held version by the version `lineage` would lose writes from the
+    last term in which the local scheduler was stopped on purpose.
     """
     held, theirs = state.held, (*lineage.ends, lineage.end)
     ours = (*held.ends, held.end) if held else ()
@@ -282,10 +285,11 @@ def lacks_planned_end(state: State, lineage: Lineage) -> bool:
 
 
 def after_planned_end(save: Save) -> Save:
-    """Return the instruction `save` for a saved copy, adjusted for a scheduler that was stopped on
-    purpose. A copy of last writes, which has no alarm after a failover, then gets an alarm.
+    """Return `save`, the reason and alarm level for a saved copy, as it applies if the scheduler
+    was stopped on purpose.
 
-    A failover may lose a few seconds, but a planned move must lose nothing.
+    If `save` is about the scheduler's last writes (LEFTOVER), the result has an alarm, because a
+    planned move must lose nothing. Any other `save` is returned unchanged.
     """
     if save.concern is not Concern.LEFTOVER:
         return save
@@ -293,10 +297,12 @@ def after_planned_end(save: Save) -> Save:
 
 
 def install_unless_in_use(rules: ReplicationRules, state: State, lineage: Lineage) -> Make | None:
-    """Return the work that installs `lineage`, or None if the installation must wait.
+    """Return the work that replaces the scheduler's files by the version `lineage`, or None if that
+    must wait.
 
-    Only an installation that has to make a saved copy waits. It waits while HAD is disconnected and
-    a scheduler may still use the files, and while another program keeps writing to them.
+    It waits only if local changes would have to be saved first, and somebody may still be writing.
+    The writer may be the scheduler while HAD is briefly disconnected, or another program that has
+    changed the files again and again.
     """
     loses = saving.how_to_save_live(rules, state, lineage) or saving.how_to_save_held(
         rules, state, lineage
@@ -307,8 +313,8 @@ def install_unless_in_use(rules: ReplicationRules, state: State, lineage: Lineag
 
 
 def saves_too_often(rules: ReplicationRules, state: State) -> bool:
-    """Return whether MOST_SAVES installations have made a saved copy within the last
-    REPLICATION_INTERVAL.
+    """Return whether this head node had to make a saved copy at least three times (MOST_SAVES)
+    within the last REPLICATION_INTERVAL, before it replaced its files by a version.
     """
     lately = [at for at in state.job.saved_at if state.now < at + rules.interval_ms]
     return len(lately) >= MOST_SAVES
@@ -356,12 +362,13 @@ def restore(rules: ReplicationRules, state: State, asked: AskRestore) -> Make:
 
 
 def term_to_restore_in(rules: ReplicationRules, state: State) -> Term:
-    """Return the term for a restored or adopted version. That is a term that only this head node
-    may lead, and it is not below any term in which a scheduler was started.
+    """Return the term in which to record the version that a `state restore` or `state adopt`
+    creates.
 
-    So the new version is the newest one. The versions of the next leader carry a still higher term
-    (core/scheduler/start_gate.py).
+    The term belongs to this head node, and is at least as high as every term in which a scheduler
+    was started. So the restored version becomes the newest one in the pool.
     """
+    # The versions of the next leader carry a still higher term (core/scheduler/start_gate.py).
     own = max(state.provenance.term, state.had.update.term if state.leads else Term(0))
     last = state.terms.last_start
     return own if own and own >= last else next_term(last, rules.term_offset)

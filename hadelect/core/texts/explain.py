@@ -1,11 +1,11 @@
 """These functions build the output of `hadelect explain`: why a member leads or does not, what
 delays a failover, and what would help.
 
-Each line is a Reason, which sentences.py turns into text.
+Each line is a Reason, which sentences.py turns into text. The lines only describe the present
+state. Nothing is guessed or decided here.
 
-1. Every line is a fact of the present state. Nothing is guessed or decided here.
-2. The first line says what the member does. Then come the obstacles, and then the other lines. In
-   each group the most important line is first.
+The first line says what the member does. Then come the lines about what keeps it from leading or
+prevents a failover, and then the others. In each group the most important line is first.
 """
 
 from collections.abc import Iterable, Iterator
@@ -70,7 +70,9 @@ def explain_peer(rules: Rules, state: State, name: Name, now: Millis) -> tuple[R
 
 
 def arranged(first: Reason, others: Iterable[Reason]) -> tuple[Reason, ...]:
-    """Return `first`, then the lines of `others` that are obstacles, then the remaining lines."""
+    """Return the lines of `hadelect explain` in the order in which they are shown: `first`, then
+    those of `others` that say what prevents leading or a failover, then the rest.
+    """
     lines = list(others)
     holds_back = [line for line in lines if line.holds_back]
     return (first, *holds_back, *(line for line in lines if not line.holds_back))
@@ -328,10 +330,10 @@ def what_would_help(rules: Rules, state: State, now: Millis) -> Iterator[Reason]
 
 
 def is_promise_to_leader(state: State, obstacle: Reason) -> bool:
-    """Return whether the obstacle is only this member's promise to vote for nobody but the present
-    leader.
+    """Return whether `obstacle`, a reason why this member is no candidate, is merely its promise to
+    vote for nobody but the present leader.
 
-    That obstacle needs no remedy, because the promise ends when the leader falls silent or resigns.
+    That needs no remedy, because the promise ends when the leader falls silent or resigns.
     """
     return obstacle.topic is Topic.PROMISED and dict(obstacle.facts)["leader"] == state.leader
 

@@ -1,17 +1,17 @@
-"""This file holds the name that tells this process's pool from the other pools on the same machine,
-and the words that depend on that name.
+"""This file stores the name of the pool that this process serves, because one machine may be in
+several pools. The default pool has the empty name "".
 
-The default pool has the empty name "".
+The file also defines the names of commands and units that include the pool's name. For example,
+HADELECT prints as `hadelect --pool-name test` in the pool `test`.
 
 1. A process serves one pool. Its `main` calls `choose` before it does anything else.
-2. A text that advises a command is written with the words below, as in f"see `{HADELECT} status`".
-   So the user can paste the advice. A finished text is never rewritten, because it may quote a
-   user.
-3. Such a text is built inside a function, because the name is not known yet when a module is
+2. A message that advises a command uses these names, as in f"see `{HADELECT} status`". So the user
+   can paste the advice. A finished message is never rewritten, because it may quote a user.
+3. Such a message is built inside a function, because the pool is not known yet when a module is
    imported.
-4. In the core, only texts depend on the name. No decision does.
+4. In the core, only messages depend on the pool's name. No decision does.
 
-tests/test_advice.py finds a text that breaks the second or the third rule.
+tests/test_advice.py finds a message that breaks the second or the third rule.
 """
 
 import re

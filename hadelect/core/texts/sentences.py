@@ -1,10 +1,9 @@
-"""This file turns the core's messages, events, effects and reasons into texts for people.
+"""This file turns the core's messages, events and effects into texts for people. The texts appear
+in the log, the history, traces and status pages.
 
-The texts appear in the log, the history, traces, status pages and `hadelect explain`. explain.py
-builds the reasons as values, and `REASONS` here has their sentences.
-
-Users' scripts depend on the names of topics and facts. So such names are only ever added, and never
-changed or removed.
+It also has the sentences of `hadelect explain` (`REASONS`). Users' scripts depend on the key of
+each such sentence (`Topic`), and on the names of its placeholders. So these are only ever added,
+and never changed or removed.
 """
 
 from collections.abc import Iterable
@@ -181,14 +180,15 @@ class Topic(Enum):
 
 @frozen_struct
 class Reason:
-    """A Reason is one line of `hadelect explain`, as a value.
+    """A Reason is one line of `hadelect explain`, before it is turned into text.
 
-    `topic` chooses the sentence, and `facts` fill in its placeholders. The name of a fact that is a
-    length of time ends in `_seconds`. `holds_back` means that the line is an obstacle, which keeps
-    the member from leading or prevents a failover.
+    `topic` chooses the sentence. `facts` has a name and a value for each placeholder in that
+    sentence, such as ("leader", "cm1:51450"). `holds_back` is True if the line says what keeps the
+    member from leading, or what prevents a failover.
     """
 
     topic: Topic
+    # The name of a fact that is a length of time ends in `_seconds`.
     facts: tuple[tuple[str, Fact], ...] = ()
     holds_back: bool = False
 
@@ -200,7 +200,8 @@ def reason(topic: Topic, **facts: Fact) -> Reason:
 def hindrance(topic: Topic, **facts: Fact) -> Reason:
     """Return a line for `hadelect explain` that says what prevents leading or a failover.
 
-    `topic` chooses the sentence, and `facts` fill in its placeholders.
+    `topic` chooses the sentence. The keyword arguments are the values for its placeholders, such as
+    `leader="cm1:51450"`.
     """
     return Reason(topic, tuple(facts.items()), holds_back=True)
 
@@ -393,7 +394,9 @@ def line(effect: Effect) -> str:
 
 
 def change(effect: Emit) -> str:
-    """Return the log line for an event, in the form `LEADER (was ELECTION), term 64: why`."""
+    """Return the log line that the effect asks for. It has the member's role, its earlier role if
+    that differs, the term and the message, as in `LEADER (was ELECTION), term 64: MESSAGE`.
+    """
     was = effect.was.value if effect.was else None
     return f"{position(effect.role.value, was, effect.term)}: {effect.because}"
 
@@ -450,11 +453,11 @@ def unfenced(rules: Rules) -> str:
 
 
 def misfit(ours: Hello, theirs: Hello) -> str:
-    """Return why two members are incompatible, with the differing settings of both. Return "" if
-    they are compatible.
+    """Return the settings in which two members are incompatible, with the values of both, from the
+    greetings (Hello) that they exchange. Return "" if they are compatible.
 
-    Their lists of members may differ if one of them knows the list that the pool has agreed on,
-    because the other member then takes over that list.
+    Different lists of members are tolerated if one member knows the list that the pool has agreed
+    on, and the other can take it over.
     """
     known = ours.agrees and theirs.agrees and (ours.config or theirs.config)
     return difference(ours.identity, theirs.identity, lists=not known)
@@ -499,8 +502,8 @@ def without_operator(reason: str, operator: str) -> str:
 
 
 def not_known(why: str) -> str:
-    """Return the answer for a command that has begun, but whose outcome is unknown because of
-    `why`.
+    """Return the message for an operator whose command may or may not have taken effect. `why` says
+    why that is unknown, for example because the member did not answer.
     """
     return f"not known: {why}; see `{HADELECT} status`"
 
@@ -653,13 +656,15 @@ REASONS: dict[Topic, str] = {
 
 
 def because(one: Reason) -> str:
-    """Return the sentence for a line of an explanation, without the time that is left."""
+    """Return the text of the line `one` of `hadelect explain`, without a suffix such as "(2.5 s
+    left)".
+    """
     return REASONS[one.topic].format(hadelect=HADELECT, **dict(one.facts))
 
 
 def explained(one: Reason) -> str:
-    """Return the sentence for a line of an explanation, followed by the time that is left if the
-    line has one.
+    """Return the text of the line `one` of `hadelect explain`. If the line has a remaining time,
+    the text ends with it, as in "(2.5 s left)".
     """
     left = dict(one.facts).get("left_seconds")
     return because(one) + ("" if left is None else f" ({left:.1f} s left)")

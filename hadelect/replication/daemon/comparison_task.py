@@ -32,10 +32,11 @@ class ComparisonTask:
         self._is_written = False
 
     def ask(self, *, is_written: bool) -> None:
-        """Request a comparison of all files with their last version. If one is running, another one
-        follows it.
+        """Request a background comparison of all of the scheduler's files with the held version. If
+        one is running, another one follows it.
 
-        `is_written` means that the scheduler runs on these files.
+        `is_written` means that the scheduler runs on this head node. Then the content of its files
+        is always read, where otherwise stat() may be enough.
         """
         self._is_written = is_written
         self._wanted.set()

@@ -222,7 +222,7 @@ def options_of(
     config: Config, append_only: tuple[str, ...] = ()
 ) -> tuple[Path, tuple[Path, ...], Options]:
     """Return the arguments for `Store.open`: the store's directory, the entries of STATE_FILE, and
-    the options.
+    options such as the number of old versions to keep.
 
     `append_only` has the names of the files to which the scheduler only appends.
     """
@@ -246,8 +246,10 @@ def _millis(seconds: float) -> Millis:
 
 
 def found_on_disk(store: Store, note_file: NoteFile) -> Found:
-    """Return what the daemon's previous run has left on disk, from which the policy builds its
-    first state. Raise StoreError if it cannot be read.
+    """Return what the daemon's previous run has left on disk, such as the held version, how long
+    ago it was current, and who last wrote the scheduler's files.
+
+    Raise StoreError if that cannot be read.
     """
     note, stored = note_file.read(), store.provenance_file.stored
     record = store.provenance_file.provenance(store.held, store.number)
@@ -281,8 +283,9 @@ FOR_HAD = {Matter.CONFLICT, Matter.LOSS, Matter.REFUSED, Matter.OPERATOR}
 
 @frozen_struct
 class MemberDeps:
-    """MemberDeps holds what a replication daemon needs from the process that runs it, such as the
-    policy and a way to read the configuration again.
+    """MemberDeps holds what a replication daemon gets from the process that runs it: the code that
+    decides (`core`), a callback that ends the process after a bug, the connection to systemd, and
+    functions that read the configuration again.
     """
 
     core: Core
@@ -296,8 +299,8 @@ class MemberDeps:
 
 
 class Daemon:
-    """A Daemon is one replication daemon with all its parts: the policy, the store, the connections
-    and the watchers.
+    """A Daemon is one replication daemon with all its parts: the store of versions, the watchers of
+    the files, the connections to HAD and to the other head nodes, and the code that decides.
 
     Create it with `open`, inside a running event loop.
     """
@@ -306,6 +309,9 @@ class Daemon:
     async def open(cls, prepared: Prepared, process: MemberDeps) -> "Daemon":
         """Open the store of versions, and return a daemon that is not started yet. Raise StoreError
         if the store cannot be opened.
+
+        `prepared` has the checked configuration. `process` has what the surrounding process
+        provides, such as the connection to systemd.
         """
         worker = Worker()
         arguments = options_of(prepared.config, process.append_only)
@@ -459,8 +465,8 @@ class Daemon:
     # --- Start and stop ---
 
     async def start(self) -> None:
-        """Listen on the port and the socket, begin to watch the files, and start the policy. Raise
-        PortError or StoreError if that fails.
+        """Listen on the port and the socket, begin to watch the scheduler's files, and begin to
+        handle events. Raise PortError or StoreError if that fails.
         """
         prepared = self._prepared
         found = found_on_disk(self.store, self.note_file)

@@ -1,5 +1,6 @@
-"""This file feeds events to the replication policy and carries out the effects that the policy
-returns, above all the work on files.
+"""This file has the replication daemon's main loop. It passes each event to the function that
+decides (`step` in core/replication/policy.py), and carries out the effects that this returns, such
+as recording, downloading or installing a version.
 """
 
 import asyncio
@@ -70,8 +71,11 @@ from hadelect.runtime.clock import boottime_ms
 
 
 class Core(Protocol):
-    """Core is the interface of the replication policy. The module core/replication/policy.py
-    implements it, and tests may use a simpler policy.
+    """Core is the interface of the code that makes the replication daemon's decisions: `boot`
+    returns the first state, `step` handles one event, `wake_at` sets the timer, and `lag_at`
+    returns the lag.
+
+    The module core/replication/policy.py implements it. Tests may use a simpler one.
     """
 
     def boot(self, rules: ReplicationRules, found: Found, now: Millis, /) -> Decided: ...
@@ -84,8 +88,8 @@ class Core(Protocol):
 
 @frozen_struct
 class World:
-    """World holds the parts of the daemon through which the driver carries out the policy's
-    effects.
+    """World holds the parts of the replication daemon that carry out its decisions, such as the
+    worker on the files, the connections to the peers and to HAD, and the log.
     """
 
     files: "FileWork"
@@ -98,10 +102,10 @@ class World:
 
 
 class Driver:
-    """A Driver holds the policy's state, feeds events to the policy one at a time, and carries out
-    the resulting effects.
+    """A Driver is the replication daemon's main loop. It passes one event at a time to the function
+    that decides (`step`), keeps the resulting state, and carries out the resulting effects.
 
-    It implements ReplicationEffectHandler. Create it inside a running event loop.
+    Create it inside a running event loop.
     """
 
     def __init__(
@@ -110,8 +114,10 @@ class Driver:
         core: Core,
         crashed: Callable[[], None],
     ) -> None:
-        """Create a driver whose policy is not started yet. `crashed` is called if a step or an
-        effect raises an exception, and must end the process.
+        """Create a driver that only queues events until `boot` is called.
+
+        `core` is the code that decides about each event. `crashed` is called if deciding or
+        carrying out an effect raises an exception, and must end the process.
         """
         self.rules = rules
         self._core = core
@@ -128,8 +134,8 @@ class Driver:
 
     @property
     def replica(self) -> Replica:
-        """Return the policy's last report about the local copy, with the lag brought up to date.
-        Any thread may call this.
+        """Return the last report to HAD about the local copy of the state, with the lag brought up
+        to date. Any thread may call this.
         """
         if self._state is None:
             return self._reported
@@ -140,10 +146,11 @@ class Driver:
     # --- Events ---
 
     def boot(self, world: World, found: Found) -> None:
-        """Start the policy from what was `found` on disk. Then pass it the events that were
-        submitted before the start.
+        """Build the daemon's first state from what was `found` on disk. Then handle the events that
+        were submitted so far.
 
-        `world` has the parts of the daemon that carry out the policy's effects.
+        `world` has the parts of the daemon that carry out the effects, such as the connections to
+        HAD and to the peers.
         """
         self._world = world
         with self._guard():
@@ -155,16 +162,18 @@ class Driver:
         self._drain()
 
     def submit(self, event: Event) -> None:
-        """Pass an event to the policy. If a step is running or the policy is not started yet, queue
-        the event until the policy is free.
+        """Decide about `event` and carry out the effects. If another event is being handled, or
+        `boot` was not called yet, queue the event for later.
         """
         self._inbox.append(event)
         if not self._busy and self._world is not None:
             self._drain()
 
     async def ask(self, command: Callable[[int], Accept | AskRestore]) -> effects.Answer:
-        """Pass an operator's command to the policy, wait for the answer, and return it. `command`
-        builds the event from a new id.
+        """Handle an operator's `state accept`, `state restore` or `state adopt`, wait until it has
+        succeeded or failed, and return the answer.
+
+        `command` gets a new id, and returns the command as an event with that id.
         """
         number = self._next_command
         self._next_command += 1
@@ -277,8 +286,8 @@ class CommandFailed(Exception):
 
 
 class SnapshotCommand:
-    """A SnapshotCommand runs REPLICATION_SNAPSHOT_COMMAND, which makes the scheduler write out its
-    state before a snapshot.
+    """A SnapshotCommand runs the operator's REPLICATION_SNAPSHOT_COMMAND, which makes the scheduler
+    write out its state before the files are recorded as a version.
     """
 
     def __init__(self, argv: Callable[[], Sequence[str]], wanted: Callable[[], bool]) -> None:
@@ -392,8 +401,9 @@ class CatchUpTask:
         return self._wanted.is_set()
 
     async def _try(self, piece: Callable[[], bool | None]) -> None:
-        """Call `piece` in the store's thread again and again, for as long as it returns True. If it
-        fails, log a warning.
+        """Call `piece`, which does one short part of the work on the shadow, in the store's thread.
+        Repeat that while it returns True, which means that work is left. If it fails, log a
+        warning.
         """
         try:
             with store_errors("the second copy of STATE_FILE"):
@@ -427,8 +437,8 @@ FAILURES: tuple[tuple[type[Exception], Failure], ...] = (
 
 @frozen_struct
 class FileTools:
-    """FileTools holds the parts of the daemon that are needed to scan, snapshot, fetch, install and
-    restore the scheduler's files.
+    """FileTools holds the parts of the daemon that are needed to record, download and install
+    versions, such as the store, the thread that works on it, the downloader and the metrics.
     """
 
     store: Store
@@ -443,8 +453,9 @@ class FileTools:
 
 
 class FileWork:
-    """FileWork carries out the work on files that the policy asks for, and submits each result to
-    the policy as an event.
+    """FileWork does the replication daemon's work on files in the background: it compares them, and
+    records, downloads, installs and restores versions. It reports each result or failure as an
+    event.
 
     Create it inside a running event loop.
     """
@@ -466,12 +477,11 @@ class FileWork:
         self._running[effect.id] = task
 
     def cancel(self, effect: effects.Cancel) -> None:
-        """Cancel the running transfer that has this id.
-
-        The cancellation is delayed until the task has begun, because a task that is cancelled
-        before it begins would never answer the policy.
+        """Cancel the running download whose id is `effect.id`. Do nothing if it has already
+        ended.
         """
         if task := self._running.get(effect.id):
+            # A task that is cancelled before it has begun would never answer the policy.
             asyncio.get_running_loop().call_soon(task.cancel)
 
     def persist(self, record: Provenance) -> None:
@@ -533,11 +543,11 @@ class FileWork:
             self._tools.metrics.worked(work, result, seconds)
 
     async def _whole_version(self) -> Version | None:
-        """Return the last version from before somebody deleted the state, and make a saved copy of
+        """After the state was deleted, return the last complete version, and make a saved copy of
         it.
 
-        This is needed if the newest version was taken in the middle of the deletion, and so lacks
-        files. Return None if the newest version is from before the deletion, or if the store fails.
+        Return None if the held version is complete itself, because it was not recorded in the
+        middle of the deletion. Also return None if the store fails.
         """
         try:
             return await self._tools.worker.do(self._tools.store.after_deletion)

@@ -44,9 +44,9 @@ MAX_WAITING = 200  # If more messages than this wait to be sent, the stream is e
 
 class LocalHad:
     """LocalHad is the replication daemon's end of the connection with the HAD on the same machine.
+    It turns HAD's messages into events, and sends reports and answers back.
 
-    It turns HAD's messages into events for the policy, and sends reports and answers back. Create
-    it inside a running event loop.
+    Create it inside a running event loop.
     """
 
     def __init__(
@@ -143,20 +143,20 @@ class LocalHad:
                 self._on_disconnect()
 
     def _on_disconnect(self) -> None:
-        """Forget what HAD has said, and tell the policy that HAD is gone.
+        """Forget what HAD has said, and submit the event HadGone, which drops HAD's unanswered
+        requests.
 
-        The policy then drops HAD's open requests. The next stream may come from a restarted HAD,
-        which numbers its requests from 1 again.
+        The next connection may come from a restarted HAD, which numbers its requests from 1 again.
         """
         self.update, self._flushing = LeaderUpdate(None), False
         self._submit(HadGone())
 
     def _on_message(self, stream: "HadStream", data: bytes) -> None:
-        """Parse one message of HAD, and submit it to the policy as an event.
+        """Parse one message of HAD, and pass it on to the rest of the daemon. The message may say
+        who leads, list the head nodes, or be a request, such as to prepare a start.
 
-        A list of head nodes or a request to compare the files goes to the daemon's callbacks
-        instead. Raise ProtocolError if the message is malformed, or is meant for another pool,
-        member or protocol version.
+        Raise ProtocolError if the message is malformed, or is meant for another pool, member or
+        protocol version.
         """
         message = parsed(pb.FromHad, data)
         if message.protocol != PROTOCOL:
@@ -185,8 +185,8 @@ class LocalHad:
 
 
 def event_of(message: pb.FromHad) -> Event | None:
-    """Return the policy's event for a message of HAD, or None if the message is unknown or is not
-    meant for the policy.
+    """Convert a message of HAD into the event LeaderUpdate, Prepare, Flush or Unwanted. Return None
+    for any other kind of message.
 
     Raise ProtocolError if a field is invalid.
     """
@@ -214,8 +214,8 @@ def event_of(message: pb.FromHad) -> Event | None:
 
 
 def take_leader_update(told: pb.Told) -> LeaderUpdate:
-    """Convert HAD's protobuf message about who leads into the policy's event. Raise ProtocolError
-    if a field is invalid.
+    """Convert HAD's protobuf message about who leads into a LeaderUpdate. Raise ProtocolError if a
+    field is invalid.
     """
     return LeaderUpdate(
         Name(text(told.leader, "leader")) if told.leader else None,

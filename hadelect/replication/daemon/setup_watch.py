@@ -51,10 +51,11 @@ class SetupDeps:
 
 
 class SetupWatch:
-    """A SetupWatch checks regularly that paths, accounts and the scheduler's configuration allow
-    replication, and warns if they do not.
+    """A SetupWatch checks regularly for faults of the set-up that break replication, and warns of
+    them. Examples are a mount below STATE_FILE, and a scheduler that is configured to keep its
+    state elsewhere.
 
-    It implements peers.SetupCheck. Create it inside a running event loop.
+    Create it inside a running event loop.
     """
 
     def __init__(self, deps: SetupDeps) -> None:
@@ -75,7 +76,7 @@ class SetupWatch:
 
     def start(self) -> None:
         """Read from disk which head nodes are known to have the same STATE_FILE on a shared disk,
-        and tell the policy. Call this before any peer connects.
+        and report them in a SharesFiles event. Call this before any peer connects.
 
         Raise NewerError if a later release has written that list.
         """

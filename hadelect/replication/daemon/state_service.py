@@ -47,8 +47,8 @@ class PeerView:
 
 @frozen_struct
 class StateSources:
-    """StateSources holds the parts of the daemon from which `hadelect state` gets its information,
-    and on which its commands act.
+    """StateSources holds the parts of the daemon that the `hadelect state` commands use, such as
+    the store, the connection to HAD, the report about the local copy, and the status of the peers.
     """
 
     pool: str
@@ -374,9 +374,9 @@ class StateService(StateServicer):
 
     def adopt_if_ordered(self) -> None:
         """Begin to adopt the files on this head node as the pool's state, if `hadelect activate`
-        has left an order to do so.
+        has left an order on disk to do so.
 
-        Call this right after the policy has started.
+        Call this once, when the daemon has just begun to handle events.
         """
         if take_adoption_order(self._state_dir):
             self._first_adoption = asyncio.create_task(self._restore(None, "cut-over"))

@@ -25,11 +25,11 @@ LOOK_SECONDS = 0.05
 
 
 class Turn:
-    """A Turn is the file lock that keeps the replication daemon and HAD's temporary stand-in for it
-    from starting at the same time.
+    """A Turn is a file lock that keeps two replication daemons on one machine from starting at the
+    same time: the normal one, and the temporary one that HAD starts to copy the scheduler's last
+    writes.
 
-    If the lock file cannot be created, no lock is taken. The daemon's later checks then report what
-    is wrong.
+    If the lock file cannot be created, no lock is taken and no error is raised.
     """
 
     def __init__(self, state_dir: Path, waits: Callable[[], None]) -> None:

@@ -1,16 +1,15 @@
-"""This file watches whether the scheduler sees the same files at STATE_FILE as this daemon does.
+"""This file watches for writes of the scheduler that replication would miss, because they go to a
+detached file.
 
-A file is detached if the scheduler still writes to it, although another file is at its path now.
-For example, `sed -i` detaches a file that the scheduler has open. Writes to a detached file are not
-replicated.
+A file is detached if the scheduler still uses it, although another file is at its path in
+STATE_FILE now. For example, `sed -i` detaches a file that the scheduler has open.
 
-1. If a difference is seen twice, a planned move needs --force. If the difference lasts longer than
-   a rotation of logs may take, it is also a warning.
+1. Once a detached file has been seen twice, a planned move needs --force. If the file stays
+   detached for longer than a rotation of logs takes, `hadelect status` also warns.
 2. This daemon keeps detached files open. What the scheduler has written to them becomes a saved
    copy when the scheduler ends or closes them, or when this daemon stops.
-3. That saved copy is made before the store does anything else. Until then, no version is taken if
-   the scheduler has written to the second copy of the state, because a new version would destroy
-   these writes.
+3. The detached file may be in the shadow, which each new version overwrites. If the scheduler has
+   written to it, no version is recorded until these writes are saved.
 """
 
 import asyncio
@@ -40,8 +39,9 @@ from hadelect.runtime.threads import NoThreadError, in_a_daemon_thread
 
 @frozen_struct
 class Timing:
-    """Timing holds the intervals, in seconds, of the search for files that the scheduler writes to
-    but that are not replicated.
+    """Timing holds the times, in seconds, for the search for files whose writes are not replicated.
+    Examples are the time between two searches (`look`), and how long such a file may exist before a
+    warning (`warn`).
 
     With the defaults, each such file is reported within 10 s.
     """
@@ -85,8 +85,9 @@ class Sighting:
 
 
 class ViewWatch:
-    """A ViewWatch finds files that the scheduler writes to but that are no longer at STATE_FILE. It
-    warns of them, and saves their content.
+    """A ViewWatch finds files that the scheduler still writes to although they were replaced in
+    STATE_FILE, for example by `sed -i`. These writes are not replicated, so it warns of them and
+    makes a saved copy.
 
     Create it inside a running event loop.
     """
@@ -134,12 +135,12 @@ class ViewWatch:
     # --- What HAD says, and the end of this daemon ---
 
     def on_had_event(self) -> None:
-        """If the scheduler has ended, make a saved copy of what it wrote to detached files. If this
-        head node leads, search for such files at once.
+        """React to a message of HAD, which may mean that the scheduler has started or ended. Call
+        this before the message is handled in any other way.
 
-        A file is detached if the scheduler still uses it, although another file is at its path now.
-        Call this for each message of HAD before the policy gets it, so that the writes are saved
-        before any other work on the store.
+        If the scheduler has ended, make a saved copy of what it wrote to files that had been
+        replaced in STATE_FILE while it used them. If this head node leads, search for such files at
+        once.
         """
         self._end_run_if_over()
         if self._deps.local.update.leads:
@@ -236,13 +237,12 @@ class ViewWatch:
     # --- The saved copy ---
 
     def obstacle(self, replaces: bool) -> str:
-        """Return why the store must not write now, or "" if it may. The store calls this in its own
-        thread.
+        """Return a message if the store must not overwrite the shadow now, because the scheduler
+        has written to it (as through a bind mount) and these writes are not saved. Otherwise return
+        "".
 
-        A scheduler may write to the shadow (the copy in which the next version is built), for
-        example through a bind mount. The store must not overwrite the shadow until these writes are
-        saved. `replaces` means that the store is about to replace the scheduler's files, rather
-        than take a version of them.
+        `replaces` is True if the store wants to replace the scheduler's files, and False if it
+        wants to record a version of them. This is called in the store's thread.
         """
         if any(file.is_second_copy for file in self._unsaved):
             return "the second copy of STATE_FILE has writes of the scheduler that are not saved"
