@@ -64,7 +64,10 @@ _thread_local = threading.local()
 
 @frozen_struct
 class Piece:
-    """A Piece has the digests and checksums of up to 4 MiB of consecutive blocks of a file."""
+    """A Piece has the hashes of consecutive 64 KiB blocks of a file, for up to 4 MiB of content.
+
+    Each block has a BLAKE3 digest, and a quicker checksum that shows later whether it has changed.
+    """
 
     length: int  # `length` counts the bytes read. It is less than requested if the file ends there.
     digests: bytes
@@ -73,10 +76,11 @@ class Piece:
 
 @frozen_struct
 class KnownBlocks:
-    """KnownBlocks has the block digests and checksums from an earlier reading of a file.
+    """KnownBlocks gives pieces() the hashes from an earlier reading of a file, to save time.
 
-    A block whose cheap checksum is unchanged needs no new digest. The fields `fresh` and `copy` say
-    who else receives the file's content while the file is hashed.
+    pieces() computes a quick checksum of each block. If that is unchanged, it reuses the old BLAKE3
+    digest, which is slower to compute. The optional `fresh` and `copy` receive content while it is
+    read, so that the caller need not read the file twice.
     """
 
     seed: int
@@ -95,9 +99,9 @@ class Copy:
         self.is_complete = True  # `is_complete` means that no write has failed so far.
 
     def write(self, data: memoryview, at: int) -> None:
-        """Write `data` at the offset `at`, or mark the copy as incomplete if that fails.
+        """Write `data` to this copy of a file, at the offset `at`. Any thread may call this method.
 
-        Any thread may call this method.
+        A write error is not raised, but sets `is_complete` to False.
         """
         try:
             disk.fill(self.fd, data, at)
@@ -109,10 +113,10 @@ NOTHING_KNOWN = KnownBlocks(0, lambda _: (b"", b""))
 
 
 def pieces(fd: int, size: int, known: KnownBlocks, first: int = 0) -> Iterator[Piece]:
-    """Hash an open file from block `first` up to byte `size`, and yield the digests for each 4 MiB.
+    """Hash the 64 KiB blocks of an open file, and yield the hashes for 4 MiB of content at a time.
 
-    `known` has the file's earlier digests, which are reused for unchanged blocks. If the file is
-    shorter than `size`, the digests stop at its end.
+    The hashing begins at block `first`, and stops at byte `size` or at the file's end. `known` has
+    the hashes from an earlier reading, which are reused for unchanged blocks.
     """
     start = first * BLOCK
     if size - start <= PIECE:
@@ -157,7 +161,10 @@ def _hole(seed: int) -> Piece:
 
 @frozen_struct
 class ExpectedBlocks:
-    """ExpectedBlocks has the digests and checksums that consecutive blocks of a file must have."""
+    """ExpectedBlocks verifies consecutive blocks of a file against the hashes they must have.
+
+    Each block has a BLAKE3 digest, and may have a checksum, which is quicker to verify.
+    """
 
     digests: bytes
     sums: bytes  # `sums` has zeros, or is too short, where the checksums are not known.
@@ -285,11 +292,12 @@ class Packs:
             self._writing = None
 
     def has(self, digest: bytes, since: int) -> bool:
-        """Return whether the block with this digest is stored for the version `since`.
+        """Return whether the overwritten block with this hash is stored for version number `since`.
 
-        That is so if the catalog lists the block in a pack file whose number is above `since`. A
-        pack file has the old blocks that the version of its number has replaced.
+        The block does not count if it is stored only for older versions, because it is deleted with
+        them.
         """
+        # Pack n has the blocks that version n has replaced, and serves the versions before n.
         query = "SELECT 1 FROM packed WHERE digest = ? AND pack > ?"
         return self.db.execute(query, (digest, since)).fetchone() is not None
 
@@ -309,12 +317,11 @@ class Packs:
         self._added_bytes += len(data) + DISK_PAGE
 
     def _open_pack(self, number: int) -> tuple[int, int, int]:
-        """Open or create the file for the old blocks that version `number` replaces.
+        """Open or create the file for the old blocks that version `number` overwrites.
 
-        Return `number`, the file's descriptor, and the offset at which to append. The file may
-        exist already. The live files and the shadow copy swap their parts, so a version may be
-        written to each of them in turn.
+        Return `number`, the file's descriptor, and the offset at which to append.
         """
+        # The file may exist already, because a version may be written to each side in turn.
         query = "SELECT max(at + length) FROM packed WHERE pack = ?"
         end = self.db.execute(query, (number,)).fetchone()[0]
         # The file may have been deleted for lack of room.
@@ -365,11 +372,11 @@ class Packs:
         return self._added_bytes > max(MAX_WASTE, self._cleaned_bytes)
 
     def drop_unneeded(self, needed: Iterable[bytes]) -> Waste:
-        """Remove each block of the pack files whose digest is not in `needed` from the catalog.
+        """Drop the blocks of older versions from the catalog, unless their hashes are `needed`.
 
-        Return the unused ranges (offset, length) by the number of their pack file. An empty list
-        means that the whole file is unused. Call this within a transaction, and then pass the
-        result to free().
+        Return the byte ranges (offset, length) that are unused now, for each file with such blocks.
+        An empty list means the whole file. Call this within a transaction, and then pass the result
+        to free(), which releases the disk space.
         """
         self.db.execute("CREATE TEMP TABLE needed(digest PRIMARY KEY) WITHOUT ROWID")
         self.db.executemany("INSERT OR IGNORE INTO needed VALUES (?)", ((one,) for one in needed))
@@ -580,9 +587,10 @@ class Reader:
         return b"".join(block for block in found if block is not None)
 
     def wanted(self, row: Row | None, number: int, ref: BlockRef) -> ExpectedBlocks | None:
-        """Return the digests that the blocks named by `ref` must have in version `number`.
+        """Return the hashes that the blocks named by `ref` must have in version `number`.
 
-        Return None if `row` is not a file, or if the file has no such blocks.
+        `row` is the catalog's record of their file in that version. Return None if `row` is None or
+        no regular file, or if the file has no such blocks.
         """
         if row is None or row.kind != Kind.FILE or not 0 < ref.count <= RUN:
             return None
@@ -620,7 +628,11 @@ IN_MEMORY = 1 << 20
 
 
 class BlockCache:
-    """A BlockCache stores blocks by their digests, in memory and in a temporary file."""
+    """A BlockCache stores the changed blocks that a snapshot has read, until they are copied.
+
+    So the snapshot succeeds even if the scheduler overwrites them meanwhile. A block is found by
+    its hash. The last MiB is in memory, and the rest is in a temporary file.
+    """
 
     def __init__(self, directory: Path) -> None:
         """Create an empty cache, whose temporary file will be in `directory`."""
@@ -647,10 +659,9 @@ class BlockCache:
         self._at[digest] = end, end + len(block)
 
     def _write(self) -> bool:
-        """Move the cached blocks from memory to the temporary file. Return False if that fails.
+        """Move the cached blocks from memory to the cache's temporary file.
 
-        It fails if room is short. A block that is not cached is read from its file again when it is
-        needed.
+        Return False if that fails, or if the disk is nearly full. The blocks then stay in memory.
         """
         try:
             if self._fd < 0:
@@ -703,18 +714,19 @@ class EarlyCopies:
         self._needed = 0
 
     def reset(self, needed: int) -> None:
-        """Discard the copies of large new files that a snapshot has made, before its next attempt.
+        """Discard all copies of large new files, before a snapshot begins to read the live files.
 
-        `needed` is the number of bytes that the next copies must leave free for older versions.
+        From now on, such a copy is made only if at least `needed` bytes of the disk stay free.
         """
         self.close()
         self._needed = needed
 
     def begin(self, entry: EntryPath, source: int) -> Copy | None:
-        """Return an empty, nameless file that will receive the content of the new file `source`.
+        """Return an empty temporary file, into which a large new file is copied while it is hashed.
 
-        Return None if the file should be copied later instead, for example because it is small,
-        because room is short, or because the file system has reflinks.
+        `entry` is the new file's path in the state, and `source` is its descriptor. Return None if
+        the file should be copied later instead, for example because it is small, because room is
+        short, or because the file system has reflinks.
         """
         size = os.fstat(source).st_size
         root, path = self._roots[entry[0]], entry[1]
@@ -747,10 +759,10 @@ class EarlyCopies:
             self.drop(entry)
 
     def put(self, row: Row, place: Place) -> bool:
-        """Link the copy of the file `row`, which a snapshot made while hashing it, at `place`.
+        """Give the name `place` to a snapshot's temporary copy of the large new file `row`.
 
-        Until then that copy has no name. Return False if there is no such copy, or if it cannot get
-        that name.
+        So the file need not be copied again. Return False if there is no such copy, or if it cannot
+        be linked there.
         """
         copy = self._copies.get((row.root, row.path))
         if copy is None:

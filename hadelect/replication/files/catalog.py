@@ -1,16 +1,17 @@
-"""The catalog is the SQLite database of this head node's versions and their entries.
+"""The catalog is the SQLite database that lists the files of each version on this head node.
 
-Versions have ascending local numbers, and the newest version is called the head. A row describes
-either one entry (a file, directory or link) or one chunk (1024 blocks of a file). It is valid from
-version `born` up to, not including, version `died`. So a new version touches only the rows that
-changed, and two versions can be compared by their numbers alone.
+Versions have ascending local numbers. A row describes an entry, which is a file, directory or link,
+or a chunk, which has the hashes of 1024 blocks of a file. A row is valid from version `born` up to,
+not including, version `died`. So a new version touches only the rows that changed.
 
-The state is on disk twice, as side 0 and side 1. One side is the live files, and their version is
-the held version. The other side is the shadow copy, in which the next version is built. An entry of
-the shadow copy is doubtful if its content must be hashed before it is trusted.
+Each 64 KiB block has two hashes. Its digest (BLAKE3) identifies the content on all head nodes. Its
+checksum, or sum, is quicker to compute, and only shows locally that the block has not changed.
+
+The catalog also says which version the live files and the shadow copy have, and which entries of
+the shadow copy may be damaged (`doubtful`).
 
 1. A committed transaction is on disk (synchronous=FULL). Any other transaction leaves no trace.
-2. A row can die only in the head.
+2. Only the newest version, which is called the head, may end the validity of a row.
 """
 
 import json
@@ -85,9 +86,10 @@ CREATE TABLE doubtful(root INTEGER, path BLOB, PRIMARY KEY (root, path));
 
 
 class Row(NamedTuple):  # It is a tuple because there are very many rows.
-    """A Row describes a file, directory or link as it is in a range of versions.
+    """A Row is the catalog's record of one file, directory or link: its path, mode, owner and hash.
 
-    The range begins with version `born`, and ends before version `died`.
+    It also has the size and time of a file, and the target of a link. One row serves all versions
+    in which these are the same, from version number `born` up to, not including, `died`.
     """
 
     id: int
@@ -323,8 +325,8 @@ class Catalog:
     def lose_shadow(self) -> None:
         """Record that the shadow copy no longer contains any known version.
 
-        If it contained a version that was received but not installed, that version is marked as
-        unfinished, so that lookups do not find it. Call this within a transaction.
+        If it had a version that was received but not installed, find() and versions() no longer
+        return that version. Call this within a transaction.
         """
         side = 1 - self.live
         query = "UPDATE versions SET complete = 0 WHERE id = ? AND id > ?"
@@ -339,9 +341,9 @@ class Catalog:
         return self.db.execute("SELECT 1 FROM doubtful LIMIT 1").fetchone() is not None
 
     def mark_complete(self, number: int, sides: tuple[int, ...]) -> None:
-        """Record that all files of version `number` are on disk, so that lookups find the version.
+        """Record that version `number` is whole on disk, so that find() and versions() return it.
 
-        `sides` lists where these files are: on side 0, on side 1, or on both. One side is the live
+        `sides` says which sides have the version now: (0,), (1,) or (0, 1). One of them is the live
         files, and the other is the shadow copy. Call this within a transaction.
         """
         self.db.execute("UPDATE versions SET complete = 1 WHERE id = ?", (number,))
@@ -349,11 +351,11 @@ class Catalog:
             self.put(f"side{side}", number)
 
     def finish(self, number: int, sides: tuple[int, ...]) -> None:
-        """Record that the shadow copy is updated, and has all files of version `number` on disk.
+        """Record that an update of the shadow copy to version `number` is complete and on disk.
 
-        This also clears the list of the shadow copy's entries that must be hashed again. `sides`
-        lists the sides, 0 and 1, that have the version: the shadow copy's, and possibly that of the
-        live files. Call this within a transaction.
+        No file of the shadow copy counts as possibly damaged afterwards. `sides` has the number, 0
+        or 1, of the shadow copy, or both numbers if the live files have this version too. Call this
+        within a transaction.
         """
         self.mark_complete(number, sides)
         self.db.execute("DELETE FROM doubtful")
@@ -382,8 +384,8 @@ class Catalog:
     def new(self) -> int:
         """Add the record of a version that is about to be built, and return its id.
 
-        Lookups do not find the version until mark_complete() is called. Call this within a
-        transaction.
+        find() and versions() do not return the version until mark_complete() is called. Call this
+        within a transaction.
         """
         cursor = self.db.execute(
             "INSERT INTO versions(complete, buckets) VALUES (0, ?)", (self.head_buckets(),)
@@ -618,10 +620,10 @@ class Rows:
             yield from page
 
     def digests(self, file: int, number: int) -> Iterator[tuple[int, bytes]]:
-        """Yield the block digests of a file in version `number`, up to 1024 blocks at a time.
+        """Yield the hashes of all blocks of a file in version `number`, up to 1024 at a time.
 
-        `file` is the file's key, Row.file. Each item has the index of its first block, and the
-        concatenated digests.
+        Each item has the index of its first block, and the concatenated hashes. `file` is the
+        number under which the catalog stores the file's hashes (Row.file).
         """
         chunk = -1
         while True:
@@ -669,16 +671,20 @@ class Rows:
                     yield old[first * DIGEST : (first + 1) * DIGEST]
 
     def chunk(self, file: int, number: int, chunk: int) -> bytes:
-        """Return the concatenated digests of one chunk (1024 blocks) of a file in a version.
+        """Return the concatenated hashes of up to 1024 blocks of a file in version `number`.
 
-        The result is empty if the file has no such chunk in version `number`.
+        The blocks begin at block `chunk` * 1024. The result is empty if the file is not that long.
+        `file` is the number under which the catalog stores the file's hashes (Row.file).
         """
         return self.digests_and_sums(file, number, chunk)[0]
 
     def digests_and_sums(self, file: int, number: int, chunk: int) -> tuple[bytes, bytes]:
-        """Return the digests and the checksums of one chunk (1024 blocks) of a file in a version.
+        """Return the hashes of up to 1024 blocks of a file in version `number`.
 
-        Both are empty if the file has no such chunk in version `number`.
+        The first result has the BLAKE3 digests, and the second the quicker checksums of the same
+        blocks. The blocks begin at block `chunk` * 1024, and both results are empty if the file is
+        not that long. `file` is the number under which the catalog stores the file's hashes
+        (Row.file).
         """
         digests, sums = self.db.execute(
             "SELECT digests, sums FROM chunks "
@@ -688,9 +694,11 @@ class Rows:
         return digests, sums
 
     def expected(self, file: int, number: int, first: int, count: int) -> tuple[bytes, bytes]:
-        """Return the digests and checksums of `count` blocks of a file, from block `first` on.
+        """Return the hashes of `count` blocks of a file in version `number`, from block `first` on.
 
-        They are those of version `number`. `count` is at most 1024.
+        The first result has the BLAKE3 digests, and the second the quicker checksums of the same
+        blocks. `count` is at most 1024. `file` is the number under which the catalog stores the
+        file's hashes (Row.file).
         """
         chunk, at = divmod(first, CHUNK)
         digests, sums = self.digests_and_sums(file, number, chunk)
@@ -722,10 +730,10 @@ def runs(want: bytes, have: bytes, limit: int) -> Iterator[tuple[int, int]]:
 
 
 def _same_beginning(want: bytes, have: bytes) -> int:
-    """Return how many leading digests are equal in both strings, if the file has only grown.
+    """Return how many blocks at the start of a file need no comparison, because it has only grown.
 
-    The last digest of `have` is not counted, because its block may have grown. Return 0 if an
-    earlier digest differs.
+    `have` and `want` are the concatenated block hashes of the old and the new file. If `want`
+    begins with all hashes of `have` except the last, return the count of these. Otherwise return 0.
     """
     count = max(0, len(have) // DIGEST - 1)
     return count if want.startswith(have[: count * DIGEST]) else 0
@@ -778,11 +786,12 @@ class PendingVersion:
     def put(self, change: EntryChange, digest: bytes, file: int, sign: Sign) -> bool:
         """Add or replace a file, directory or link in the version that is being built.
 
-        `digest` is the entry's digest, and `file` is the key of its block digests (Row.file).
-        `sign` is a side and the entry's packed stat() there, or None if the entry was not seen on
-        this disk.
+        Return True if it is new, or if more than its modification time has changed.
 
-        Return True if the entry is new, or if more than its modification time has changed.
+        `change` has its path and metadata, and `digest` is the hash of its metadata and content.
+        `file` is the number under which its block hashes are stored, or 0 if it is no file. `sign`
+        is a pair of the side (0 or 1) on which the file was read, and its stat() result there.
+        `sign` is None if the file comes from a peer.
         """
         old = self.at(change.root, change.path)
         if old is not None and old.digest == digest and old.mtime_ns == change.mtime_ns:
@@ -835,10 +844,11 @@ class PendingVersion:
         )
 
     def sign(self, row: int, side: int, value: bytes | None) -> None:
-        """Store `value` as the packed stat() result of the entry whose Row.id is `row`.
+        """Store a file's packed stat() result `value`, so that a later scan can notice a change.
 
-        The value applies to the file on this side, 0 or 1, which is the live files or the shadow
-        copy. None means that stat() proves nothing, so the file must be read again.
+        `row` is the id of the file's record. `side`, 0 or 1, says whether stat() was called in the
+        live files or in the shadow copy. If `value` is None, the next scan takes the file as
+        changed.
         """
         self._cached_key = None
         self.db.execute(f"UPDATE entries SET sign{side} = ? WHERE id = ?", (value, row))
@@ -860,10 +870,11 @@ class PendingVersion:
             self.db.execute("UPDATE entries SET died = ? WHERE id = ?", (self.number, row.id))
 
     def end_chunks(self, file: int, first: int, last: int = ALIVE) -> None:
-        """Remove a file's chunks `first` to `last` from the version that is being built.
+        """Remove block hashes of a file from the version that is being built.
 
-        A chunk has the digests of 1024 blocks, and `file` is the file's key, Row.file. By default,
-        all chunks from `first` on are removed. Older versions keep their chunks.
+        Older versions are not affected. The hashes are stored in chunks of 1024, under the number
+        `file` (Row.file). The chunks `first` to `last` are removed, and by default all from `first`
+        on.
         """
         self.db.execute(
             # `died` is in the index, so the rows of older versions are not read.
@@ -876,9 +887,11 @@ class PendingVersion:
         )
 
     def set_chunk(self, file: int, chunk: int, digests: bytes, sums: bytes) -> None:
-        """Store the digests and checksums of one chunk (1024 blocks) of a file.
+        """Store the hashes of up to 1024 blocks of a file, from block `chunk` * 1024 on.
 
-        If the file has that chunk already, remove it with end_chunks() first.
+        `digests` has their BLAKE3 digests, and `sums` their quicker checksums. `file` is the number
+        under which the file's hashes are stored (Row.file). If hashes of these blocks are stored
+        already, remove them with end_chunks() first.
         """
         self.db.execute(
             "INSERT INTO chunks(file, chunk, digests, sums, born) VALUES (?, ?, ?, ?, ?)",
@@ -886,10 +899,11 @@ class PendingVersion:
         )
 
     def set_sums(self, file: int, chunk: int, sums: bytes) -> None:
-        """Replace the cheap checksums of one chunk (1024 blocks) whose content is unchanged.
+        """Replace the quick checksums of up to 1024 blocks of a file, from block `chunk` * 1024 on.
 
-        `file` is the file's key, Row.file. The new checksums apply to all versions that share the
-        chunk.
+        The content of the blocks must be unchanged, because the checksums also apply to older
+        versions with these blocks. `file` is the number under which the file's hashes are stored
+        (Row.file).
         """
         query = "UPDATE chunks SET sums = ? WHERE file = ? AND chunk = ? AND died = ?"
         self.db.execute(query, (sums, file, chunk, ALIVE))
@@ -980,9 +994,11 @@ class PendingFile:
         self._sums = bytearray()
 
     def blocks(self, first: int, digests: bytes, sums: bytes = b"") -> None:
-        """Set the digests of the file's blocks from block `first` on.
+        """Set the hashes of the file's blocks, from block number `first` on.
 
-        Raises Refused if the block before `first` has no digest.
+        `digests` has their concatenated BLAKE3 digests. `sums` has their quicker checksums, which
+        are known only if the blocks were read on this head node. Raises Refused if the block before
+        `first` has no digest.
         """
         sums = sums or unknown_sums(len(digests) // DIGEST)
         while digests:
@@ -1022,8 +1038,8 @@ class PendingFile:
         """Add the file to the version that is being built, and return whether the file has changed.
 
         A new modification time alone is no change. `change` has the file's metadata. `sign` is a
-        side and the file's packed stat() there, or None if the file was not seen on this disk.
-        Raises Refused if a block has no digest.
+        pair of the side (0 or 1) on which the file was read, and its stat() result there. `sign` is
+        None if the file comes from a peer. Raises Refused if the hash of a block is missing.
         """
         count = blocks_of(change.size)
         if count:

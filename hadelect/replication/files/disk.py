@@ -1,9 +1,11 @@
-"""This file has the system calls that change files, the disk thread, and the store's errors.
+"""This file wraps the system calls with which the store changes files, such as write and rename.
 
-1. The store changes files only through these functions, and each of them calls `before` first.
-   Tests use that hook to kill the process at every step.
-2. No symbolic link is followed below the directory that contains an entry of STATE_FILE. Nothing is
-   opened by a path of several components, because file_tree.py opens the components one by one.
+It also has the thread for disk work (Worker), and StoreError with its subclasses.
+
+1. The store changes files only through these functions. Each of them first calls the function in
+   the variable `before`, which tests replace to kill the process at every step.
+2. No symbolic link within the state is followed. The functions take an open directory and one name,
+   and file_tree.py opens the components of a path one by one.
 """
 
 import asyncio
@@ -469,7 +471,11 @@ def store_error(what: str | Path, error: OSError) -> StoreError:
 
 @contextmanager
 def store_errors(what: object) -> Iterator[None]:
-    """Turn each OSError and SQLite error in the `with` block into a StoreError with a remedy."""
+    """Turn each OSError and SQLite error in the `with` block into a StoreError with a remedy.
+
+    `what` says what the block works on, such as "STATE_FILE". The message begins with it if the
+    OSError names no absolute path.
+    """
     try:
         yield
     except OSError as error:

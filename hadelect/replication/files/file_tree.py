@@ -1,9 +1,9 @@
-"""This file accesses the file trees of STATE_FILE safely, and finds the entries that changed.
+"""This file opens the files of the state without following symbolic links, and finds changes.
 
-A root is one of the paths in STATE_FILE. Each root has two file trees, called its sides: the live
-files, which the scheduler uses, and the shadow copy beside them, in which the next version is
-built. The signature of a file is what stat() says of it. A row is the catalog's record of one
-entry.
+- A Root is one path in STATE_FILE. It has two Trees: the live files and the shadow copy.
+- A Tree opens, lists and removes the files below one path.
+- A Scan finds the files of a Tree that differ from a version in the catalog. For that it compares
+  their signatures, which are stat() results packed into bytes.
 """
 
 import os
@@ -81,9 +81,10 @@ def mode_of(found: os.stat_result, at: int | str) -> int:
 
 
 def recent(found: os.stat_result) -> bool:
-    """Return whether the file's change time is less than 20 ms ago, or up to 2 s in the future.
+    """Return whether the file changed so recently that another write might not change its times.
 
-    Another write might then leave the file's times as they are. Return False for a directory.
+    The kernel's clock for files is coarse, so that is true for 20 ms after a change. It is also
+    true if the change time is up to 2 s in the future. Return False for a directory.
     """
     if stat.S_ISDIR(found.st_mode):
         return False
@@ -340,10 +341,11 @@ class Scan:
     def __init__(
         self, view: View, *, exact: bool = False, notified: frozenset[bytes] = frozenset()
     ) -> None:
-        """Prepare to compare the file tree of `view` with its version.
+        """Prepare to compare the files in `view.tree` with the catalog's version `view.number`.
 
-        An entry is reported if its stat() differs from the recorded one. A file is also reported if
-        its path is in `notified`. If `exact` is true, every file is reported.
+        The scan yields each path that is new, is missing, or has another stat() than the catalog
+        has recorded. It also yields the files in `notified`, which are known to have been written.
+        If `exact` is true, it yields every file.
         """
         self.view = view
         self.exact = exact

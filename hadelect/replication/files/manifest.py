@@ -54,17 +54,14 @@ class Kind(IntEnum):
 
 @frozen_struct
 class EntryChange:
-    """An EntryChange describes a file, directory or link that differs between two versions.
+    """An EntryChange describes a file, directory or link that differs from an older version.
 
-    The older version is called the base. An entry that only the base has is of the kind GONE.
+    It has the path, mode, owner, size and time. A deleted path has the kind GONE. For a file,
+    `blocks` has the hashes of changed 64 KiB blocks, beginning with block number `first`.
 
-    The change of a file lists the blocks that differ from the same file in the base, or all blocks
-    if the base has no such file. `blocks` has the digests of the blocks `first`, `first` + 1, and
-    so on.
-
-    A file needs several changes if its changed blocks are too many or are not consecutive. These
-    changes differ only in `first`, `blocks` and `more`. `first` ascends, and `more` is true in all
-    changes but the last.
+    If the changed blocks are too many or are not consecutive, the file gets several EntryChanges in
+    a row. They differ only in `first`, which ascends, in `blocks`, and in `more`, which is true in
+    all but the last.
     """
 
     root: int  # `root` is the index of the root in STATE_FILE.

@@ -1,11 +1,11 @@
 """This file compares all files with the catalog in short steps, between other work.
 
-The comparison changes nothing. It only reports the entries that differ from the catalog, as inotify
-would have, and the usual work then reads them. So a needless report costs time, but does no harm.
+That finds the changes which inotify has missed, and damage on the disk. The comparison changes no
+file. It only reports what differs, and the next snapshot or update of the shadow copy reads these
+files. So a needless report costs time, but does no harm.
 
-The state is on disk twice, as side 0 and side 1. One side is the live files and the other is the
-shadow copy, and each installation exchanges them. The comparison follows each side through these
-exchanges, and compares an entry with the version that its side has at that moment.
+The live files and the shadow copy may be exchanged between two steps. Each file is compared with
+the version that its side has at that moment.
 """
 
 import os
@@ -43,20 +43,18 @@ class Compared:
 
 
 class BackgroundComparison:
-    """A BackgroundComparison compares the live files and the shadow copy with their versions.
+    """A BackgroundComparison compares all live files and the whole shadow copy with the catalog.
 
-    Do not advance it while the shadow copy is being updated.
+    It finds changes that inotify has missed, and damage on the disk. Call advance() repeatedly to
+    do the work in short steps, but not while the shadow copy is being updated.
     """
 
     def __init__(self, parts: StoreParts, *, is_written: bool) -> None:
-        """Prepare to compare all entries of the live files and the shadow copy by stat().
+        """Prepare to compare all live files and the whole shadow copy with the catalog, by stat().
 
         `is_written` means that the scheduler runs on this head node. Then the content of the live
-        files is compared too.
-
-        If the scheduler has append-only files, the content of the live files and of the shadow copy
-        is always compared, because a version that only appends does not check the state for damage
-        (shadow.py).
+        files is compared too. If the scheduler has append-only files, the content of all files is
+        always compared.
         """
         self._parts = parts
         self._journals = parts.watches.journals
@@ -116,7 +114,12 @@ class BackgroundComparison:
             yield from self._read(side, row)
 
     def _list(self, side: int, entry: EntryPath, waiting: list[bytes]) -> Iterator[None]:
-        """Add to `waiting` each child of this directory that is on disk or in its version."""
+        """Append the paths of all children of the directory `entry` to the list `waiting`.
+
+        A child counts if it is on disk or in the catalog. `side`, 0 or 1, says whether the live
+        files or the shadow copy are being compared. The generator yields often, so that the caller
+        can pause.
+        """
         root, path = entry
         on_disk = [joined(path, name) for name in self._tree(side, root).names(path)]
         waiting += on_disk
@@ -127,14 +130,12 @@ class BackgroundComparison:
             yield
 
     def _report(self, side: int, entry: EntryPath, *, is_rot: bool = False) -> None:
-        """Mark an entry that differs from its version, so that it is read again or repaired later.
+        """Report that a file differs from the catalog, so that it is read again or repaired later.
 
-        The next snapshot reads a live entry, and the next update of the shadow copy checks an entry
-        there. The live files and the shadow copy may be exchanged before that. So the entry is also
-        remembered for its `side`, unless the scheduler runs on that side.
-
-        `is_rot` means that the content differs although stat() shows no change.
+        `side`, 0 or 1, says whether the file is in the live files or in the shadow copy. `is_rot`
+        means that the content differs although stat() shows no change.
         """
+        # The sides may be exchanged before the report is used, so it is also noted for its side.
         if not self._is_used_by_scheduler(side):
             self._parts.rot_check.add(side, entry, is_rot=is_rot)
         if side == self._live:
@@ -149,14 +150,17 @@ class BackgroundComparison:
         return self.is_written and side == self._live
 
     def _must_read(self, side: int, entry: EntryPath, *, is_same: bool) -> bool:
-        """Return whether the comparison must read this file's content, and not only its stat().
+        """Return whether this file's content must be compared too, and not only its stat().
 
-        A file whose stat() differs (`is_same` is false) is not read, because the next snapshot
-        reads it anyway. The exception is an append-only file of the running scheduler, of which a
-        snapshot reads only the end.
+        `side`, 0 or 1, says whether the file is in the live files or in the shadow copy. `is_same`
+        means that its stat() matches the catalog. Of the files that the running scheduler uses,
+        those that look unchanged or are append-only are read. Any other file is read only if it
+        looks unchanged, and the scheduler has append-only files.
         """
+        # The next snapshot reads a changed file anyway, but only the end of an append-only file.
         if self._is_used_by_scheduler(side):
             return is_same or self._journals.is_declared(entry)
+        # A received version that only appends does not check the state for damage (shadow.py).
         return is_same and bool(self._journals.names)
 
     def _read(self, side: int, first_row: Row) -> Iterator[None]:

@@ -62,7 +62,8 @@ def refill_emptied(parts: StoreParts) -> None:
     """Give each empty live file its content from the held version, if this disk still has it.
 
     After a power cut, ext4 and XFS have the name of a file that was not synced, but not its
-    content. The caller must have locked state.lock. Raises OSError.
+    content. The caller must hold the lock that keeps a scheduler from starting (state.lock). Raises
+    OSError.
     """
     parts.reader.forget()
     filled = []

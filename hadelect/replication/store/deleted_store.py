@@ -1,8 +1,8 @@
 """This file notices that somebody has deleted the store's directory, or a part of it.
 
-The running daemon still has the catalog open then, and writes it back. With that catalog the next
-run continues from the last version, so the other members see no fork. Deleted old versions and
-saved copies stay lost.
+The running daemon still has the catalog open then, and writes it back to disk. So the daemon still
+knows the held version after its restart, and its next version continues that one. Deleted old
+versions and saved copies stay lost.
 """
 
 import contextlib

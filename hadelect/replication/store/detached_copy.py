@@ -1,10 +1,11 @@
-"""This file puts together the state as the scheduler saw it, including detached files.
+"""This file builds a saved copy with the writes that the scheduler made to replaced files.
 
-A file is detached if the scheduler still writes to it, although another file has taken its path in
-STATE_FILE (watching/detached_files.py). These writes are laid over the live files.
+Example: somebody runs `mv state state.old; cp -a state.old state`, and the scheduler goes on
+writing to state.old. That directory is called detached (watching/detached_files.py).
 
-The scheduler may have written to both. So a file of a detached directory is taken only if it is
-newer than the live file. A live file is left out only if the scheduler has deleted it.
+The saved copy begins with the live files. A file of a detached directory replaces the live file
+only if it is newer, because the scheduler may have written to both. A live file is left out only if
+the scheduler has deleted it in the detached directory.
 """
 
 import contextlib
@@ -101,10 +102,11 @@ def _size_and_time(found: os.stat_result) -> tuple[int, int]:
 
 
 def _merge(entries: Entries, theirs: Entries, since_ns: int) -> None:
-    """Apply to `entries` what was written or deleted in a detached directory after `since_ns`.
+    """Add to `entries` what the scheduler wrote or deleted in a directory that was replaced.
 
-    `theirs` has the entries of that directory, which the scheduler still used after it was
-    replaced.
+    `entries` lists the files for a saved copy, by path. `theirs` lists the files of the replaced
+    directory. `since_ns` is the time when that directory was last seen in STATE_FILE. A file that
+    is in both lists is taken from `theirs` only if it is newer there.
     """
     for (root, path), ours in list(entries.items()):
         above = theirs.get((root, parent_of(path)))
@@ -123,7 +125,10 @@ def _merge(entries: Entries, theirs: Entries, since_ns: int) -> None:
 
 
 def _add(entries: Entries, theirs: Entries, key: EntryPath) -> None:
-    """Copy the entry `key` from `theirs` to `entries`, with any missing parent directories."""
+    """Copy the item with the path `key` from the dict `theirs` to the dict `entries`.
+
+    Also copy its parent directories, if `entries` lacks them.
+    """
     entries[key] = theirs[key]
     while (key := (key[0], parent_of(key[1]))) in theirs and key not in entries:
         entries[key] = theirs[key]

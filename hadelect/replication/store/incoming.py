@@ -176,9 +176,11 @@ class IncomingVersion:
     # --- The manifest ---
 
     def entry(self, change: EntryChange) -> None:
-        """Add the next entry that the peer has sent. Raises Refused if the entry is invalid.
+        """Add the next file, directory, link or deletion from the peer's list of this version.
 
-        The parts of one file must follow each other, in the order in which the peer sent them.
+        A file may need several `change` items to list the hashes of its blocks. Pass these one
+        after the other, in the order in which they were sent. Raises Refused if the item is
+        invalid.
         """
         assert self._shadow is None, "entries come before blocks"
         check_entry(change, len(self._parts.roots))

@@ -1,7 +1,8 @@
 """This file reads and writes two small JSON files in HAD_STATE_DIR that outlive the daemon.
 
-`replication.note` has what the policy must know after a restart. `replication.unsaid` has messages
-for people that could not be given to HAD yet.
+`replication.note` has the newest version that the replication daemon knows of, and the lag of its
+own copy. `replication.unsaid` has messages for HAD's log and history, from a time when no HAD was
+connected.
 """
 
 import asyncio
@@ -115,25 +116,32 @@ NOTHING = Note(None, UNKNOWN_MS)
 
 
 class NoteFile:
-    """A NoteFile stores the newest known version and the lag across restarts of the daemon."""
+    """A NoteFile stores how current this head node's copy is, across restarts of the daemon.
+
+    It has the lag of the copy, and the newest version that any head node is known to have made.
+    """
 
     def __init__(self, directory: Path, warn: Callable[[str], None]) -> None:
-        """Use the file replication.note in `directory`, which is HAD_STATE_DIR."""
+        """Use the file replication.note in `directory`, which is HAD_STATE_DIR.
+
+        `warn` is called with a message for the log if the file cannot be read or written.
+        """
         self._file = JsonFile(directory / NOTE_FILE, warn)
 
     def read(self) -> Note:
-        """Return the newest known version and the lag, as the daemon has stored them in the file.
+        """Return how current this head node's copy is, according to the daemon's last run.
 
-        The version's age and the lag's times are adjusted by the time since the file was written.
-        Without a readable file, return a Note of unknown age. Raises NewerError if a newer release
-        wrote the file.
+        The result has the newest version that was known, and the copy's lag plus the time that has
+        passed since. Without a readable file, both are unknown. Raises NewerError if a newer
+        release wrote the file.
         """
         return self._file.read(take_note) or NOTHING
 
     def boot(self) -> str:
-        """Return the id of the boot in which the file was written, or "" if that is not known.
+        """Return the kernel's boot id from the time when the file was written, or "" if unknown.
 
-        Raises NewerError if a newer release wrote the file.
+        Another id than the current one shows a reboot. Raises NewerError if a newer release wrote
+        the file.
         """
         return self._file.read(lambda content: str(content["boot"]), quietly=True) or ""
 
@@ -200,7 +208,10 @@ class UnsentMessages:
     """UnsentMessages stores messages for HAD's log and history while no HAD is connected."""
 
     def __init__(self, directory: Path, warn: Callable[[str], None]) -> None:
-        """Load the messages from replication.unsaid in `directory`, which is HAD_STATE_DIR."""
+        """Load the messages that wait for HAD from the file replication.unsaid in `directory`.
+
+        `warn` is called with a message for the log if the file cannot be read or written.
+        """
         path = directory / UNSENT_FILE
         self._file = JsonFile(path, warn)
         try:

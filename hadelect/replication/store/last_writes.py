@@ -1,15 +1,15 @@
-"""This file finds the files that the last snapshot of a planned move must read.
+"""This file chooses the files that the last snapshot of a planned move must read.
 
-No scheduler runs during that snapshot, and to read 10,000 jobs takes seconds. But a process that
-exits closes its files, and inotify reports each file that was open for writing, even if it was
-mapped. So only these cases need more work:
+No scheduler runs during that snapshot, so it must be quick, but it must miss no write. Reading the
+files of 10,000 jobs would take seconds. So the snapshot reads only these files:
 
-- If inotify events were lost, all files are read.
-- A file with several hard links is read, because it may have been written under another name.
-- An append-only file is read whole, because the snapshots have skipped its middle.
-- Any other change is found by comparing all entries by stat().
+- Those that inotify has reported. When the scheduler exits, these include all files that it had
+  open or mapped for writing.
+- Those with several hard links, because they may have been written under another name.
+- Append-only files, because earlier snapshots have read only their ends.
+- Those whose stat() has changed. They are searched just before the scheduler is stopped.
 
-That comparison also finds the hard links. It is made just before the scheduler is stopped.
+If inotify events were lost, or if the state is small, all files are read.
 """
 
 import math
@@ -23,9 +23,10 @@ VALID_SECONDS = 60.0  # An older comparison is repeated.
 
 
 class LastWrites:
-    """LastWrites finds the files that the snapshot after the scheduler's exit must read.
+    """LastWrites chooses the files that the last snapshot of a planned move must read.
 
-    Its methods raise OSError.
+    These are the files that may have changed without an inotify event, such as those with several
+    hard links. Its methods raise OSError.
     """
 
     def __init__(self, parts: StoreParts) -> None:
@@ -36,19 +37,15 @@ class LastWrites:
         self._linked: set[EntryPath] = set()
 
     def gaps(self) -> int:
-        """Return how often inotify events of the live files have been lost so far.
-
-        Call this before all files are read or replaced. Afterwards, pass the result to
-        mark_content_known().
-        """
+        """Return how often inotify has lost events of the live files, as in a queue overflow."""
         self._parts.watches.read()
         return self._parts.watches.gaps
 
     def mark_content_known(self, gaps: int) -> None:
-        """Record that all live files were read or replaced after `gaps` losses of inotify events.
+        """Record that all live files were read or replaced, which makes up for lost events.
 
-        `gaps` is what gaps() returned before that work. Unless events are lost again, the snapshot
-        after the scheduler's exit then need not read all files because of these losses.
+        `gaps` says how often inotify had lost events when that work began. Only a later loss forces
+        the last snapshot of a planned move to read all files.
         """
         self._gaps = max(self._gaps, gaps)
 

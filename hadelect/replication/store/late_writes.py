@@ -24,12 +24,12 @@ def fingerprints_of_changes(parts: StoreParts) -> frozenset[int]:
 
 
 def has_late_write(parts: StoreParts, before: frozenset[int]) -> bool:
-    """Return whether the shadow copy has written content that is stored nowhere else.
+    """Return whether the shadow copy has a changed file whose content is stored nowhere else.
 
-    The shadow copy has the former live files, and somebody may have written to them just before
-    they were replaced. A changed file is ignored if its content is that of the old or the new
-    version. It is also ignored if it is in `before`, which is the result of
-    fingerprints_of_changes() before the replacement. Raises OSError.
+    Right after an exchange, this shows that somebody wrote to the old live files at the last
+    moment. A file is ignored if it is empty, or if it matches the version of the shadow copy or of
+    the live files. It is also ignored if it is in `before`, the hashes from
+    fingerprints_of_changes() of the files that were saved already. Raises OSError.
     """
     changed = filter(_has_content, parts.differences(parts.watches.since_survey(), shadow=True))
     return any(_fingerprint(it) not in before and not _is_kept(parts, it) for it in changed)
@@ -41,13 +41,10 @@ def _has_content(entry: Found) -> bool:
 
 
 def _fingerprint(entry: Found) -> int:
-    """Return a hash of the file's path, inode, size and times.
-
-    If STATE_FILE names the file itself, its change time is left out, because the installation
-    renames the file and so changes that time.
-    """
+    """Return a hash of the file's path, inode, size and times, to notice a later write."""
     found = entry.stat
     assert found is not None
+    # If STATE_FILE names the file itself, an installation renames it, which alters its change time.
     times = found.st_mtime_ns, found.st_ctime_ns if entry.path else 0
     return hash((entry.root, entry.path, found.st_ino, found.st_size, times))
 

@@ -1,7 +1,8 @@
-"""This file measures what a new version lacks. core/replication/accidents.py judges the result.
+"""This file measures what the state has lost since the last versions, to notice accidents.
 
-The pending version is the new version that a snapshot is making. The held version is the version
-before it.
+It finds files that were deleted, emptied, cut short, or replaced by older ones.
+core/replication/accidents.py then decides whether that was an accident, such as an `rm -rf`, or the
+scheduler's own work.
 """
 
 import contextlib
@@ -33,11 +34,11 @@ MOST_COMPARED = 20  # So many files with a longer name are compared with one tha
 
 
 def recent_versions(parts: StoreParts) -> list[VersionRow]:
-    """Return the held version, followed by the versions that were current in the 10 s before it.
+    """Return the held version and the versions of about the 10 s before it, newest first.
 
-    The list does not reach back across a restore, an accident or another break in the lineage. A
-    loss is measured against all of these versions, because one `rm -rf` may last for many versions.
+    The list ends early at a version that no scheduler made, such as a restored one.
     """
+    # A loss is measured against several versions, because one `rm -rf` may last for many.
     held = parts.catalog.live_number
     recent: list[VersionRow] = []
     for version in parts.catalog.versions():
@@ -53,10 +54,10 @@ def recent_versions(parts: StoreParts) -> list[VersionRow]:
 
 
 def fullest_recent(parts: StoreParts) -> VersionRow:
-    """Return the last version before a deletion of files began. A version must be held.
+    """Return the version with the most files, of the held one and those of the 10 s before it.
 
-    The candidates are the held version and those of the 10 s before it. The result is the one with
-    the most entries, where files that were emptied do not count.
+    After a mass deletion, this is the last version that was still whole. Directories and links
+    count as files, but files that were emptied do not. There must be a held version.
     """
     recent = recent_versions(parts)
 
@@ -67,11 +68,11 @@ def fullest_recent(parts: StoreParts) -> VersionRow:
 
 
 def before_deletion(parts: StoreParts) -> VersionRow | None:
-    """Return the last version before the deletion that has just emptied the state.
+    """Return the last whole version, after somebody has just deleted the live files.
 
-    Return None if that is the held version. A version is taken to be from the middle of the
-    deletion if it has fewer entries than the version before it, and the deletion went on within 5 s
-    after it.
+    An `rm -rf` takes time, so the newest versions may already lack files. The search goes back from
+    the held version, as long as each version has fewer files than the one before it, and the
+    deletion went on within 5 s. Return None if the held version is itself the last whole one.
     """
     recent, went_on_at, whole = recent_versions(parts), time.time(), None
     for later, earlier in itertools.pairwise(recent):
@@ -82,9 +83,10 @@ def before_deletion(parts: StoreParts) -> VersionRow | None:
 
 
 def _emptied(parts: StoreParts, since: int, number: int) -> list[tuple[int, bytes, int]]:
-    """Return the empty files of version `number` that had content in version `since` or later.
+    """Return the files that are empty in version `number`, but had content in or after `since`.
 
-    Each item has the root, the path, and the number of a version with the file's last content.
+    `since` is the number of an older version. Each item has the index of a path in STATE_FILE, the
+    file's path below it, and the number of a version with the file's last content.
     """
     return parts.catalog.db.execute(
         "SELECT new.root, new.path, max(old.born) FROM entries new INDEXED BY entries_born "
@@ -97,19 +99,22 @@ def _emptied(parts: StoreParts, since: int, number: int) -> list[tuple[int, byte
 
 
 class Inodes:
-    """Inodes remembers the inodes of large files, to tell a truncated file from a replaced one.
+    """Inodes remembers the inode numbers of the state's largest files.
 
-    The catalog does not know the inode of a file that was being written when it was read.
+    If such a file shrinks, its inode shows whether it was truncated, which may be an accident, or
+    replaced by a new file, as a scheduler does when it compacts a log.
     """
 
     def __init__(self, parts: StoreParts) -> None:
         self._parts = parts
+        # The catalog does not know the inode of a file that was being written when it was read.
         self._known: deque[tuple[tuple[int, int, bytes], int]] = deque(maxlen=16)
 
     def note(self, pending: PendingVersion) -> None:
-        """Remember the inode of each changed file that has over a quarter of the state's bytes.
+        """Remember the inode numbers of the large files that have changed in the version `pending`.
 
-        is_replaced() can then tell whether such a file was truncated or replaced.
+        A file is large if it has over a quarter of the state's bytes. is_replaced() uses these
+        numbers later, to tell a truncated file from a replaced one.
         """
         least = int(NOTABLE_SHARE * pending.size)
         query = "SELECT root, path FROM entries WHERE born = ? AND size > ? LIMIT 4"
@@ -117,9 +122,9 @@ class Inodes:
             self._known.append(((pending.number, root, path), self._now(root, path)))
 
     def is_replaced(self, row: Row) -> bool:
-        """Return whether another inode has taken the path of this file.
+        """Return whether the live file has got another inode since the catalog recorded `row`.
 
-        Also return True if the file's old inode is not known.
+        Also return True if the old inode is not known.
         """
         sign = row.sign(self._parts.catalog.live)
         was = inode_in(sign) if sign else dict(self._known).get((row.born, row.root, row.path))
@@ -133,9 +138,10 @@ class Inodes:
 
 
 class LossFinder:
-    """A LossFinder finds the files that a new version has lost, compared with recent versions.
+    """A LossFinder finds the files that were deleted, emptied, cut short or replaced by older ones.
 
-    The store must have a held version. The methods raise OSError.
+    It compares the version that a snapshot is making with the versions of the last 10 s. The store
+    must have a held version. The methods raise OSError.
     """
 
     def __init__(self, parts: StoreParts, pending: PendingVersion, inodes: Inodes) -> None:
@@ -157,10 +163,10 @@ class LossFinder:
         )
 
     def lost_rows(self) -> Iterator[Row]:
-        """Yield the files that the new version lacks, or has with less than half of their size.
+        """Yield the catalog's old record of each file that is now gone or less than half as large.
 
-        The rows are those of the held version and of the versions of the 10 s before it. Files that
-        were empty are left out.
+        The version that a snapshot is making is compared with each version of the last 10 s, so a
+        file may be yielded more than once. Files that were empty are left out.
         """
         for version in self._recent:
             for row in self._rows.only_in(version.id, self._pending.number):
@@ -182,25 +188,23 @@ class LossFinder:
     def _is_rolled_back(self) -> bool:
         """Return whether a file was replaced by an older one, as `rsync -a`, `cp -a` or `tar x` do.
 
-        Such a file has other content and an older modification time, and its change time is at
-        least a second after that modification time.
-
-        A write after the clock was set back is not reported, because it sets both times alike. A
-        rename after such a write is not reported either, because the change time is then still
-        before the file's former modification time.
+        Such a file has other content and an older modification time than in the held version. A
+        normal write after the clock was set back does not count.
         """
         older = self._changed("new.digest != old.digest AND new.mtime_ns < old.mtime_ns")
         for old in older:
             found = self._parts.roots[old.root].live.stat(old.path)
+            # A write after the clock was set back sets both times alike. After a rename that
+            # follows such a write, the change time is still before the former modification time.
             if found and found.st_ctime_ns >= max(old.mtime_ns, found.st_mtime_ns + SECOND_NS):
                 return True
         return False
 
     def _changed(self, condition: str) -> Iterator[Row]:
-        """Yield the held version's row of each changed file that meets `condition`.
+        """Yield the catalog's old record of each changed file that meets the SQL `condition`.
 
-        `condition` is SQL. In it, `old` is the file's row in the held version, and `new` is its row
-        in the new version.
+        In the condition, `old` is the file in the held version, and `new` is the file in the
+        version that a snapshot is making. An example is "new.size < old.size".
         """
         found = self._pending.db.execute(
             "SELECT new.root, new.path FROM entries new CROSS JOIN entries old "
@@ -216,15 +220,15 @@ class LossFinder:
     # --- Files that have shrunk ---
 
     def _shrunk(self) -> Iterator[Row]:
-        """Yield the old row of each file that was emptied or has lost most of its length.
+        """Yield the catalog's old record of each file that was recently emptied or cut short.
 
-        A file that is not empty must have had a quarter of the state's bytes. It must have lost
-        more than nine tenths of its length, or more than half if it was last appended to. The
-        reason is that a busy scheduler appends to an emptied log before a snapshot sees it empty.
+        A file that is not empty now counts only if it had a quarter of the state's bytes. It must
+        also have lost over nine tenths of its length, or over half if it is a log that was growing.
         """
         for root, path, number in _emptied(self._parts, self._recent[-1].id, self._pending.number):
             if row := self._rows.at(number, root, path):
                 yield row
+        # A busy scheduler appends to an emptied log before a snapshot sees it empty.
         halved = f"new.size > 0 AND 2 * new.size < old.size AND old.size >= {self._notable}"
         yield from filter(self._is_cut, self._changed(halved))
 
@@ -270,9 +274,10 @@ class LossFinder:
 
     @cached_property
     def _written(self) -> list[Row]:
-        """Return the files that are new or changed since about 10 s before the held version.
+        """Return the non-empty files that were created or changed in about the last 10 s.
 
-        They are the new version's rows, sorted by base name. Empty files are left out.
+        They come from the version that a snapshot is making, and are sorted by file name without
+        the directory.
         """
         rows = self._rows.only_in(self._pending.number, self._recent[-1].id)
         return sorted((row for row in rows if row.size), key=_name_of)

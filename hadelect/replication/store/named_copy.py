@@ -1,10 +1,10 @@
-"""This file reads the argument of `hadelect state restore` as a stream of entries and content.
+"""This file turns a stored version or a saved copy into a stream, to send it to a peer.
 
-It also turns such a stream from a peer into a saved copy.
+`hadelect state restore` needs that. The stream has each directory, link and file, and after each
+file its content. This file also turns such a stream from a peer into a saved copy.
 
-A stored version and a saved copy give the same kind of stream. Its digest is computed like that of
-a version. So two members can compare their copies, and a saved version can be checked against its
-why.json. All functions block on the disk.
+The stream is hashed in the same way as a version. So two head nodes can compare their copies, and a
+saved copy can be checked against the version that it was made of. All functions block on the disk.
 """
 
 import contextlib
@@ -55,7 +55,10 @@ Item = EntryChange | bytes
 
 @frozen_struct
 class Content:
-    """A Content identifies what a version or saved copy contains, by its digest and its totals."""
+    """A Content has the hash, the number of files and the total size of a version or saved copy.
+
+    Directories and links count as files.
+    """
 
     digest: str
     entries: int
@@ -144,7 +147,11 @@ def _file(tree: Tree, entry: EntryChange) -> Iterator[Item]:
 
 @frozen_struct
 class Delivery:
-    """A Delivery describes a version or saved copy that a peer is about to send to this member."""
+    """A Delivery describes a version or saved copy that a peer is about to send to this member.
+
+    It has the name and the reason under which the files become a saved copy here, and the hash and
+    size that they must have.
+    """
 
     name: str  # `name` is the name that the saved copy gets on this member.
     because: str
@@ -152,10 +159,11 @@ class Delivery:
 
 
 def receive(store: Store, roots: Sequence[Path], wanted: Delivery, items: Iterator[Item]) -> None:
-    """Store the stream `items` from a peer as a new saved copy.
+    """Store the stream of files `items` from a peer as a new saved copy.
 
-    If the stream does not match the digest in `wanted`, raise Refused and leave nothing behind.
-    Also raises StoreError, and the errors of `items`.
+    `wanted` gives the copy's name and reason, and the hash that the stream must have. `roots` are
+    the paths in STATE_FILE. If the hash differs, raise Refused and leave nothing behind. Also
+    raises StoreError, and any error from reading `items`.
     """
     home = store.copies.path.with_name(INCOMING)
     with store_errors(home), contextlib.ExitStack() as opened:
@@ -176,7 +184,7 @@ def receive(store: Store, roots: Sequence[Path], wanted: Delivery, items: Iterat
 
 
 def _require_room(home: Path, content: Content) -> None:
-    """Raise NoRoomToSaveError unless the disk of `home` has room for this content and a reserve."""
+    """Raise NoRoomToSaveError unless the disk of `home` has room for `content` plus 16 MiB."""
     needed = content.size + content.entries * ENTRY_BYTES + RESERVE
     if (lacking := needed - shutil.disk_usage(home).free) > 0:
         raise NoRoomToSaveError(f"{lacking} bytes more must be free in {home}: make room there")

@@ -1,7 +1,10 @@
-"""This file stores the provenance, which says whether our scheduler wrote the live files.
+"""This file reads and writes provenance.json, which says who last wrote the live files.
 
-The provenance is stored with the boot and the directory for which it is valid. The file has one
-sector and is overwritten in place. That is atomic, and it works on a full disk.
+The replication daemon needs that after a restart, to decide whether changed live files may become a
+version. provenance.json also records the boot and the state's directory, so that a reboot and a
+mount over that directory are noticed.
+
+It fills one disk sector, and is overwritten in place. That is atomic, and it works on a full disk.
 """
 
 import contextlib
@@ -42,8 +45,9 @@ UNMARKED = "unmarked"  # This id differs from that of every directory that has a
 def identity_of(roots: Sequence[Root]) -> str:
     """Return an id of the directories that contain the paths in STATE_FILE.
 
-    The id is made from a random mark on each directory, which is created if it is missing. Return
-    UNMARKED if a directory has no mark and cannot get one.
+    The id survives a reboot, but changes if another disk is mounted there. It is made from a random
+    value that is stored on each directory, usually as an extended attribute. A missing value is
+    created. If that fails, return the constant UNMARKED.
     """
     marks = [_mark_of(root.parent) or _new_mark(root.parent) for root in roots]
     return digest_of(b" ".join(marks))[:12].hex() if all(marks) else UNMARKED
@@ -105,9 +109,10 @@ class Stored:
 
 
 class ProvenanceFile:
-    """A ProvenanceFile records on disk in which term and directory our scheduler wrote the state.
+    """A ProvenanceFile stores in which term the local scheduler last wrote the live files.
 
-    Its methods raise OSError. What could not be written is tried again by the next call.
+    It also stores whether somebody else has changed them since, and which directory has them. Its
+    methods raise OSError. What could not be written is tried again by the next call.
     """
 
     def __init__(self, directory: Path, roots: Sequence[Root]) -> None:
@@ -128,14 +133,15 @@ class ProvenanceFile:
             return None
 
     def provenance(self, held: Lineage | None, store: int) -> Provenance | None:
-        """Return the record of who wrote the live files, or None if it is missing or outdated.
+        """Return the stored record of who last wrote the live files, and in which term.
 
-        `held` is the held version, and `store` is the random number that identifies this store. The
-        record is outdated if this store has made `held` in a later term than the record knows. Then
-        an earlier release, which does not update the file, has led on this head node since.
+        Return None if there is no record, or if it is outdated. It is outdated if this head node
+        has made the version `held` in a later term than the record knows. `store` is the id of this
+        head node's store, which shows whether `held` was made here.
         """
         stored = self.stored
         led = held.version.term if held is not None and held.store == store else NO_TERM
+        # An earlier release, which does not update the file, may have led on this head node since.
         if stored.phase is None or led > max(stored.term, stored.held_term):
             return None
         return Provenance(Term(stored.term), stored.phase, stored.gap)
@@ -171,9 +177,10 @@ class ProvenanceFile:
         self._write()
 
     def note_held_version_here(self, *, for_good: bool = False) -> None:
-        """Record that the directory into which STATE_FILE now leads contains the held version.
+        """Record which directory has the held version, so that a later mount over it is noticed.
 
-        If `for_good` is true, also record this directory as the one that the operator has chosen.
+        That is the directory that contains the paths of STATE_FILE now. `for_good` means that an
+        operator has approved this directory as the right one for the state.
         """
         self._mark_again()
         home = self._here if for_good else self.stored.home or self._here
@@ -184,9 +191,10 @@ class ProvenanceFile:
         self._write()
 
     def _mark_again(self) -> None:
-        """Try again to put an identifying mark on the state's directories, if that failed before.
+        """Try again to store a random id on the directories above STATE_FILE, if that has failed.
 
-        The disk may have room for the mark by now.
+        The id shows later whether another disk was mounted there. A full disk may have room for it
+        by now.
         """
         if self._here != UNMARKED:
             return

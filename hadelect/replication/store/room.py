@@ -1,8 +1,11 @@
-"""This file measures the disks and frees room on them, as core/replication/room.py says.
+"""This file frees disk space for the store, and warns when a disk is nearly full.
 
-To drop an old version, only its packs (files/blocks.py) are deleted. That needs neither room nor a
-transaction, so it works on a full disk and in the middle of other work. The next pruning removes
-the version from the catalog.
+It deletes old versions first, and then saved copies without an alarm. core/replication/room.py says
+how much must stay free.
+
+To delete an old version, only the files with its old content are removed (files/blocks.py). That
+needs neither room nor a transaction, so it works on a full disk and in the middle of other work.
+StoreParts.prune() removes the version from the catalog later.
 """
 
 import os
@@ -31,9 +34,10 @@ from hadelect.replication.store.shadow import PACK_STEP, Shadow
 
 
 class Patch(Enum):
-    """A Patch says why the shadow copy is updated, which decides how much room it may take.
+    """A Patch is the reason for an update of the shadow copy. It decides how full the disk may get.
 
-    The reasons are a snapshot, a version from a peer, an update to the held version, and a restore.
+    The update copies the scheduler's changes (SNAPSHOT), a peer's version (FETCH), the version that
+    was just installed (CATCH_UP), or a version to restore or repair (RESTORE).
     """
 
     SNAPSHOT = auto()
@@ -72,10 +76,10 @@ class Room:
     # --- Before something is written ---
 
     def for_pack(self, size: int) -> bool:
-        """Make room for `size` bytes of the blocks that a new version replaces and older ones need.
+        """Return whether `size` bytes of overwritten content may be stored for the older versions.
 
-        If room is short, the oldest versions are deleted. Return whether the blocks may be stored.
-        A small amount may be stored even if room stays short.
+        If room is short, the oldest versions are deleted first. A small amount may be stored even
+        if room stays short.
         """
         if self._drop_versions(partial(room.bytes_lacking, size=min(size, PACK_STEP))):
             return True
@@ -137,9 +141,9 @@ class Room:
     def _free_for_shadow(self, growth: int, fits: Callable[[Disk], bool], needed: int) -> None:
         """Delete old versions and saved copies, so that the shadow copy can grow by `growth` bytes.
 
-        Any version before number `needed` may be deleted, even the one that the shadow copy has
-        now. `fits` says whether a disk has room for the growth. Nothing is deleted if it would be
-        false even after all deletions.
+        Versions from number `needed` on stay, and so do saved copies with an alarm. `fits` returns
+        whether a disk has room for the growth. Nothing is deleted if even all deletions would not
+        make enough room.
         """
         lacking, found = partial(room.bytes_lacking, size=growth), self._measure(self._store)
         if not fits(found) and not fits(replace(found, free=found.free + self._freeable(needed))):

@@ -1,13 +1,13 @@
 """This file writes, lists and deletes saved copies, which are directories of plain files.
 
-A saved copy has state that was replaced by something that does not continue it.
+They lie in the store's directory:
 
-    aside/7.42/why.json      says what the saved copy is
+    aside/7.42/why.json      says why and when this copy was saved
     aside/7.42/0.job_queue   is the first path in STATE_FILE, as it was in version 7.42
-    aside/7.42-files/…       has live files that differed from that version
+    aside/7.42-files/…       has live files that differed from version 7.42
 
-A copy that has its final name is complete and on disk. Only an operator deletes a copy with an
-alarm. core/replication/room.py says when the other copies are deleted.
+A copy gets its final name only when it is complete and on disk. Only an operator deletes a copy
+with an alarm. core/replication/room.py says when the other copies are deleted.
 """
 
 import contextlib
@@ -51,7 +51,11 @@ PREFIXES = {Series.DRILL: "drill-", Series.PRECAUTION: "precaution-"}
 
 @dataclass(frozen=True, slots=True)
 class SavedCopy:
-    """A SavedCopy describes one directory with replaced state, and why that state was saved."""
+    """A SavedCopy describes one saved copy of the state on this head node.
+
+    It has the copy's name, path and size, says why and when it was made, and whether it has an
+    alarm.
+    """
 
     name: str  # `name` is the argument of `hadelect state restore` and `hadelect state forget`.
     path: Path
@@ -85,7 +89,11 @@ Fill = Callable[[int], None]  # A Fill writes a file's content to an open descri
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """A Source supplies the name, the entries and the content for a new saved copy."""
+    """A Source is the input from which SavedCopies.save() writes a saved copy.
+
+    It has the copy's name and size, and lists its files, directories and links. Each of them comes
+    with a function that writes the content to an open file.
+    """
 
     name: str
     size: int  # `size` says about how many bytes the saved copy will take.
@@ -96,7 +104,11 @@ class Source:
 
 
 def files_in(trees: list[Tree], name: str) -> Source:
-    """Return a Source from which a saved copy of these file trees can be made. Raises OSError."""
+    """Return the input for a saved copy called `name` of the files that are in `trees`.
+
+    `trees` has one file tree for each path in STATE_FILE. Pass the result to SavedCopies.save().
+    Raises OSError.
+    """
     sizes = [found.st_blocks * 512 for tree in trees for _, found in tree.walk()]
     entries = (one for index, tree in enumerate(trees) for one in _entries_of(index, tree))
     return Source(name, sum(sizes), entries, count=len(sizes))
@@ -156,10 +168,10 @@ def _pieces_with_data(fd: int, size: int) -> Iterator[tuple[int, int]]:
 
 
 def kept_version(reader: Reader, version: VersionRow) -> Source:
-    """Return a Source from which a saved copy of this stored version can be made.
+    """Return the input for a saved copy of this stored version, for SavedCopies.save().
 
-    Each block is verified when the Source is read. Reading raises GoneError if this disk has lost a
-    block.
+    The content is read and verified only when the copy is written. That raises GoneError if this
+    disk has lost a part of the content.
     """
     rows, number = reader.rows, version.id
     size = sum(room_for(rows, number, row) for row in rows.of(number))
@@ -231,7 +243,7 @@ def has_entry(tree: Tree, rows: Rows, number: int, row: Row) -> bool:
 
 
 class SavedCopies:
-    """SavedCopies manages the directory that contains all saved copies."""
+    """SavedCopies lists, writes, opens and deletes the saved copies of this head node."""
 
     def __init__(self, directory: Path, roots: list[Root]) -> None:
         """Open or create the directory, and remove a saved copy that was left unfinished."""
@@ -359,10 +371,10 @@ class SavedCopies:
         self._remove_partial()
 
     def forget_surplus(self, latest: list[SavedCopy]) -> None:
-        """Delete the oldest saved copies of each recurring kind, such as drills, beyond its limit.
+        """Delete the older routine saved copies, such as those of drills and normal failovers.
 
-        The copies in `latest` are treated as the newest, whatever the clock said when they were
-        made.
+        The newest copies of each kind stay, and so do all copies with an alarm. The copies in
+        `latest` count as the newest, even if the clock was set back before they were made.
         """
         copies = sorted(self.all(), key=lambda copy: copy in latest)[::-1]
         for series in Series:

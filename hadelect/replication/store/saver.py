@@ -1,9 +1,8 @@
-"""This file makes saved copies of the state that an operation is about to replace.
+"""This file makes saved copies of the state before a snapshot, install or restore replaces it.
 
-core/replication/saving.py says what is saved. The held version is the last version that was taken
-of the live files or installed in them. A break is a version that does not continue the version
-before it, such as a restore or a mass deletion. A precaution is a saved copy without an alarm, of a
-version after which the scheduler itself has probably removed much of the state.
+It saves the held version, the live files, or both. It also saves an older version if a new one has
+lost many files. The rules for what is saved, and for which copy gets an alarm, are in
+core/replication/saving.py and core/replication/accidents.py.
 """
 
 import contextlib
@@ -62,10 +61,11 @@ class Saver:
 
     @contextlib.contextmanager
     def piece_of_work(self, *, waived: bool) -> Iterator[None]:
-        """Track the saved copies that one operation of the store makes in the `with` block.
+        """Wrap one snapshot, install or restore in a `with` block, and track its saved copies.
 
-        If the operation fails and has replaced nothing, its saved copies are deleted again. If
-        `waived` is true, the operation goes on without a saved copy if there is no room for one.
+        If the block fails before it has replaced anything, the copies that it made are deleted
+        again. If `waived` is true, a saved copy for which there is no room is skipped, and raises
+        no error.
         """
         catalog = self._parts.catalog
         before = catalog.live, catalog.live_number
@@ -97,12 +97,14 @@ class Saver:
     def before_version(
         self, pending: PendingVersion, lineage_of: LineageOf, gap: BreakCause | None
     ) -> Lineage:
-        """Return the lineage of the new version `pending`, after saving the held version if needed.
+        """Return the lineage for the version that a snapshot has just read into `pending`.
 
-        `lineage_of` makes the lineage from the new version's digest. `gap` says why the files are
-        not just the held version plus the scheduler's writes, for example after an edit or a power
-        cut. The held version becomes a saved copy if its content differs, and either `gap` is given
-        or the changes look like an accident.
+        `lineage_of` makes that lineage from the hash of the version's content.
+
+        The held version becomes a saved copy first if the changes look like an accident, such as an
+        `rm -rf`. It is also saved if its content differs and `gap` is given. `gap` names an event
+        other than the scheduler's writes that has changed the files, such as an edit or a power
+        cut.
         """
         lineage, held = lineage_of(pending.digest()), self._held()
         self._inodes.note(pending)
@@ -115,10 +117,10 @@ class Saver:
         return as_break(lineage, gap)
 
     def before_install(self, lineage: Lineage, live: Save | None, how: Save | None) -> None:
-        """Make saved copies of what the installation of the version `lineage` will replace.
+        """Make the wanted saved copies before the version `lineage` replaces the live files.
 
-        `live` gives the reason and the alarm level for a copy of the live files. `how` gives them
-        for a copy of the held version. None means that no such copy is wanted.
+        `live` asks for a copy of the live files, and `how` for a copy of the held version. Each
+        gives the copy's reason and says whether it gets an alarm, or is None if no copy is wanted.
         """
         catalog = self._parts.catalog
         held, new = self._held(), catalog.need(lineage.version)
@@ -144,9 +146,10 @@ class Saver:
             self.live(how, others=(self._parts.catalog.live_number if is_saved else NOTHING,))
 
     def for_drill(self, version: VersionRow, because: str) -> SavedCopy:
-        """Make a saved copy of this version for a drill, and delete surplus copies of older drills.
+        """Make a saved copy of this version before a drill, and return that copy.
 
-        Raises GoneError if this disk has lost a block of the version.
+        `because` is the reason that operators see with the copy. Only the copies of the newest
+        three drills are kept. Raises GoneError if this disk has lost content of the version.
         """
         copy = self._copies.save(self._source(version, Series.DRILL), Save(because, Concern.KEPT))
         self._copies.forget_surplus([copy])
@@ -158,11 +161,11 @@ class Saver:
     # --- Changes under a running scheduler ---
 
     def _accident_in(self, pending: PendingVersion, held: VersionRow) -> BreakCause | None:
-        """Return the kind of accident that the changes from `held` to `pending` look like, or None.
+        """Return the kind of accident that the changes from `held` to `pending` look like.
 
-        The kinds are VANISHED, for files that were deleted or emptied, and ROLLED_BACK, for files
-        that were replaced by older ones. If much has shrunk or gone but the scheduler probably did
-        that itself, try to make a saved copy without an alarm, and return None.
+        Return VANISHED if many files were deleted or emptied, and ROLLED_BACK if a file was
+        replaced by an older one. Return None if the changes look like the scheduler's work. If that
+        work has removed much, also make a saved copy without an alarm, if there is room.
         """
         finder = LossFinder(self._parts, pending, self._inodes)
         losses = finder.losses()
@@ -176,27 +179,30 @@ class Saver:
         return cause
 
     def after_deletion(self) -> Version | None:
-        """Save and return the last version before the deletion that has emptied the live files.
+        """Make a saved copy of the last whole version, after somebody has deleted the live files.
 
-        Return None, and save nothing, if that is the held version. Otherwise the held version is
-        from the middle of the deletion. The saved copy raises the alarm, because no new version is
-        taken of empty files.
+        An `rm -rf` takes time, so the held version may already lack files. In that case, save the
+        last version from before the deletion, with an alarm, and return it even if saving fails.
+        Otherwise save nothing, and return None.
         """
         whole = before_deletion(self._parts)
         if whole is None:
             return None
+        # The alarm must be raised here, because no new version is taken of empty files.
         with contextlib.suppress(NoRoomToSaveError, OSError), self.piece_of_work(waived=False):
             self.version(whole, saving.before_break(BreakCause.VANISHED), BreakCause.VANISHED)
         return whole.lineage.version
 
     def _is_same_deletion(self, finder: LossFinder, held: VersionRow) -> bool:
-        """Return whether the files that are lost now belong to a deletion that is already saved.
+        """Return whether the lost files that `finder` lists belong to a known mass deletion.
 
-        One `rm -rf` may last for many snapshots. The newest saved copy with an alarm must contain
-        all lost files. A saved copy that is younger than `held` is ignored: it comes from an
-        attempt that failed, so no other member knows of that deletion.
+        One `rm -rf` may last for many versions, and should raise only one alarm. It is known if the
+        lineage of the version `held` records a deletion, and the newest saved copy with an alarm
+        has all the lost files.
         """
         last, rows = held.lineage.last_break, self._parts.reader.rows
+        # A saved copy that is younger than `held` comes from an attempt that failed, so no other
+        # member knows of that deletion.
         alarms = [one for one in self._copies.all() if one.alarms and one.taken_at <= held.taken_at]
         if last is None or last.cause is not BreakCause.VANISHED or not alarms:
             return False
@@ -206,10 +212,11 @@ class Saver:
         return False
 
     def _precaution(self, version: VersionRow, how: Save, cause: BreakCause | None = None) -> bool:
-        """Make a saved copy of this version, but only if room on the disk does not become short.
+        """Make a saved copy of this version if the disk has plenty of room, and otherwise skip it.
 
-        `how` and `cause` are the reasons that are recorded with the copy. Return whether a saved
-        copy with the version's content exists now.
+        Return whether a saved copy with the version's content exists now. `how` gives the reason
+        that operators see with the copy. `cause` is the kind of event that replaces the version,
+        such as a mass deletion, and is stored with the copy.
         """
         if any(copy.digest == version.lineage.version.digest for copy in self._copies.all()):
             return True
@@ -223,11 +230,11 @@ class Saver:
     # --- One copy ---
 
     def _held_version(self, held: VersionRow, how: Save, cause: BreakCause | None) -> bool:
-        """Make a saved copy of the version `held`, and return False if a needed copy was not made.
+        """Make a saved copy of the version `held`. Return False if a needed copy could not be made.
 
-        `how` gives the copy's reason and alarm level. If `cause` says that files have vanished,
-        `held` may be from the middle of the deletion. Then the version of the last 10 s with the
-        most files is saved first.
+        `how` gives the copy's reason, and says whether it gets an alarm. `cause` is the kind of
+        event that replaces the version. If that is a mass deletion (VANISHED), `held` may already
+        lack files. Then the version of the last 10 s with the most files is saved too.
         """
         whole = fullest_recent(self._parts) if cause is BreakCause.VANISHED else held
         self._room.spared_versions.add(whole.id)
@@ -238,9 +245,12 @@ class Saver:
     def version(self, version: VersionRow, how: Save, cause: BreakCause | None = None) -> bool:
         """Make a saved copy of this version, unless the version is empty or is saved already.
 
-        `how` gives the copy's reason and alarm level, and `cause` names the event that replaces the
-        version. Return False if a copy is needed but none was made. That happens if this disk has
-        lost blocks of the version, or if the operator allows the work without room for a copy.
+        Return False if a copy is needed but was not made. That happens if this disk has lost
+        content of the version, or if there is no room and the operator has allowed to go on without
+        a copy.
+
+        `how` gives the copy's reason, and says whether it gets an alarm. `cause` is the kind of
+        event that replaces the version, such as a mass deletion.
         """
         how, digest = self._with_final_concern(how), version.lineage.version.digest
         if not version.size or any(copy.digest == digest for copy in self.saved):
@@ -265,9 +275,9 @@ class Saver:
     def live(self, how: Save, *, others: tuple[int, ...]) -> None:
         """Make a saved copy of the live files, unless their content is already stored elsewhere.
 
-        `how` gives the copy's reason and alarm level. No copy is made if the versions with the ids
-        in `others` have all of the content, or if a saved copy with a high enough alarm level has
-        it.
+        `how` gives the copy's reason, and says whether it gets an alarm. `others` has the catalog's
+        numbers of the versions that will stay available. No copy is made if these versions have all
+        of the content, or if an equivalent saved copy exists.
         """
         how, catalog = self._with_final_concern(how), self._parts.catalog
         name = self._name_of_files(catalog.live_number)
@@ -302,9 +312,9 @@ class Saver:
     def _reuse_copy(self, copies: list[SavedCopy], number: int, how: Save) -> bool:
         """Return whether one of `copies` makes a new saved copy of version `number` unnecessary.
 
-        The copy must have the version's content, and must be marked as at least as serious as `how`
-        asks for. For example, a copy without an alarm cannot stand in for one with an alarm. The
-        copy that is found is added to `saved`.
+        Such a copy must have the version's content, and must be rated at least as serious as the
+        new copy that `how` describes. For example, a copy without an alarm cannot stand in for one
+        with an alarm. The copy that is found is added to the list `self.saved`.
         """
         for copy in copies:
             is_enough = saving.is_enough(copy.concern, how) and copy.series is not Series.PRECAUTION
@@ -322,14 +332,17 @@ class Saver:
     def _save(
         self, source: Callable[[], Source], how: Save, cause: BreakCause | None = None
     ) -> bool:
-        """Make a saved copy of the files that `source` returns, and return True if that succeeds.
+        """Make a saved copy of the files that `source` returns, and return True.
 
-        Raises NoRoomToSaveError if there is no room. An unreadable file raises the same error,
-        because only an operator may decide to lose that file. If the operator has allowed the work
-        without a saved copy, return False instead of raising.
+        `how` gives the copy's reason, and says whether it gets an alarm. `cause` is the kind of
+        event that replaces the files, such as a mass deletion.
+
+        Raises NoRoomToSaveError if there is no room, or if a file may not be read. If the operator
+        has allowed to go on without a saved copy, return False instead.
         """
         try:
             copy = self._copies.save(source(), how, cause)
+        # Only an operator may decide to lose an unreadable file.
         except (NoRoomToSaveError, PermissionError) as error:
             if self._waived:
                 return False
@@ -348,10 +361,10 @@ class Saver:
 
 
 def _has_more_than(snapshot: Snapshot, numbers: tuple[int, ...]) -> bool:
-    """Return whether the snapshot has a file or link that none of these versions has unchanged.
+    """Return whether the snapshot has a file or link that would be lost without a saved copy.
 
-    Directories are ignored. Empty files are ignored too as long as no version is held, because
-    installing a package creates such files.
+    A file is safe if one of the versions with these `numbers` has it unchanged. Empty files are
+    ignored as long as there is no held version, because installing a package creates such files.
     """
     rows = snapshot.pending.rows
     return any(

@@ -1,12 +1,12 @@
 """This file updates the shadow copy from one version to another, and checks it for damage.
 
-The shadow copy is the complete second copy beside each path in STATE_FILE. To patch it means to
-write only the entries and blocks that differ between the two versions.
+The shadow copy is the complete second copy beside each path in STATE_FILE. An update, which the
+code calls a patch, writes only the files and 64 KiB blocks that differ between the two versions.
 
-1. A block that a stored version needs is copied to a pack (files/blocks.py) before it is
-   overwritten. If there is no room for that, the older versions can no longer be restored.
-2. The catalog is trusted only for a file whose stat() signature is unchanged. Any other file is
-   doubtful, which means that it is read and hashed. So an interrupted patch is simply repeated.
+1. A block that an older version needs is put aside (files/blocks.py) before it is overwritten. If
+   there is no room for that, the older versions can no longer be restored.
+2. A file whose stat() differs from the catalog's record is read and hashed, and is not trusted. The
+   code calls it doubtful. So an interrupted update can simply be repeated.
 """
 
 import contextlib
@@ -59,9 +59,10 @@ Gone = tuple[int, bytes, Row | None]
 
 
 class Shadow:
-    """A Shadow updates the second copy of the state, the shadow copy, to version `number`.
+    """A Shadow updates the shadow copy of the state to one version, by writing only what differs.
 
-    The entries of that version must already be in the catalog.
+    The catalog must already list the files of that version. Call preserve(), patch() and finish(),
+    in this order.
     """
 
     def __init__(self, catalog: Catalog, roots: list[Root], number: int) -> None:
@@ -113,7 +114,10 @@ class Shadow:
     # --- What differs ---
 
     def wanted(self) -> Iterator[Row]:
-        """Yield the entries to create or repair in the shadow copy, each directory first."""
+        """Yield the files, directories and links that this update must write in the shadow copy.
+
+        They are new, changed or possibly damaged. Each directory comes before its content.
+        """
         yield from self.rows.to_make(self.number, self.have)
 
     def unwanted(self) -> Iterator[Gone]:
@@ -142,11 +146,11 @@ class Shadow:
     # --- Preserve the blocks that older versions need ---
 
     def preserve(self, packs: Packs, has_room: Callable[[int], bool]) -> None:
-        """Store the blocks that the update of the shadow copy overwrites and older versions need.
+        """Copy the blocks that this update will overwrite to `packs`, to keep older versions whole.
 
-        The blocks go into a file of `packs`. `has_room` says whether that file may grow to so many
-        bytes. If it may not, the older versions can no longer be restored. Commit the transaction
-        before calling patch().
+        `has_room` gets the number of bytes to store so far, and returns whether they fit on the
+        disk. If they do not, the copying stops, and the older versions can no longer be restored.
+        Call this within a transaction, and commit it before calling patch().
         """
         if self.have == NOTHING:
             return
@@ -201,19 +205,20 @@ class Shadow:
     # --- Patch ---
 
     def patch(self, fill: Fill, copies: EarlyCopies | None = None) -> None:
-        """Write all that differs from the new version into the shadow copy. Raises OSError.
+        """Update the files of the shadow copy to the version that this object was made for.
 
-        `fill` supplies the blocks. `copies` has large new files that a snapshot has copied already,
-        and that only need their names. Call finish() afterwards.
+        `fill` is called for the content of the blocks that must be written. `copies` has large new
+        files that a snapshot has copied already, and that only need to be linked into the shadow
+        copy. Call finish() afterwards. Raises OSError.
         """
         for _ in self.steps(fill, copies):
             pass
 
     def steps(self, fill: Fill, copies: EarlyCopies | None = None) -> Generator[None, None, None]:
-        """Write all that differs from the new version into the shadow copy, in short steps.
+        """Update the files of the shadow copy like patch(), but yield after each MiB and each file.
 
-        The generator yields after each MiB and each entry. `fill` supplies the blocks. `copies` has
-        large new files that a snapshot has copied already.
+        So the caller can do other work in between. `fill` is called for the content of the blocks
+        that must be written. `copies` has large new files that a snapshot has copied already.
         """
         for root, path, _ in self.unwanted():
             tree = self.trees[root]
@@ -358,11 +363,12 @@ class Shadow:
     def _current_digests(
         self, row: Row, fd: int, known: Row | None
     ) -> Generator[None, None, Callable[[int], bytes]]:
-        """Find the block digests that the open file `fd` of the shadow copy has before its update.
+        """Return a function that tells which blocks the open file `fd` has before it is updated.
 
-        The generator returns a function that gives them for one chunk of 1024 blocks. `known` is
-        the catalog's row for the file's present content. If it is None or the file is marked as
-        possibly damaged, the file is hashed, with a yield after each 4 MiB.
+        That function takes the index of a range of 1024 blocks, and returns their hashes. They come
+        from `known`, the catalog's record of the file's old content. If `known` is None or the file
+        may be damaged, the file is hashed instead, up to the size in its new record `row`. Call
+        this with `yield from`, because it yields after each 4 MiB.
         """
         if known is not None and not self.doubted(row.root, row.path):
             return lambda chunk: self.rows.chunk(known.file, self.have, chunk)
@@ -417,9 +423,10 @@ class Shadow:
                 yield row
 
     def _lock_directories(self) -> bool:
-        """Give their proper modes to the directories that had extra permissions for the update.
+        """Take back the extra permissions that the update gave to directories of the shadow copy.
 
-        The deepest directory comes first. Return whether there were any.
+        A directory needs them if its own mode forbids this process to enter it or write in it.
+        Return whether any directory got its own mode back.
         """
         is_locked = False
         for root, tree in enumerate(self.trees):
@@ -445,7 +452,10 @@ class Shadow:
                 yield row
 
     def _open_to_finish(self, row: Row) -> int | None:
-        """Open this entry to set its metadata. Return None for a link, which cannot be opened."""
+        """Open the file or directory `row` in the shadow copy, to set its mode and owner.
+
+        Return the descriptor, or None for a symbolic link, which cannot be opened.
+        """
         if row.kind == Kind.SYMLINK:
             return None
         flags = disk.READ if row.kind == Kind.FILE else disk.DIRECTORY
@@ -471,7 +481,10 @@ class Shadow:
 
 
 def _set_header(row: Row, fd: int) -> bytes:
-    """Give an open file or directory the metadata of `row`, and return its stat() signature."""
+    """Give the open file or directory the mode and owner of `row`, and a file also its time.
+
+    Return the new stat() result, packed into bytes for the catalog.
+    """
     disk.set_mode(fd, row.mode, row.uid, row.gid)
     if row.kind == Kind.FILE:
         disk.set_time(fd, row.mtime_ns)
@@ -506,7 +519,10 @@ FILES = 1000
 
 
 class RotCheck:
-    """A RotCheck finds files of the shadow copy that the disk has damaged unnoticed by stat()."""
+    """A RotCheck finds files in the shadow copy that a failing disk has altered (bit rot).
+
+    stat() shows no change for such a file, so its content is compared with the catalog's hashes.
+    """
 
     def __init__(self) -> None:
         self._next = (-1, b"", 0)  # The next check begins at this root, path and block.
@@ -515,11 +531,12 @@ class RotCheck:
         self._added: tuple[dict[EntryPath, bool], ...] = {}, {}
 
     def add(self, side: int, entry: EntryPath, *, is_rot: bool) -> None:
-        """Remember an entry that differs from its version, so that it is repaired later.
+        """Remember a file that differs from the catalog, so that it is repaired later.
 
-        `side`, 0 or 1, says whether the entry is in the live files or in the shadow copy, which
-        swap their parts. The repair is made while that side is the shadow copy. `is_rot` means that
-        the content differs although stat() shows no change.
+        `side`, 0 or 1, says whether the file is in the live files or in the shadow copy. The two
+        swap at each installation, and the repair waits until that side is the shadow copy. `is_rot`
+        means that the content differs although stat() shows no change, which suggests a failing
+        disk.
         """
         self._added[side][entry] = is_rot
 
@@ -527,11 +544,10 @@ class RotCheck:
         return bool(self._added[side])
 
     def doubt_added(self, shadow: Shadow) -> None:
-        """Mark the shadow copy's entries that were found to differ from their version for repair.
+        """Make the update `shadow` repair the shadow copy's files that add() has noted as changed.
 
-        These are the entries that add() has remembered. An entry is marked if its content was
-        damaged, or if its stat() still differs. The next update checks and repairs the marked
-        entries. Call this within a transaction.
+        A file that was reported only for its stat() is skipped if that matches the catalog again.
+        Call this within a transaction.
         """
         added = self._added[shadow.side]
         rotten = sorted(entry for entry, is_rot in added.items() if is_rot)
@@ -547,9 +563,10 @@ class RotCheck:
         return found
 
     def walk(self, shadow: Shadow) -> None:
-        """Verify the next 32 MiB of the shadow copy, and mark the damaged files for repair.
+        """Compare up to 32 MiB of the shadow copy with the catalog's hashes, to find damaged files.
 
-        Call this after Shadow.survey(), in the same transaction.
+        Each call continues where the last one stopped. The update `shadow` then repairs the damaged
+        files. Call this after shadow.survey(), in the same transaction.
         """
         left = AT_ONCE // BLOCK
         root, path, first = self._next

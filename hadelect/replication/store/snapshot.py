@@ -91,11 +91,11 @@ class Collector:
     def __init__(
         self, pending: PendingVersion, side: int, trees: list[Tree], fresh: OnNewBlock
     ) -> None:
-        """Prepare to read changed files from `trees` into the version `pending`.
+        """Prepare to read changed files from the file `trees` into the version `pending`.
 
-        `side` is the side, 0 or 1, of the live files, for which their stat() results are recorded.
-        `fresh` is called with the digest and the content of each changed block, if at most 4 MiB of
-        the file are read.
+        `side`, 0 or 1, is the current number of the live files, under which the catalog stores
+        their stat() results. `fresh` is a cache's callback. It gets the hash and the content of
+        each changed 64 KiB block, except from files of which more than 4 MiB are read.
         """
         self.pending = pending
         self.side = side
@@ -212,7 +212,10 @@ class Collector:
         return self.side, None
 
     def read_growing(self, found: Found) -> None:
-        """Read a file that is being appended to into the new version, up to the size in `found`."""
+        """Read a file that is still growing into the version that is being built.
+
+        The reading stops at the size in `found.stat`, so what was appended later is left out.
+        """
         # If the file has gone or cannot be read, the next round notices that.
         with contextlib.suppress(FileNotFoundError, NotADirectoryError, PermissionError):
             self._file(found, None)
@@ -253,9 +256,11 @@ class Collector:
         return b"".join(digests for _, digests in chunks)
 
     def _known(self, file: int) -> KnownBlocks:
-        """Return a lookup of the block digests and checksums that the new version has for a file.
+        """Return the hashes that the version being built already has for the blocks of one file.
 
-        `file` is the file's key in the catalog, Row.file.
+        The result is an argument for pieces(), which then computes new hashes only for the blocks
+        that have changed. `file` is the number under which the catalog stores the file's hashes
+        (Row.file).
         """
 
         def known(first: int) -> tuple[bytes, bytes]:
@@ -313,14 +318,16 @@ class Collector:
         return changed
 
     def _read_end(self, fd: int, stat: os.stat_result, old: Row) -> list[Piece] | None:
-        """Hash only the end of an append-only file, from the last incomplete block of `old` on.
+        """Return the hashes of the blocks that were appended to the open, append-only file `fd`.
 
-        Return None if the whole file must be read instead. The checks that decide this come last,
-        so that they also notice a change during this reading.
+        `old` is the catalog's last record of the file, and `stat` gives the file's size now. The
+        last incomplete block of `old` is hashed again. Return None if the whole file must be read
+        instead, because it is small or may have changed in the middle.
         """
         if old.size < LEAST_JOURNAL:
             return None
         end = list(pieces(fd, stat.st_size, self._known(old.file), old.size // BLOCK))
+        # This check comes last, so that it also notices a change during the reading.
         return end if self._may_skip_middle(fd, stat, old) else None
 
     def _may_skip_middle(self, fd: int, stat: os.stat_result, row: Row) -> bool:
@@ -345,7 +352,10 @@ class Collector:
 
 
 def _put_pieces(blocks: PendingFile, first: int, found: Iterable[Piece]) -> int:
-    """Record the hashed pieces of a file from block `first` on, and return their end in bytes."""
+    """Store the block hashes `found` in the file's record `blocks`, from block `first` on.
+
+    Return the offset in bytes at which the last stored block ends.
+    """
     size = first * BLOCK
     for piece in found:
         if piece.length and size % BLOCK == 0:
@@ -355,9 +365,10 @@ def _put_pieces(blocks: PendingFile, first: int, found: Iterable[Piece]) -> int:
 
 
 def _stat_before_growth(found: Found, now: os.stat_result) -> os.stat_result:
-    """Return the earlier stat() in `found` if the file has grown since, and otherwise `now`.
+    """Return the stat() that says up to which size a snapshot reads this file.
 
-    So the snapshot ignores what was appended after the scan.
+    `found` has the file's stat() from the scan for changes, and `now` is a later one. Return the
+    earlier one if the file has grown in between, and otherwise `now`.
     """
     then = found.stat
     if then is not None and then.st_ino == now.st_ino and then.st_size < now.st_size:
@@ -380,17 +391,17 @@ LineageOf = Callable[[str], Lineage]
 
 @frozen_struct
 class PathsToCheck:
-    """PathsToCheck says which paths a snapshot scans, and which files it must read.
+    """PathsToCheck says where a snapshot looks for changed files.
 
-    If `paths` is None, all paths are scanned. If `exact` is true, all scanned files are read, even
-    those whose stat() is unchanged.
-
-    The files in `notified` are always read. Their stat() may look unchanged, because the kernel
-    sets the time when a write begins, while inotify reports the write when it has ended.
+    The snapshot calls stat() on `paths`, or on all paths if that is None, and reads the files whose
+    stat() has changed. It also reads the files in `notified`, which were reported as written
+    although their stat() may look unchanged. If `exact` is true, it reads all files at `paths`.
     """
 
     paths: tuple[EntryPath, ...] | None = EVERYWHERE
     exact: bool = False
+    # stat() may miss a write, because the kernel sets the time when the write begins, while inotify
+    # reports the write when it has ended.
     notified: frozenset[EntryPath] = frozenset()
 
 
@@ -406,9 +417,9 @@ def has_content(tree: Tree) -> bool:
 
 
 class Snapshot:
-    """A Snapshot reads the scheduler's files into a new, pending version in the catalog.
+    """A Snapshot reads the scheduler's changed files, and lists a new version in the catalog.
 
-    The caller begins and ends the transaction.
+    It does not copy the files to the shadow copy. Use it within a transaction of the catalog.
     """
 
     def __init__(
@@ -417,11 +428,12 @@ class Snapshot:
         early_copies: EarlyCopies | None = None,
         trees: list[Tree] | None = None,
     ) -> None:
-        """Begin a new version in the catalog, with the entries of the held version.
+        """Begin a new version in the catalog, at first with the files of the held version.
 
-        `early_copies` receives large new files while they are read. If `trees` is given, the
-        snapshot reads these file trees of a saved copy instead of the live files. Raises StoreError
-        if a path in STATE_FILE cannot be replicated.
+        If `early_copies` is given, large new files are copied into it while they are hashed. If
+        `trees` is given, the snapshot reads these files of a saved copy instead of the live files.
+        Raises StoreError if a path in STATE_FILE cannot be replicated, for example because it is a
+        mount point.
         """
         self.parts = parts
         for root in parts.roots:
@@ -475,11 +487,13 @@ class Snapshot:
                 self._collector.unreadable[index, path] = why
 
     def settle(self, to_check: PathsToCheck) -> bool:
-        """Read the changed files in rounds, until a round finds that nothing has changed again.
+        """Read the changed files again and again, until none has changed during the last round.
 
-        The first round checks `to_check`, and each later round checks what was written meanwhile.
-        Return True, or False if the first round found no change at all. Raises UnstableError if the
-        files do not stop changing.
+        The version that is being built then shows the files as they all were at one instant. The
+        first round checks `to_check`, and each later round checks what was written meanwhile.
+
+        Return False if the first round found no change, and otherwise True. Raises UnstableError if
+        the files do not stop changing.
         """
         healed = to_check.paths is EVERYWHERE and self._collector.drop_orphans()
         if not self.collect(to_check) and not self.pending.retimed and not healed:
@@ -501,7 +515,12 @@ class Snapshot:
         raise UnstableError("the files of STATE_FILE change faster than they can be read")
 
     def _next_paths(self) -> PathsToCheck:
-        """Return the paths that may have changed since the snapshot's last round of reading."""
+        """Return the paths that the snapshot must check again, because they may have just changed.
+
+        These are the paths that inotify has reported since the last round of reading, the
+        memory-mapped files, and the files that were too new for their stat() to be trusted. If
+        inotify may have missed a write, all paths are checked.
+        """
         written = self.parts.watches.poll()
         again, self._collector.unproven = self._collector.unproven, set()
         notified = self.parts.watches.unseen.mapped.union(written or (), again)
@@ -555,7 +574,10 @@ class Snapshot:
         return not any(map(has_content, self.trees))
 
     def refuse_empty(self) -> None:
-        """Raise EmptyStateError if a path in STATE_FILE has vanished, or no content is left."""
+        """Raise EmptyStateError if the state seems to have been deleted since the held version.
+
+        That is so if a path in STATE_FILE has vanished, or if all files are now empty or gone.
+        """
         why = self.missing_root()
         if not why and self.emptied():
             why = "the files of STATE_FILE are all empty, but had content before"
@@ -616,10 +638,11 @@ class SnapshotResult:
 
 @frozen_struct
 class Order:
-    """An Order has the options for taking one snapshot.
+    """An Order has the options for taking one snapshot of the live files.
 
-    `exact` asks to read all files, even those that look unchanged. `accept_empty` allows a version
-    in which the state is missing or empty.
+    `name` is a callback that returns the lineage of the new version. `exact` asks to read all
+    files, even those that look unchanged. `accept_empty` allows a missing or empty state. `always`
+    asks for a new version even if nothing has changed.
     """
 
     # `name` returns the lineage of the new version. It is called when the pending version is
@@ -633,8 +656,9 @@ class Order:
 def take_snapshot(parts: StoreParts, order: Order) -> SnapshotResult:
     """Make the live files a new version if they have changed, and copy it to the shadow copy.
 
-    Raises UnstableError if the files keep changing, and EmptyStateError if they are missing or
-    empty. Also raises OSError, and the errors of `order.name`.
+    The result has the new version's lineage, or None if no version was made, and the warnings about
+    files that were left out. Raises UnstableError if the files keep changing, and EmptyStateError
+    if they are missing or empty. Also raises OSError, and any error of the callback `order.name`.
     """
     try:
         for _ in range(ATTEMPTS):
@@ -675,11 +699,11 @@ def _attempt(parts: StoreParts, order: Order) -> SnapshotResult | None:
 
 
 def _make_pending_version(parts: StoreParts, order: Order) -> SnapshotResult:
-    """Record the live files as the next version in the catalog, without copying them yet.
+    """List the live files in the catalog as a new version, but do not copy them yet.
 
-    The blocks that this version replaces are stored for the older versions. The result's `shadow`
-    then does the copying to the shadow copy. If nothing has changed and `order.always` is false, no
-    version is made, and the result has neither a lineage nor a `shadow`.
+    The result has the version's lineage, and in `shadow` an object that copies the version to the
+    shadow copy. Both are None if nothing has changed and `order.always` is false. The content that
+    the copying will overwrite is put aside first, because older versions need it.
     """
     snapshot = Snapshot(parts, parts.early_copies)
     snapshot.read_only_ends()
@@ -713,7 +737,11 @@ def _make_pending_version(parts: StoreParts, order: Order) -> SnapshotResult:
 
 
 def _blocks(parts: StoreParts) -> Fill:
-    """Return a function that supplies a snapshot's blocks from the cache or the live files."""
+    """Return a function that supplies the content which a snapshot writes to the shadow copy.
+
+    The function takes each block from the snapshot's cache, or else from the live file. It raises
+    _BlockChanged if the live file has changed since it was hashed.
+    """
 
     def fill(row: Row, first: int, wanted: bytes, into: int) -> Iterator[tuple[int, bytes]]:
         kept = parts.block_cache.find(wanted)

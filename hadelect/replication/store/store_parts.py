@@ -1,7 +1,9 @@
-"""This file has the parts of a store, the choice of versions to keep, and the catch-up.
+"""This file has three things that the store builds on.
 
-The held version is the version of the live files. The shadow copy is the second copy beside the
-live files (shadow.py). A catch-up updates the shadow copy to the held version.
+- versions_to_keep() chooses the old versions that stay available for `hadelect state restore`.
+- StoreParts bundles the objects that the store has open, such as its catalog, the paths in
+  STATE_FILE, their inotify watches and the directory of saved copies.
+- CatchUp copies a version that was just installed from the live files into the shadow copy.
 """
 
 import time
@@ -33,9 +35,11 @@ LONG = 86400.0  # One version that is older than so many seconds is enough.
 
 
 def retained(taken: Sequence[tuple[int, float]], keep: int, now: float) -> set[int]:
-    """Return the numbers of at most `keep` versions to keep, ever farther apart as they get older.
+    """Choose at most `keep` versions to stay available for a restore, and return their numbers.
 
-    `taken` has the number and the time of each version, newest first.
+    `taken` has the number of each version and the time when it was stored, newest first. `now` is
+    the current time. The newest version is always chosen. The older the chosen versions are, the
+    more time lies between them.
     """
     if keep < 2:
         return {number for number, _ in taken[:keep]}
@@ -84,7 +88,11 @@ EXTENDED_KEPT_SECONDS = 1.0
 
 @frozen_struct
 class StoreParts:
-    """StoreParts bundles the open catalog, file trees, caches and watches of one store."""
+    """StoreParts bundles the objects that an open store works with, to pass them as one argument.
+
+    The main ones are the catalog, the paths in STATE_FILE (`roots`), their inotify `watches`, the
+    files with the content of older versions (`packs`), and the saved `copies`.
+    """
 
     catalog: Catalog
     roots: list[Root]
@@ -101,11 +109,12 @@ class StoreParts:
     extended: set[int]
 
     def survey(self, number: int, *, everywhere: bool = False) -> Shadow:
-        """Check the shadow copy for changes, and return an updater that makes it version `number`.
+        """Return an object that updates the shadow copy to version `number`.
 
-        Changed entries are marked to be hashed again. If `everywhere` is true, all entries are
-        checked, and not only those that inotify reported. Call this within a transaction, and call
-        watches.surveyed() after the commit.
+        First, find the files of the shadow copy that differ from the catalog, so that the update
+        repairs them. In a large state, only the paths that inotify has reported are checked, unless
+        `everywhere` is true. Call this within a transaction, and call watches.surveyed() after the
+        commit.
         """
         self.reader.forget()
         shadow, written = Shadow(self.catalog, self.roots, number), self.watches.since_survey()
@@ -124,9 +133,9 @@ class StoreParts:
             yield from scan.among(paths)
 
     def scans(self, *, shadow: bool = False) -> Iterator[Scan]:
-        """Yield a Scan of the live files for each path in STATE_FILE.
+        """Yield, for each path in STATE_FILE, a Scan that compares its files with their version.
 
-        If `shadow` is true, the scans are of the shadow copy instead.
+        The scans are of the live files, or of the shadow copy if `shadow` is true.
         """
         side = self.catalog.live ^ shadow
         number = self.catalog.version_of(side)
@@ -150,21 +159,24 @@ class StoreParts:
         return [version for version in self.catalog.versions() if version.id >= first]
 
     def prune(self, keep: int, pinned: Iterable[int]) -> None:
-        """Delete the old versions that versions_to_keep() does not choose, and free their blocks.
+        """Delete old versions and free their disk space, so that about `keep` versions remain.
 
-        A version also stays if it is in `pinned`, or is in the live files or the shadow copy. A
-        version that was replaced only seconds ago stays too, because a peer may be about to request
-        it, and because it may be the last version before an accident (losses.py).
+        These versions stay in addition:
 
-        A version whose blocks were deleted for lack of room stays only while it is in the live
-        files or the shadow copy.
+        - Those whose numbers are in `pinned`, because peers are reading them.
+        - Those that are in the live files or in the shadow copy.
+        - Those that were the newest version until a few seconds ago.
+        - For a day after a restore, those from before the restore.
         """
         now = time.time()
         taken = [(version.id, version.taken_at) for version in self.catalog.versions()]
         replaced = ((number, at) for (_, at), (number, _) in pairwise(taken))
+        # A peer may be about to request a version that was just replaced. It may also be the last
+        # version before an accident (losses.py).
         young = {number for number, at in replaced if abs(now - at) < self._least_seconds(number)}
         sides = self.catalog.version_of(0), self.catalog.version_of(1)
         wanted = {*versions_to_keep(self.whole_versions(), keep, now), *young, *pinned}
+        # A version whose blocks were deleted for lack of room stays only while a side has it.
         wanted = {number for number in wanted if number >= self.packs.restorable_from} | {*sides}
         kept = sorted(number for number, _ in taken if number in wanted)
         if len(kept) == len(taken):
@@ -231,7 +243,10 @@ class CatchUp:
     """
 
     def __init__(self, parts: StoreParts) -> None:
-        """Record in the catalog that the update of the shadow copy begins. Raises OSError."""
+        """Prepare to copy the version of the live files into the shadow copy. Raises OSError.
+
+        This is recorded in the catalog, so that the store can clean up after a crash.
+        """
         catalog = parts.catalog
         self._parts = parts
         self.number = catalog.live_number

@@ -45,9 +45,10 @@ Plan = list[int | None]
 
 @contextmanager
 def exclusive_lock(path: Path) -> Iterator[None]:
-    """Lock state.lock exclusively for the `with` block, so that no scheduler can start.
+    """Lock the file at `path` for the `with` block, so that no scheduler can start meanwhile.
 
-    Raises LockedError if a scheduler runs.
+    `path` is state.lock in HAD_STATE_DIR, which is locked while a scheduler runs. Raises
+    LockedError in that case.
     """
     fd = state_lock.open_lock(str(path))
     try:
@@ -82,9 +83,10 @@ def _is_in_place(root: Root, inode: int | None) -> bool:
 
 
 def _is_lost(root: Root, inode: int | None) -> bool:
-    """Return whether the file or directory `inode`, which was to become live, has vanished.
+    """Return whether the version that is being installed at `root` has vanished from the disk.
 
-    It has vanished if it is neither live nor in the shadow copy, and something else is live.
+    `inode` is that version's top file or directory, or None if it has nothing at this path. Return
+    True if something else is live, and the shadow copy does not have `inode` either.
     """
     live = _inode(root.live)
     return live is not None and inode is not None and inode not in {live, _inode(root.shadow)}
@@ -118,9 +120,9 @@ class Switch:
     def plan(self) -> Plan:
         """Record in the catalog that the shadow copy is about to become the live files.
 
-        Return the inode that will be live for each path in STATE_FILE, with None where the new
-        version has nothing. Call this within a transaction. Raises GoneError if a part of the
-        shadow copy is missing.
+        So the exchange can be finished after a crash. Return the argument for carry_out(): for each
+        path in STATE_FILE the inode of its shadow copy, or None if the path will not exist. Call
+        this within a transaction. Raises GoneError if the shadow copy of a path is missing.
         """
         number = self.catalog.shadow_number
         plan = [self._planned(number, index) for index in range(len(self.roots))]
@@ -130,7 +132,8 @@ class Switch:
     def recover(self, lock: Path) -> None:
         """Finish an exchange of the live files and the shadow copy that was interrupted, if any.
 
-        Raises LockedError if files must still be exchanged and a scheduler runs.
+        `lock` is the path of the file that is locked while a scheduler runs. Raises LockedError if
+        files must still be exchanged and a scheduler runs.
         """
         noted = self.catalog.get("switching")
         if noted is None:
@@ -179,11 +182,11 @@ class Switch:
                 self._update_signatures(index, root, side)
 
     def _doubt_files_of_own_scheduler(self) -> None:
-        """Mark all live files as untrusted if our own scheduler wrote their version.
+        """If this head node made the held version, mark all live files to be hashed again.
 
-        These files are about to become the shadow copy, whose next update must then check their
-        content. They may differ from our last version although stat() shows no change, for example
-        after a write through mapped memory.
+        These files are about to become the shadow copy. The scheduler may have changed them
+        although stat() shows no change, for example through mapped memory. So the next update of
+        the shadow copy must not trust the catalog for them.
         """
         number = self.catalog.live_number
         taken = self.catalog.version(number)
@@ -205,11 +208,11 @@ class Switch:
             self.catalog.put("switching", None)
 
     def _update_signatures(self, index: int, root: Root, side: int) -> None:
-        """Record the new stat() results after a file and its shadow copy were swapped.
+        """Store the new stat() results of a single file in STATE_FILE and of its shadow copy.
 
-        The swap alters the change time of both files, so they would otherwise look modified. `root`
-        is the path with this `index` in STATE_FILE, and `side` is the side that is live now. Do
-        nothing for a directory, or for a file that differs in more than that time.
+        Exchanging the two has altered their change times, so they would look modified. A directory
+        is skipped, and so is a file that differs in more than that time. `root` is path number
+        `index` in STATE_FILE, and `side`, 0 or 1, is the side that is live after the exchange.
         """
         for tree, its_side in ((root.live, side), (root.shadow, 1 - side)):
             row = self.rows.at(self.catalog.version_of(its_side), index, b"")
@@ -230,8 +233,9 @@ class Switch:
 def restore_version(parts: StoreParts, old: VersionRow, lineage_of: LineageOf) -> Lineage:
     """Replace the live files by the content of the version `old`, as a new version.
 
-    Return the new version's lineage, which `lineage_of` makes from its digest. The caller must have
-    locked state.lock. Raises GoneError and OSError.
+    Return the new version's lineage, which `lineage_of` makes from the hash of the content. Call
+    this within exclusive_lock(), so that no scheduler can start. Raises GoneError if this disk has
+    lost content of `old`, and OSError.
     """
     with parts.catalog.transaction():
         pending = PendingVersion(parts.catalog)
@@ -244,11 +248,11 @@ def restore_version(parts: StoreParts, old: VersionRow, lineage_of: LineageOf) -
 
 
 def restore_files(parts: StoreParts, trees: list[Tree], lineage_of: LineageOf) -> Lineage:
-    """Replace the live files by the content of a saved copy's file trees, as a new version.
+    """Replace the live files by the file `trees` of a saved copy, as a new version.
 
-    Return the new version's lineage, which `lineage_of` makes from its digest. The caller must have
-    locked state.lock. Raises EmptyStateError if the saved copy has only directories. Also raises
-    GoneError and OSError.
+    Return the new version's lineage, which `lineage_of` makes from the hash of the content. Call
+    this within exclusive_lock(), so that no scheduler can start. Raises EmptyStateError if the
+    saved copy has only directories, GoneError if it changes meanwhile, and OSError.
     """
     found = (one for tree in trees for _, one in tree.walk())
     if all(stat.S_ISDIR(one.st_mode) for one in found):
@@ -271,10 +275,10 @@ def restore_files(parts: StoreParts, trees: list[Tree], lineage_of: LineageOf) -
 
 
 def repair_version(parts: StoreParts, held: VersionRow) -> None:
-    """Make the live files match the version `held` again, from the blocks that this disk has.
+    """Undo all changes of the live files, so that they match the version `held` again.
 
-    A newer version that was received but not installed is discarded, because the repair needs the
-    shadow copy.
+    The version is built in the shadow copy without help from a peer, and then replaces the live
+    files. If a newer version waits in the shadow copy to be installed, it is discarded.
     """
     if parts.catalog.shadow_number > held.id:
         with parts.catalog.transaction():

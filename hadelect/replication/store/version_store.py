@@ -96,7 +96,11 @@ class Options:
 
 @frozen_struct
 class Comparison:
-    """A Comparison says how the live files differ from the last version taken or installed."""
+    """A Comparison is the result of comparing the live files with the held version.
+
+    It says whether they differ, whether a path of STATE_FILE is missing, and whether all content
+    has gone. It also has warnings about files that are not replicated, such as sockets.
+    """
 
     # `dirty` means that the live files differ from the held version, or that files exist although
     # no version is held.
@@ -114,7 +118,11 @@ class Comparison:
 
 @frozen_struct
 class KeptVersion:
-    """A KeptVersion describes a stored version that an operator can list and restore."""
+    """A KeptVersion describes a stored version that an operator can restore.
+
+    It has the version's lineage, the time when it was stored, its number of files and directories,
+    and its size.
+    """
 
     lineage: Lineage
     # `taken_at` is the time.time() at which the version was stored on this machine.
@@ -128,9 +136,11 @@ class KeptVersion:
 
 
 def open_parts(directory: Path, roots: Sequence[Path], options: Options) -> tuple[StoreParts, int]:
-    """Lock and open the store's directory, and recover from a crash of the last run.
+    """Open the store in `directory`, and clean up the work that a crash has interrupted.
 
-    Return the parts of the store and the descriptor of its lock. Raises StoreError and OSError.
+    `roots` are the paths in STATE_FILE. Return the open catalog, caches and other objects of the
+    store, and the descriptor of the lock that keeps a second replication daemon out. Raises
+    StoreError and OSError.
     """
     for root in roots:
         if why := _root_error(root):
@@ -184,9 +194,10 @@ def _root_error(root: Path) -> str:
 
 
 class ExpectedFiles:
-    """ExpectedFiles maintains state.expected, which lists the paths that the state must have.
+    """ExpectedFiles writes the file state.expected, which lists the paths that must exist.
 
-    The supervisor checks that list before it starts a scheduler.
+    The supervisor starts no scheduler while one of these paths is missing. So a scheduler does not
+    begin with an empty queue after somebody has deleted the state.
     """
 
     def __init__(self, parts: StoreParts, lock: Path) -> None:
@@ -194,10 +205,11 @@ class ExpectedFiles:
         self._path = state_lock.precheck_path(str(lock))
 
     def write(self, *, seen: bool = True) -> None:
-        """Update state.expected with those paths in STATE_FILE that the held version has.
+        """Write the file state.expected, which lists the paths that a scheduler needs to start.
 
-        `seen` means that the live files are known to match the held version now. If the disk is
-        full, the old list stays until the next version.
+        These are the paths in STATE_FILE that the held version has. Pass `seen` as false if the
+        live files were not just checked. Then a start after a reboot is still refused if a power
+        cut has emptied one of these files. A write error is ignored, and the old list stays.
         """
         parts = self._parts
         held = parts.catalog.live_number
@@ -213,16 +225,17 @@ class ExpectedFiles:
             state_lock.write_precheck(self._path, roots, filled, content=content, seen=seen)
 
     def missing(self) -> str:
-        """Return a message if expected files are missing, so that no scheduler may start.
+        """Return why no scheduler may start, if a path in STATE_FILE has vanished or was emptied.
 
-        Return an empty string if nothing is missing.
+        Return "" if the files are in order.
         """
         return state_lock.precheck(self._path)
 
     def waive(self) -> None:
-        """Let the scheduler start without its files, until the next version is taken or installed.
+        """Allow the scheduler to start although the state is missing or empty.
 
-        Any thread may call this method. Raises OSError.
+        This deletes state.expected, the list of paths that the supervisor requires before a start.
+        The next version brings the list back. Any thread may call this method. Raises OSError.
         """
         state_lock.write_precheck(self._path, [], [], content=False)
 
@@ -382,11 +395,12 @@ class Store:
         self.received = received.lineage if received is not None and whole else None
 
     def _after_new_version(self, *, seen: bool = True) -> None:
-        """Update `held`, `received` and the list of files that a scheduler needs for its start.
+        """Do the bookkeeping after a version was taken, installed or copied to the shadow copy.
 
-        Then delete the old versions that are no longer to be kept. `seen` means that the live files
-        are known to match the held version now. Then the directory that contains them is recorded
-        too.
+        This reads `held` and `received` from the catalog, writes the list of paths that a scheduler
+        needs for its start, and deletes surplus old versions. Pass `seen` as false if the live
+        files were not just checked. Otherwise their directory is recorded as the one that has the
+        held version.
         """
         self._read_held()
         self.expected_files.write(seen=seen)
@@ -395,12 +409,14 @@ class Store:
         self._parts.prune(self.keep, tuple(self.read_only.pins))
 
     def _note_directory(self, *, for_good: bool = False) -> None:
-        """Record that the held version is in the directory that now contains the live files.
+        """Record which directory has the held version, so that a later mount over it is noticed.
 
-        `for_good` means that an operator has chosen this directory. A write error is ignored. The
-        next run of the daemon then takes the files for those of another directory, and saves them.
+        `for_good` means that an operator has approved this directory as the right one for the
+        state. A write error is ignored.
         """
         if self.held is not None:
+            # After an error, the next run of the daemon takes the files for those of another
+            # directory, and saves them.
             with contextlib.suppress(OSError):
                 self.provenance_file.note_held_version_here(for_good=for_good)
 
@@ -419,10 +435,11 @@ class Store:
             return damage.last_changed(self._parts.roots)
 
     def look(self, *, exact: bool = False) -> Comparison:
-        """Compare the live files with the held version. An unchanged entry costs one stat().
+        """Compare the live files with the held version, and return whether and how they differ.
 
-        If `exact` is true, read all files, because a write through mapped memory may not change a
-        file's times.
+        No version is made. A file whose stat() is unchanged is normally not read. If `exact` is
+        true, all files are read, because a write through mapped memory may not change a file's
+        times.
         """
         self._end_unfinished_work(shadow=False)
         catalog = self._parts.catalog
@@ -452,18 +469,19 @@ class Store:
         gap: BreakCause | None = None,
         unsaved: bool = False,
     ) -> Lineage | None:
-        """Make a consistent snapshot of the live files the next version, and return its lineage.
+        """Record the live files as a new version, and return its lineage.
 
-        `lineage_of` makes that lineage from the version's digest. If nothing has changed, return
-        None without calling `lineage_of`. Use mark() to make a version in that case.
+        Return None if nothing has changed.
 
-        Only the files that were reported as written, or whose stat() has changed, are read. If
-        `exact` is true, all files are read. `gap` says why the files are not just the held version
-        plus the scheduler's writes, for example after an edit. The held version then becomes a
-        saved copy first. `unsaved` allows the snapshot even without room for that saved copy.
+        - `lineage_of` makes the lineage from the hash of the new version's content.
+        - `exact` asks to read all files, even those that look unchanged.
+        - `gap` names an event other than the scheduler's writes that has changed the files, such as
+          an edit or a power cut. The held version then becomes a saved copy first.
+        - `unsaved` allows the new version even if there is no room for that saved copy. Otherwise
+          NoRoomToSaveError is raised.
+        - `accept_empty` allows a missing or empty state. Otherwise EmptyStateError is raised.
 
-        Raises UnstableError if the files keep changing, and NoRoomToSaveError. Raises
-        EmptyStateError if the files are missing or empty, unless `accept_empty` is true.
+        Raises UnstableError if the files change faster than they can be read.
         """
         self._refuse_obstacle(replaces=False)
         self._end_unfinished_work()
@@ -480,19 +498,19 @@ class Store:
             return self._take(Order(name, exact, accept_empty))
 
     def after_deletion(self) -> Version | None:
-        """Save and return the last version before the deletion that has emptied the state.
+        """Make a saved copy of the last whole version, after somebody has deleted the live files.
 
-        Return None, and save nothing, if that is the held version. Call this after a snapshot has
-        raised EmptyStateError.
+        An `rm -rf` takes time, so the held version may already lack files. In that case, save and
+        return the last version from before the deletion. Otherwise save nothing, and return None.
         """
         with store_errors("the last version before the deletion"):
             return self._saver.after_deletion()
 
     def _refuse_unused_directory(self) -> None:
-        """Raise EmptyStateError if STATE_FILE now leads to files that the scheduler never used.
+        """Raise EmptyStateError if a mount or unmount has put old files at the paths of STATE_FILE.
 
-        For example, somebody has mounted a disk under the running scheduler. The files on that disk
-        are taken for the state only if they were written after the held version was taken.
+        The files are old if none was written after the held version was taken. Then the scheduler
+        has not used them, so they must not become a version.
         """
         held = self._parts.catalog.version(self._parts.catalog.live_number)
         if held is None or not self.provenance_file.is_other_directory:
@@ -511,13 +529,15 @@ class Store:
             self._last_writes.compare()
 
     def last_snapshot(self, lineage_of: LineageOf, *, unsaved: bool = False) -> Lineage | None:
-        """Make the live files a new version after the scheduler has exited, and return its lineage.
+        """Record the live files as a new version after the scheduler has exited in a planned move.
 
-        Return None if nothing has changed. `lineage_of` makes the lineage from the version's
-        digest. `unsaved` allows the snapshot even without room for a saved copy that is due.
+        Return the version's lineage, or None if nothing has changed. `lineage_of` makes the lineage
+        from the hash of the version's content. If the changes look like an accident, the held
+        version becomes a saved copy first. `unsaved` allows the new version even without room for
+        that copy.
 
-        To save time, only the files that may have changed are read (last_writes.py). If these are
-        not known, all files are read.
+        Unlike snapshot(), this also reads the files that may have changed without an inotify event,
+        such as those with several hard links.
         """
         self._end_unfinished_work(shadow=False)
         self._comparison = None  # The reports of the periodic comparison would only delay the move.
@@ -540,9 +560,9 @@ class Store:
     def mark(self, lineage_of: LineageOf) -> Lineage:
         """Make a new version with the same content as the held version, and return its lineage.
 
-        This is how a leader makes the first version of its term. It costs one commit. Before that,
-        the shadow copy is brought up to date if that is quick. Raises GoneError if no version is
-        held, and EmptyStateError if the live files are missing.
+        A new leader begins its term with such a version. `lineage_of` makes the lineage from the
+        hash of the version's content. Raises GoneError if there is no held version, and
+        EmptyStateError if the live files are missing.
         """
         self.catch_up(LEADER_CATCH_UP_SECONDS)
         self._end_unfinished_work(shadow=False)
@@ -564,10 +584,11 @@ class Store:
         return lineage
 
     def catch_up(self, seconds: float = CATCH_UP_SECONDS) -> bool:
-        """Update the shadow copy towards the held version for about `seconds`.
+        """Copy the held version into the shadow copy for about `seconds`.
 
-        Return whether more is to be done. Call this when idle, because until it is done only the
-        live files have all of the last installed version. Raises StoreError.
+        Return whether work is left. After a version was installed, the shadow copy still has the
+        version before it. Call this method repeatedly in idle time, until it returns False. Raises
+        StoreError.
         """
         behind = is_behind(self._parts) and self._incoming is None
         if not behind or self._lost == self._parts.catalog.live_number:
@@ -590,11 +611,11 @@ class Store:
         return more
 
     def scan_ahead(self, *, again: bool = False) -> None:
-        """Check the written paths of the shadow copy and the live files by stat(), in idle time.
+        """Find out in idle time which files have really changed, to speed up the next version.
 
-        The next version then has fewer paths to check. This is done only where there are many such
-        paths. If `again` is true, check the whole shadow copy, to find the writes that cause no
-        inotify event. Raises OSError.
+        This calls stat() on the paths that inotify has reported in the live files and in the shadow
+        copy, if there are more than 200 of them. If `again` is true, all paths of the shadow copy
+        are checked, because inotify misses some writes. Raises OSError.
         """
         parts = self._parts
         number = parts.catalog.shadow_number
@@ -611,18 +632,21 @@ class Store:
     # --- The periodic comparison, in pieces ---
 
     def begin_comparison(self, *, is_written: bool) -> None:
-        """Begin the periodic comparison of all files with their versions. Raises StoreError.
+        """Prepare to compare all live files and the whole shadow copy with the catalog.
 
-        continue_comparison() does the work. `is_written` means that our scheduler runs.
+        This finds changes that inotify has missed. continue_comparison() does the work in short
+        steps. `is_written` means that the scheduler runs on this head node. Then the content of the
+        live files is compared too, and not only their stat(). Raises StoreError.
         """
         with store_errors("STATE_FILE"):
             self._gaps_before_comparison = self._last_writes.gaps()
             self._comparison = BackgroundComparison(self._parts, is_written=is_written)
 
     def continue_comparison(self, seconds: float) -> Compared:
-        """Continue the periodic comparison of all files for about `seconds`.
+        """Go on comparing all files on disk with the catalog, for about `seconds`.
 
-        The entries that differ are read by the next call of look() or snapshot().
+        The result says whether all files are done, and whether a live file may have changed. The
+        next look() or snapshot() reads such a file. Call begin_comparison() first.
         """
         comparison = self._comparison
         if comparison is None:
@@ -672,14 +696,15 @@ class Store:
         *,
         unsaved: bool = False,
     ) -> None:
-        """Replace the live files by the received version, or repair them to match the held version.
+        """Replace the live files by the version `lineage`, which was received from a peer.
 
-        `lineage` says which of these two versions is meant. If `save_live` or `save_held` is given,
-        a saved copy of the live files or of the held version is made first, with that reason and
-        alarm level. `unsaved` allows the installation even without room for these copies.
+        `lineage` may also be the held version. Then local changes of the live files are undone.
 
-        No scheduler can start meanwhile. Raises LockedError if a scheduler runs. The received
-        version can then be installed later.
+        `save_live` asks for a saved copy of the live files first, and `save_held` for one of the
+        held version. Each gives the copy's reason, and says whether it gets an alarm. `unsaved`
+        allows the replacement even without room for these copies.
+
+        Raises LockedError if a scheduler runs. The call can then be repeated later.
         """
         self._refuse_obstacle(replaces=True)
         self._end_unfinished_work()
@@ -701,9 +726,10 @@ class Store:
                     disk.sync_all(root.parent)
 
     def _doubt_received(self) -> None:
-        """Check the received version again if the periodic comparison has found differences in it.
+        """Check the received version in the shadow copy again, if it may have been damaged.
 
-        If it is damaged, it is no longer taken as received, so it must be fetched again.
+        If a file really differs from the catalog, set `received` to None. The version must then be
+        fetched from a peer again before it can be installed.
         """
         parts = self._parts
         if self.received is not None and parts.rot_check.has_added(1 - parts.catalog.live):
@@ -761,11 +787,14 @@ class Store:
     def restore(
         self, source: Version | str, lineage_of: LineageOf, *, unsaved: bool = False
     ) -> Lineage:
-        """Replace the live files by an old version or a named saved copy, as a new version.
+        """Replace the live files by an old version, or by the saved copy with the name `source`.
 
-        Return the new version's lineage, which `lineage_of` makes from its digest, marked as a
-        restore. The replaced state becomes a saved copy first. `unsaved` allows the restore even
-        without room for that copy. Raises GoneError, LockedError and NoRoomToSaveError.
+        The restored state becomes a new version, whose lineage is returned. `lineage_of` makes that
+        lineage from the hash of the content.
+
+        The replaced state becomes a saved copy first. Without room for that copy, NoRoomToSaveError
+        is raised, unless `unsaved` is true. Raises GoneError if content of `source` is lost, and
+        LockedError if a scheduler runs.
         """
         self._refuse_obstacle(replaces=True)
         self._end_unfinished_work()
@@ -787,10 +816,12 @@ class Store:
     def adopt(self, lineage_of: LineageOf, *, unsaved: bool = False) -> Lineage:
         """Make the live files a new version as they are, for `hadelect state adopt`.
 
-        Return the new version's lineage, which `lineage_of` makes from its digest, marked as
-        adopted. A held version with other content becomes a saved copy first. `unsaved` allows the
-        work even without room for that copy. Raises EmptyStateError, LockedError, NoRoomToSaveError
-        and UnstableError.
+        Return the new version's lineage, which `lineage_of` makes from the hash of the content. A
+        held version with other content becomes a saved copy first. Without room for that copy,
+        NoRoomToSaveError is raised, unless `unsaved` is true.
+
+        Raises EmptyStateError if all files are empty, LockedError if a scheduler runs, and
+        UnstableError if the files keep changing.
         """
         self._refuse_obstacle(replaces=False)
         self._end_unfinished_work()
@@ -814,8 +845,9 @@ class Store:
     def save_for_drill(self, because: str) -> SavedCopy | None:
         """Make a saved copy of the held version before a drill, and return that copy.
 
-        Return None if no version is held, or if it is empty. Raises GoneError and
-        NoRoomToSaveError.
+        `because` is the reason that operators see with the copy. Return None if there is no held
+        version, or if it is empty. Raises GoneError if this disk has lost content of the version,
+        and NoRoomToSaveError.
         """
         held = self._parts.catalog.version(self._parts.catalog.live_number)
         if held is None or not held.size:
@@ -824,25 +856,29 @@ class Store:
             return self._saver.for_drill(held, because)
 
     def second_copy_was_written(self) -> bool:
-        """Return whether another process has written to the shadow copy.
+        """Return whether another process has written new content into the shadow copy.
 
-        Only content that is stored nowhere else counts. Raises StoreError.
+        A scheduler can do that through a bind mount. A changed file is ignored if it is empty, or
+        if it matches the version of the shadow copy or of the live files. Raises StoreError.
         """
         with store_errors("the second copy of STATE_FILE"):
             return late_writes.has_late_write(self._parts, frozenset())
 
     def save_other_files(self, source: Source, how: Save) -> SavedCopy:
-        """Make a saved copy of `source`, which is neither the live files nor a stored version.
+        """Make a saved copy of the files that `source` supplies, and return that copy.
 
-        `how` gives the copy's reason and alarm level. Raises NoRoomToSaveError and OSError.
+        For example, these are files to which the scheduler wrote after somebody had replaced them.
+        `how` gives the copy's reason, and says whether it gets an alarm. Raises NoRoomToSaveError
+        and OSError.
         """
         return self._copies.save(source, how)
 
     @property
     def just_saved(self) -> list[SavedCopy]:
-        """Return the saved copies that contain what the last operation has replaced.
+        """Return the saved copies of the state that the last snapshot, install or restore replaced.
 
-        The copy of the live files comes first.
+        The list is empty if nothing had to be saved. If both the live files and the held version
+        were saved, the copy of the live files comes first.
         """
         return self._saver.saved
 
@@ -861,10 +897,8 @@ class Store:
 
     @property
     def copies(self) -> SavedCopies:
-        """Return the object that lists, reads and writes the saved copies.
-
-        named_copy.py uses it in another thread.
-        """
+        """Return the object that lists, reads, writes and deletes the saved copies."""
+        # named_copy.py uses this object in another thread.
         return self._copies
 
     def saved_copy(self, name: str) -> SavedCopy:
@@ -896,11 +930,13 @@ class Store:
         )
 
     def _is_preferred_to_version(self, copy: SavedCopy, version: Version) -> bool:
-        """Return whether a restore should prefer this saved copy to the version of the same name.
+        """Return whether a restore should use the saved copy, and not the version of the same name.
 
-        Return False if the copy has no recorded digest, because an earlier release saved other
-        files under such a name. Also return False if the copy was made of this very version, but no
-        longer has all of its content. Otherwise return True.
+        The saved copy is preferred, with two exceptions:
+
+        - The copy does not record the hash of a version. It may have other files, because an
+          earlier release saved them under such a name.
+        - The copy was made of `version`, but somebody has changed its files since.
         """
         if copy.digest != version.digest:
             return bool(copy.digest)
@@ -913,6 +949,10 @@ class Store:
             self._copies.forget(name)
 
     def rotten(self) -> list[Path]:
-        """Return the files that were found damaged and were repaired since the last call."""
+        """Return the files that were found damaged on disk since the last call.
+
+        Their content differed from the catalog. The store repairs them when it updates the shadow
+        copy.
+        """
         found = self._parts.rot_check.rotten()
         return [self._parts.roots[root].path / os.fsdecode(path) for root, path in found]

@@ -1,15 +1,16 @@
 """This file finds detached files, which the scheduler still uses although they were replaced.
 
 Example: the scheduler has `state/journal` open, and somebody runs `sed -i` on that file. The
-scheduler goes on writing to the old file, which has no name any more.
+scheduler goes on writing to the old file, which has no name any more. These writes are not
+replicated.
 
 A file or a directory is detached if all of this is true:
 
-1. The scheduler can write to it through a handle, such as an open descriptor (handles.py).
-2. It was at a path of STATE_FILE, or it lies in the hidden second copy of the state.
+1. The scheduler can still write to it, for example through an open descriptor (handles.py).
+2. It was at or below a path of STATE_FILE, or it lies in the shadow copy.
 3. Another file is at that path now. So a deleted temporary file is not detached, and neither is a
    log that was renamed within STATE_FILE.
-4. The scheduler has not opened that other file for writing, as it does after its own rotation.
+4. The scheduler has not opened that other file for writing, as it does after rotating a log.
 """
 
 import contextlib
@@ -31,7 +32,11 @@ from hadelect.supervisor.linux import boot_id
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """An Origin says where in STATE_FILE a file belongs, and when it was last seen there."""
+    """An Origin has the path that an open file of the scheduler had within the state.
+
+    It also has the time when the file was last seen at that path. Later writes may have gone to a
+    file that was replaced, and may be missing from the state.
+    """
 
     # `root` is the index of an entry of STATE_FILE.
     root: int
@@ -50,15 +55,16 @@ class Detached:
     is_second_copy = False
 
     def __init__(self, handle: Handle, inode: Inode, origin: Origin, path: str) -> None:
-        """Open the file that the scheduler reaches through `handle`. Raises OSError.
+        """Open a replaced file that the scheduler still reaches through `handle`. Raises OSError.
 
-        The file is opened with O_PATH, which causes no inotify event and does not affect the
-        scheduler's locks.
+        `inode` identifies the file. `origin` says where in the state it was and until when, and
+        `path` is that location as an absolute path.
         """
         self.way, self.inode, self.origin, self.path = handle.way, inode, origin, path
         # A path in our own namespace is preferred, because a descriptor that was opened through the
         # scheduler's mount would keep that mount busy.
         ours = (name for name in handle.paths if (at := _lstat(name)) and _inode(at) == inode)
+        # O_PATH causes no inotify event, and does not affect the scheduler's locks.
         self.fd = os.open(next(ours, handle.link), os.O_PATH | os.O_CLOEXEC)
         weakref.finalize(self, os.close, self.fd)
         if _inode(os.fstat(self.fd)) != inode:
@@ -90,10 +96,10 @@ Origins = dict[tuple[str, Inode], Origin]  # The key is the label of a handle, a
 
 
 class OriginsFile:
-    """An OriginsFile stores where in STATE_FILE the scheduler's open files were last seen.
+    """An OriginsFile stores which path in the state each open file of the scheduler had.
 
-    Errors are ignored. Without the file, the daemon merely finds fewer detached files after a
-    restart.
+    So a restarted replication daemon still notices that such a file was moved away or replaced.
+    Errors are ignored. The daemon then merely notices fewer such files.
     """
 
     def __init__(self, state_dir: Path, run: Run, roots: Sequence[Path]) -> None:
@@ -113,11 +119,13 @@ class OriginsFile:
         return {}
 
     def keep(self, origins: Origins) -> None:
-        """Store where in STATE_FILE the scheduler's open files were last seen, for a later daemon.
+        """Write to disk which path in the state each open file of the scheduler had, and when.
 
-        Nothing is written if only the times in `origins` have changed. An outdated time is safe,
-        because it only makes more writes look as if they went to a replaced file.
+        A restarted replication daemon reads this. Nothing is written if only the times in `origins`
+        have changed.
         """
+        # An outdated time is safe: it only makes more writes look as if they went to a replaced
+        # file.
         places = {(*key, origin.path) for key, origin in origins.items()}
         if places == self._written:
             return
@@ -138,7 +146,8 @@ class OriginsFile:
 class DetachedFiles:
     """DetachedFiles finds the files that the scheduler still uses although they were replaced.
 
-    One object serves one run of the scheduler. Use it in one thread at a time.
+    For example, `sed -i` replaces a file that the scheduler has open, and later writes go to the
+    old file. Make a new object for each start of the scheduler. Use it in one thread at a time.
     """
 
     def __init__(self, state_dir: Path, run: Run, roots: Sequence[Path]) -> None:
@@ -152,7 +161,8 @@ class DetachedFiles:
     def find(self, pids: Sequence[int]) -> list[Detached]:
         """Return the replaced files of the state to which these processes can still write.
 
-        A result may be harmless, because the scheduler may be in the middle of rotating a file.
+        Such writes would not be replicated. A file may also be returned for a moment while the
+        scheduler itself replaces it, as when it rotates a log.
         """
         now = time.time()
         origins, former = self._note_roots(now)
@@ -184,10 +194,10 @@ class DetachedFiles:
         return [file for file in held if file is not None]
 
     def _note_roots(self, now: float) -> tuple[Origins, dict[Inode, Origin]]:
-        """Return the directories that STATE_FILE has named during this run of the scheduler.
+        """Return all directories that were at a path of STATE_FILE since the scheduler started.
 
-        The first result has all of them. The second result has those that are no longer at their
-        paths.
+        Return also, by inode, those among them that have been moved away or replaced. The
+        directories that are still in place get `now` as the time when they were last seen.
         """
         origins = {key: origin for key, origin in self._origins.items() if key[0] == ROOT}
         for index, found in enumerate(map(_lstat, self._roots)):
@@ -202,11 +212,12 @@ class DetachedFiles:
         place: tuple[int, str] | None,
         former: dict[Inode, Origin],
     ) -> Origin | None:
-        """Return where in STATE_FILE the file of `handle` was before it was moved or replaced.
+        """Return which path in the state a moved or replaced file had, or None if that is unknown.
 
-        Return None if that is not known. `place` is the location that the file's name suggests, if
-        any: the index of a path in STATE_FILE, and a path below it. `former` has the directories
-        that STATE_FILE named earlier in this run of the scheduler.
+        The scheduler reaches the file `inode` through `handle`. `place` is the file's last path
+        according to /proc, as the index of a path in STATE_FILE and a path below it. It is None if
+        that path is outside the state. `former` has the directories that were moved away from the
+        paths of STATE_FILE.
         """
         known = self._origins.get((handle.label, inode))
         if place is not None:
@@ -229,9 +240,11 @@ class DetachedFiles:
 
 
 def _place_among(tops: Sequence[str], handle: Handle) -> tuple[int, str] | None:
-    """Return the index of the path in `tops` that has the handle's file, and the path below it.
+    """Return in which of the directories `tops` the file lies that a process reaches by `handle`.
 
-    Only the names are compared. Return None if the file is below none of `tops`.
+    The result is the directory's index, and the file's path relative to it. Only the paths from
+    /proc are compared, so a deleted file counts too. Return None if the file lies in none of
+    `tops`.
     """
     for path in handle.paths:
         for index, top in enumerate(tops):
@@ -241,9 +254,11 @@ def _place_among(tops: Sequence[str], handle: Handle) -> tuple[int, str] | None:
 
 
 def _below(former: dict[Inode, Origin], handle: Handle) -> Iterator[Origin]:
-    """Yield the place in STATE_FILE of the handle's file, if it lies in one of `former`.
+    """Yield the path that a file had in the state, before the whole state was moved away.
 
-    `former` has the directories that STATE_FILE named before they were moved away.
+    A process reaches the file through `handle`. `former` has the directories that were moved away
+    from the paths of STATE_FILE, as by `mv state state.old`. Nothing is yielded if the file lies in
+    none of them.
     """
     for path in map(Path, handle.paths if former else ()):
         for above in (path, *path.parents):
@@ -253,9 +268,10 @@ def _below(former: dict[Inode, Origin], handle: Handle) -> Iterator[Origin]:
 
 
 def _is_unused(handle: Handle) -> bool:
-    """Return whether the process sees only an empty directory at the path of STATE_FILE.
+    """Return whether `handle` is a path of STATE_FILE at which a process sees an empty directory.
 
-    A sandbox may hide the state from a helper of the scheduler in this way.
+    A sandbox with its own mounts hides the state from a helper of the scheduler in this way. That
+    does not mean that the state was replaced.
     """
     with contextlib.suppress(OSError):
         return handle.way is Way.PATH and not any(Path(handle.link).iterdir())

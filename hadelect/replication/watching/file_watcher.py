@@ -1,7 +1,8 @@
-"""This file notices writes to the live files, and tells the policy when a snapshot is due.
+"""This file notices writes to the live files, and says when it is time for a new version.
 
-The live files are the files that the scheduler uses. A journal is a file to which the scheduler
-only appends (journals.py).
+LiveWatch detects the writes, by inotify and by periodic checks. SnapshotTrigger waits until the
+writes pause, and then tells the replication daemon. Writes to a journal, which is a file to which
+the scheduler only appends, cause a new version sooner.
 """
 
 import asyncio
@@ -101,17 +102,19 @@ class SnapshotTrigger:
     # --- Writes ---
 
     def begin(self) -> None:
-        """Make the next write to the live files submit a Changed event at once, without waiting.
+        """Make sure that the next write to the live files is reported to the daemon at once.
 
-        Call this before a comparison, a snapshot or an installation begins, because its result may
-        lack what is written from now on.
+        Normally only the first of many writes is reported at once. Call this before the live files
+        are compared, recorded as a version or replaced, because that work may miss the writes from
+        now on.
         """
         self._reported = False
 
     def cost(self, seconds: float) -> None:
-        """Delay the next snapshot by four times the `seconds` that the last one took, up to 5 s.
+        """Record that the last snapshot took `seconds`, and make a pause before the next one.
 
-        A write to an append-only file may cause a snapshot sooner.
+        The pause is four times as long, but at most 5 s. So snapshots leave time for other work.
+        After a write to an append-only file, the pause is shorter.
         """
         now, pause = self._loop.time(), min(PAUSE_FACTOR * seconds, MAX_PAUSE)
         self._not_before = now + pause
@@ -179,9 +182,9 @@ class SnapshotTrigger:
     async def check(self) -> float:
         """Look for writes that inotify has not reported, and schedule a snapshot if there are any.
 
-        If a scheduler may be running and the search succeeds, submit the event Checked. That event
-        says that all writes before the search are reported. Return the CPU seconds that the next
-        check is expected to take.
+        Return how many CPU seconds the search took, without the extra work of the first search.
+        After a complete search, also tell the daemon that all earlier writes are known. The lag is
+        measured from that time.
         """
         at = Millis(boottime_ms() - TICK_MS)
         result = await asyncio.to_thread(self._watch.check, may_run=self._may_run())
@@ -232,7 +235,10 @@ class LiveWatch:
     """
 
     def __init__(self, roots: Sequence[Path], watches: Watches, seen: Callable[[], None]) -> None:
-        """Prepare to watch `roots`. Another thread calls `seen` after each reported write."""
+        """Prepare to watch `roots`, the paths in STATE_FILE, with the store's inotify `watches`.
+
+        `seen` is a callback that is called when inotify reports a write. It may run in any thread.
+        """
         self._roots = roots
         self._watches = watches
         self._seen = seen
@@ -301,11 +307,12 @@ class LiveWatch:
             self._seen()
 
     def check(self, *, may_run: bool) -> CheckResult:
-        """Check whether the live files were written without a report from inotify.
+        """Look for writes to the live files that inotify has not reported.
 
-        `may_run` means that a scheduler may be running. Only then does the check look for writes
-        through mapped memory and hard links. The result says whether a write was found, whether all
-        kinds of writes were looked for, and how much CPU time that took.
+        `may_run` means that a scheduler may be running. Only then are writes through mapped memory
+        and hard links searched too. The result has `is_written` if a write was found, `is_complete`
+        if all kinds of writes were searched, and the CPU time of the search. After an error,
+        `is_written` is true, and the property `problem` has a warning.
         """
         began = time.thread_time()
         if self._switches != self._watches.switches:  # The store has replaced the live files.

@@ -72,11 +72,12 @@ def _target(link: str) -> str:
 
 
 def _prefixes(top: str, alias: Alias) -> tuple[str, str]:
-    """Return the two path prefixes under which a process and this daemon see the same directory.
+    """Return the absolute path of a bind mount as a process sees it, and as this daemon sees it.
 
-    `top` is the process's root directory. It is put in front of the process's prefix, because the
-    mount table in /proc has paths relative to that root, while the links in /proc have whole paths.
+    `alias` describes the mount, and `top` is the process's root directory, such as a chroot. Both
+    results end with a slash.
     """
+    # The mount table in /proc has paths relative to `top`, but the links in /proc have whole paths.
     return f"{top.rstrip('/')}{alias.theirs}".rstrip("/") + "/", f"{alias.ours}".rstrip("/") + "/"
 
 

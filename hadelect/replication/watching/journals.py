@@ -27,7 +27,11 @@ from hadelect.replication.watching import inotify
 
 @dataclass(slots=True)
 class Journal:
-    """A Journal is what this process knows about one append-only file from its last reading."""
+    """A Journal has the hash and change time that an append-only file had when it was last read.
+
+    It also says whether somebody may have changed the file in place since. Both decide whether the
+    next snapshot may read only the file's end.
+    """
 
     watch: int
     digest: bytes = b""  # `digest` is that of the entry that was made when the file was read last.
@@ -37,9 +41,10 @@ class Journal:
     is_rewritten: bool = False  # `is_rewritten` means that somebody has changed it in place.
 
     def has_only_grown(self, row: Row, now: os.stat_result) -> bool:
-        """Return whether the file seems to have only been appended to since `row` was recorded.
+        """Return whether this append-only file seems to be unchanged, except for appended bytes.
 
-        A file that has not changed at all also gives True.
+        `row` is the catalog's record from the last reading of the file, and `now` is its current
+        stat(). The content is not read.
         """
         if self.is_suspect or self.is_rewritten or row.digest != self.digest:
             return False

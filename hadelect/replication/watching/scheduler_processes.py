@@ -1,7 +1,8 @@
-"""This file finds the processes of this member's scheduler, from the supervisor's record.
+"""This file lists the processes of the scheduler that runs on this head node.
 
-The init is the process of hadelect below which the scheduler runs. A scheduler that another service
-manager runs is found only if <X>_UNIT names its cgroup.
+They are the descendants of hadelect's init process, whose pid the supervisor has recorded in
+HAD_STATE_DIR. If systemd runs the scheduler as a unit (<X>_UNIT), they are the processes in that
+unit's cgroup.
 """
 
 import contextlib
@@ -41,9 +42,10 @@ class Run:
 
 
 def current_run(state_dir: Path) -> Run | None:
-    """Return the scheduler's current run, as the supervisor has recorded it in `state_dir`.
+    """Return the pid and start time of the init process below which the scheduler runs.
 
-    Return None if the recorded init process no longer exists, or if the record cannot be read.
+    The supervisor has recorded them in `state_dir`. Return None if that process no longer exists,
+    or if the record cannot be read.
     """
     try:
         record = previous_run.read(str(state_dir / previous_run.FILE))
@@ -54,9 +56,10 @@ def current_run(state_dir: Path) -> Run | None:
 
 
 def processes_of(run: Run, cgroup: str) -> list[int]:
-    """Return the pids of the scheduler's processes, which are those below the run's init.
+    """Return the pids of the scheduler and all its children.
 
-    If `cgroup` is not empty, return the pids in that cgroup and below it instead.
+    They are the descendants of the init process that `run` identifies. If the path `cgroup` is not
+    empty, return the pids in that cgroup and below it instead.
     """
     if cgroup:
         lists = (Path(directory, "cgroup.procs") for directory, _, _ in os.walk(cgroup))

@@ -58,14 +58,21 @@ class UnseenPaths:
             self._added.update(entries)
 
     def take(self) -> frozenset[EntryPath]:
-        """Return the paths that a snapshot must read. They are returned again until done()."""
+        """Return the files that a snapshot must read, even if their stat() looks unchanged.
+
+        These are the memory-mapped files, and the paths that were passed to add(). An added path is
+        returned by each call, until done() says that a snapshot has read it.
+        """
         with self._lock:
             self._taken |= self._added
             self._added = set()
         return self.mapped | self._taken
 
     def done(self) -> None:
-        """Forget the paths that take() has returned, because a snapshot has read them."""
+        """Clear the list of files that must be read, after a snapshot has read them.
+
+        Files that were added since the last take() stay on the list.
+        """
         self._taken = set()
 
 
@@ -132,10 +139,10 @@ def _lstat(path: bytes) -> os.stat_result | None:
 
 
 def _fingerprint(found: os.stat_result | None) -> bytes:
-    """Return bytes that stay the same as long as stat() proves that the file has not changed.
+    """Pack a stat() result into bytes, so that equal bytes prove that a file has not changed.
 
-    A file that has just changed gets a value that never comes again, because another write might
-    not change its times.
+    A file that changed in the last 20 ms gets a unique value, because another write might leave its
+    times as they are. A missing file (None) gives b"".
     """
     if found is None:
         return b""
@@ -162,9 +169,10 @@ class Poll:
         self._sums = self._scan()
 
     def changed(self) -> set[bytes]:
-        """Scan again, and return the directories whose entries have changed since the last scan.
+        """Call stat() on all live files, and return where they have changed since the last call.
 
-        A changed path that STATE_FILE names itself is returned too.
+        The result has the absolute path of the directory that contains each changed file. For a
+        path that STATE_FILE lists, it has that path itself.
         """
         before, self._sums = self._sums, self._scan()
         return {path for path, _ in before.items() ^ self._sums.items()}
@@ -186,9 +194,11 @@ READ_BYTES = 1 << 18
 
 
 class SilentFiles:
-    """SilentFiles checks the mapped, open and hard-linked files, which can change without an event.
+    """SilentFiles finds changes of the live files that cause no inotify event.
 
-    Call changed() in one thread at a time. The watcher's thread calls the other methods.
+    It checks the files that are memory-mapped, are open for writing, or have several hard links.
+    Call changed() in one thread at a time. The thread that reads the inotify events calls the other
+    methods.
     """
 
     def __init__(self, paths: LivePaths, unseen: UnseenPaths) -> None:
@@ -210,10 +220,11 @@ class SilentFiles:
         self._sweep = None
 
     def were_reported(self, paths: set[bytes], new_directories: Iterable[bytes]) -> None:
-        """Store the present stat() of the open or hard-linked files among `paths`.
+        """Note that inotify has reported writes to `paths`, so that changed() does not repeat them.
 
-        inotify has reported these paths, so changed() must not report the same writes again. The
-        paths, and all files in `new_directories`, are also searched for hard links.
+        Also find out which of these files have several hard links, because changed() must check
+        those from now on. The same is done for all files in the newly created directories
+        `new_directories`.
         """
         if self._sweep is None:
             return
@@ -224,10 +235,10 @@ class SilentFiles:
                 self._fingerprints[path] = _fingerprint(found)
 
     def was_written_while_open(self, path: bytes) -> bool:
-        """Return whether a file that was just closed has changed since the third-last check began.
+        """Return whether a file that was just closed has a recent change that may be unreported.
 
-        A check is a call of changed(). If the file was open for longer, these checks have already
-        seen its earlier writes.
+        A write through mapped memory causes no inotify event. A change is recent if it came after
+        the third-last call of changed() began. These calls have already found any older change.
         """
         return _changed_since(_lstat(path), self._checks_ns[0])
 
@@ -267,9 +278,11 @@ class SilentFiles:
         return True
 
     def _with_new_times(self, opened: set[bytes]) -> set[bytes]:
-        """Return the open or hard-linked files whose stat() has changed since the last check.
+        """Return the files whose stat() has changed since the last call.
 
-        A file that is no longer open or linked is compared one last time.
+        The files that are compared are those in `opened`, which are open for writing, and those
+        with several hard links. A file that was closed since the last call is compared one last
+        time.
         """
         changed = set()
         for path in opened.union(self._linked.copy(), self._fingerprints.copy()):

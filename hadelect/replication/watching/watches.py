@@ -69,7 +69,11 @@ def union(one: Paths, other: Paths) -> Paths:
 
 @dataclass(slots=True)
 class Events:
-    """Events has the paths that one reading of the inotify queue has reported."""
+    """Events has the paths that inotify has reported since its queue was last read.
+
+    They are grouped into written paths, files that a writer has closed, and new directories. It
+    also says whether events were lost.
+    """
 
     written: set[EntryPath] = field(default_factory=set)
     # `closed` has the files that were closed after they had been open for writing.
@@ -294,7 +298,10 @@ class Watches:
     # --- The live files ---
 
     def read(self) -> None:
-        """Read all queued inotify events of the live files, and pass them to the listener."""
+        """Read the queued inotify events of the live files, and remember the written paths.
+
+        The events are also passed to the callback `self.listener`.
+        """
         with self._lock:
             if not self.ready.closed:
                 self._report(self._read_live())
@@ -309,9 +316,10 @@ class Watches:
             return self._live.take()
 
     def since_version(self) -> Paths:
-        """Return the live paths written since the last version was taken, which reset() marks.
+        """Return the paths of the live files that were written since the last version was taken.
 
-        Return EVERYWHERE if the paths are not known. The next poll() does not repeat these paths.
+        Return EVERYWHERE if any path may have been written, for example because inotify has lost
+        events. The next poll() does not repeat these paths.
         """
         self.poll()
         return self._live.taken
@@ -325,10 +333,11 @@ class Watches:
         self.unseen.done()
 
     def narrow(self, paths: Paths) -> None:
-        """Replace the set of live paths that are marked as written since the last version.
+        """Make `paths` the only live paths that count as written since the last version.
 
-        The caller must know that all other paths matched that version at the time of the last
-        poll().
+        Use this after comparing the reported paths with that version, and pass those that really
+        differ. Writes since the last poll() are not forgotten. With EVERYWHERE, all paths count as
+        written.
         """
         self._live.taken = paths
 
@@ -380,9 +389,11 @@ class Watches:
     # --- The shadow ---
 
     def since_survey(self) -> Paths:
-        """Return the paths that were written in the shadow copy since the last call of surveyed().
+        """Return the paths of the shadow copy that were written since the store last checked it.
 
-        A single file in STATE_FILE is always included, because only directories are watched there.
+        The store reports such a check with surveyed(). Return EVERYWHERE if any path may have been
+        written. If STATE_FILE lists a single file, its shadow copy is always included, because only
+        directories are watched there.
         """
         with self._lock:
             self._read_shadow()
@@ -391,7 +402,7 @@ class Watches:
             return union(files, self._shadow.taken)
 
     def suspect_in_shadow(self, entry: EntryPath) -> None:
-        """Mark this entry of the shadow copy as written, although no inotify event has named it."""
+        """Make the next update of the shadow copy check whether this path was changed."""
         with self._lock:
             self._shadow.fresh = union(self._shadow.fresh, {entry})
 
@@ -400,10 +411,10 @@ class Watches:
         self._shadow.taken = set()
 
     def needs_long_survey(self) -> bool:
-        """Return whether all or over 200 paths of the shadow copy wait to be checked by stat().
+        """Return whether it is worth checking the shadow copy for changes now, in idle time.
 
-        The store can then check them early, while it is idle. Return False if the shadow copy is
-        not watched, because then every check scans all paths, and an early check gains nothing.
+        That is so if more than 200 of its paths may have been written. Return False if the shadow
+        copy has no inotify watches, because then the next update must check all paths anyway.
         """
         return is_slow_to_scan(self.since_survey()) and self._shadow.fd >= 0
 
