@@ -219,10 +219,10 @@ class Process:
         end(1)
 
     def _lost(self) -> None:
-        """Resign, tell the other members, and exit, because the supervisor is gone.
+        """Resign, tell the other members, and exit with 75, because the supervisor is gone.
 
-        The daemon has killed the scheduler's process tree before this call. If the daemon does not
-        know that process tree, the process tree is killed at its deadline instead.
+        This function does not kill the scheduler. The caller has done that, or else the scheduler
+        is killed before the lease ends.
         """
         assert self._member is not None
         self._is_lost = True

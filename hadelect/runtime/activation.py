@@ -1,14 +1,16 @@
-"""Stores whether this member is active. `hadelect activate` and `hadelect deactivate` change that.
+"""Stores whether this member is active, waits for the cut-over, or is deactivated.
 
-`activate` first puts every head node into the stage WAITING. The head node that has the scheduler's
-state goes on to CUTTING_OVER. When its scheduler serves users, all members become ACTIVE. If the
-scheduler does not serve, that head node goes back to WAITING.
+This is called the member's stage. `hadelect activate` and `hadelect deactivate` change it.
+`activate` first puts every head node into the stage WAITING, in which it may not lead. The head
+node that has the scheduler's state goes on to CUTTING_OVER, in which it may lead. When its
+scheduler serves users, all members become ACTIVE. If the scheduler does not serve, that head node
+goes back to WAITING.
 
 1. The stage is in the file `activation.json` in HAD_STATE_DIR. A member without that file is
    active, so a pool that is started with `systemctl` needs neither command.
 2. The daemon reads the file before it takes part in an election.
-3. A stage that forbids leading is in force before it is written. A stage that allows leading is
-   written before it is in force.
+3. The core learns of a stage that forbids leading before the file is written. It learns of a stage
+   that allows leading only after the file is written.
 """
 
 import asyncio
@@ -36,7 +38,11 @@ LATEST = 253_402_300_799  # This is the end of the year 9999, in seconds since 1
 
 
 class Stage(Enum):
-    """A Stage says how far `hadelect activate` or `hadelect deactivate` has got on a member."""
+    """A Stage says whether a member is active, waits for the cut-over, carries the cut-over out, or
+    is deactivated.
+
+    `hadelect activate` and `hadelect deactivate` change the stage.
+    """
 
     ACTIVE = "active"
     # A WAITING member votes, but does not lead before the cut-over has succeeded.
@@ -48,9 +54,12 @@ class Stage(Enum):
 
 @frozen_struct
 class Activation:
-    """An Activation says how far `hadelect activate` or `deactivate` has got on a member.
+    """An Activation says whether a member is active, is before or in the cut-over, or is
+    deactivated.
 
-    It holds the Stage with its details, in the form that is stored on disk and sent.
+    That is its `stage`. Before the cut-over, it also says when the scheduler's files on this member
+    last changed. After `hadelect deactivate`, it names the head node that may start the scheduler's
+    own service.
     """
 
     stage: Stage = Stage.ACTIVE
@@ -61,7 +70,10 @@ class Activation:
     state_changed: int = 0
 
     def event(self) -> ActivationChanged:
-        """Return the event that tells the core whether this stage forbids leading, and why."""
+        """Return the event that tells the core whether this member may lead, and if not, why.
+
+        A member may not lead while it waits for the cut-over, or while it is deactivated.
+        """
         if self.stage is Stage.WAITING:
             return ActivationChanged(
                 f"it waits for the cut-over: run `{HADELECT} activate` where the scheduler runs,"
@@ -82,10 +94,11 @@ class Activation:
 
 
 def from_wire(sent: pb.Activation) -> Activation:
-    """Turn a received protobuf message into an Activation.
+    """Parse the message that says whether a member is active, before or in the cut-over, or
+    deactivated.
 
-    A member of an earlier release sends no stage, and is ACTIVE. An unknown stage becomes WAITING,
-    which forbids leading.
+    A member of an earlier release does not send this, and is taken to be active. An unknown value
+    is taken for "waits for the cut-over", which forbids leading.
     """
     stages = {pb.Activation.Stage.Value(f"STAGE_{stage.name}"): stage for stage in Stage}
     return _checked(stages.get(sent.stage, Stage.WAITING), sent.home, sent.state_changed)
@@ -96,9 +109,11 @@ def _checked(stage: Stage, home: str, state_changed: int) -> Activation:
 
 
 def read(state_dir: Path) -> Activation:
-    """Return the stage of activation that is stored in `state_dir`.
+    """Read from `state_dir` whether this member is active, before or in the cut-over, or
+    deactivated.
 
-    Without a file, the member is ACTIVE. A damaged file gives WAITING, which forbids leading.
+    Without a file, the member is active. With a damaged file, the member waits for the cut-over,
+    and so may not lead.
     """
     try:
         stored = json.loads((state_dir / FILE).read_bytes())
@@ -114,9 +129,9 @@ def read(state_dir: Path) -> Activation:
 
 
 def write(state_dir: Path, activation: Activation) -> None:
-    """Store the stage of activation durably in `state_dir`. Raises OSError.
+    """Store durably whether this member is active, before or in the cut-over, or deactivated.
 
-    The stage ACTIVE is stored by deleting the file.
+    The file is in `state_dir`. For an active member, the file is deleted. Raises OSError.
     """
     path = state_dir / FILE
     if activation.stage is Stage.ACTIVE:
@@ -152,16 +167,21 @@ def order_adoption(state_dir: Path) -> None:
 
 
 def cancel_adoption(state_dir: Path) -> None:
-    """Withdraw the order that `order_adoption` has left for the replication daemon, if any."""
+    """Withdraw the order that the replication daemon shall adopt this machine's files at its next
+    start.
+
+    Do nothing if there is no such order. Errors are ignored.
+    """
     with contextlib.suppress(OSError):
         (state_dir / ADOPT_AT_START).unlink()
 
 
 def take_adoption_order(state_dir: Path) -> bool:
-    """Return whether the replication daemon must take this machine's files as the state.
+    """Return whether the replication daemon has an order to adopt this machine's files as the
+    state.
 
-    That is so if `order_adoption` was called since the last boot, and the member still waits for
-    the cut-over of `hadelect activate`. The order is removed, even if it is not valid.
+    The order is a file in `state_dir`, which this call removes. An order is valid only if it was
+    given since the last boot, and if this member still waits for the cut-over.
     """
     try:
         is_ours = (state_dir / ADOPT_AT_START).read_text(errors="replace") == boot_id()
@@ -172,7 +192,10 @@ def take_adoption_order(state_dir: Path) -> bool:
 
 
 class Activator:
-    """An Activator holds a running member's stage of activation, and changes it on request."""
+    """An Activator carries out `hadelect activate` and `hadelect deactivate` on a running member.
+
+    It tells the core whether the member may lead, and stores that on disk.
+    """
 
     def __init__(self, driver: Driver, state_dir: Path, found: Activation) -> None:
         self._driver, self._state_dir = driver, state_dir
@@ -180,10 +203,10 @@ class Activator:
         self._turn = asyncio.Lock()
 
     def tell_core(self) -> None:
-        """Tell the core at the daemon's start that this member must not lead, if that is so.
+        """Tell the core that this member must not lead, if it waits for the cut-over or is
+        deactivated.
 
-        It is so if the member waits for the cut-over, or is deactivated. Nothing is sent in the
-        stage ACTIVE.
+        Call this once, at the daemon's start.
         """
         if self.current.stage is not Stage.ACTIVE:
             self._driver.hear(self.current.event())
@@ -199,8 +222,11 @@ class Activator:
         return pb.CommandReply(ok=not refusal, text=refusal)
 
     async def _change(self, wanted: Activation) -> str:
-        """Put the stage `wanted` in force and store it. Return why that failed,
-        or "" on success.
+        """Make this member active, waiting for the cut-over, in the cut-over or deactivated, as
+        `wanted` says.
+
+        Tell the core, and store the change on disk. Return why the change has failed, or "" on
+        success.
         """
         me, before = self._driver.rules.me, self.current
         if wanted.home and before.home not in {"", wanted.home}:

@@ -40,8 +40,10 @@ class Place:
 
     @property
     def identity(self) -> tuple[int, bytes, bool]:
-        """Return the values whose change means that the address must be added
-        and announced again.
+        """Return the network device's index and hardware address, and whether somebody else has
+        added the service address permanently.
+
+        If one of these changes, the service address must be added and announced again.
         """
         return self.device.index, self.device.hardware, self.is_fixed
 
@@ -49,9 +51,9 @@ class Place:
 def place_of(address: ServiceAddress, held: Place | None = None, owner: str = "") -> Place:
     """Return the network device and the prefix length for the service address on this machine.
 
-    `held` is the place where this machine has the address at present, if it has it. `owner` names
-    the other member that uses the address as its own, if there is one. Raises OSError if this
-    machine cannot take the address.
+    `held` is the earlier result, if this machine has the address at present. Its device is
+    preferred. Raises OSError if this machine cannot take the address. One such case is a non-empty
+    `owner`, which names another member whose host has the same IP address.
     """
     devices = {device.index: device for device in netlink.devices()}
     assigned = [one for one in netlink.addresses() if one.ip and one.device in devices]

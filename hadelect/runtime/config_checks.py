@@ -1,16 +1,14 @@
-"""The one list of checks for a configuration that has loaded, and what each failed check prevents.
+"""The checks of `hadelect check config`, such as whether the certificate and the log can be used.
 
-`hadelect check config` runs the whole list. `hadelect had` runs only the checks that prevent its
-start. Some checks prevent a single act, such as a planned move. The part that would do this act
-calls the same function, and calls it again while it runs.
+Each check says what its failure prevents, for example the start of HAD or a planned move. `hadelect
+had` runs only the checks that prevent its start. Mistakes in the text of the files are found
+earlier, when the files are loaded (config/checks.py).
 
 1. A check changes nothing, and takes no lock and no port, because it may run beside a running
    member. So only a real start finds a port that is in use.
 2. A check may prevent a start only if earlier releases did not start either. A new check prevents
-   only the act that would do harm.
-
-Mistakes in the files themselves are found earlier (config/checks.py).
-Each of them prevents every start.
+   only what would do harm, such as a planned move. The code for that move then calls the check's
+   function too, and repeats the call while the daemon runs.
 """
 
 import errno
@@ -40,9 +38,10 @@ from hadelect.schedulers.table import background_warnings, program_of, service_o
 
 
 class Refusal(Enum):
-    """A Refusal says what the daemons would refuse to do because a check has failed.
+    """A Refusal names what a failed check of the configuration prevents, such as the start of HAD
+    or a planned move.
 
-    The gravest refusal comes first.
+    The values are listed in order, with the most serious one first.
     """
 
     HAD_START = "hadelect had would not start"
@@ -58,16 +57,18 @@ class CheckError(Exception):
 
 
 class Subject:
-    """A Subject is the configuration that is being checked on this machine.
+    """A Subject is the argument of every configuration check. It holds the configuration to check.
 
-    It also keeps the certificates and the voters' list that the checks have read, for later use.
+    The checks store in it the TLS key pairs and the list of members that they have read from disk,
+    so that later checks and the starting daemon need not read these again.
     """
 
     def __init__(self, config: Config, store: Store | None = None, *, is_here: bool = True) -> None:
         """Prepare `config` for the checks.
 
-        Only the daemon passes its open `store`. `is_here` says that the configured member runs on
-        this machine.
+        `store` is the open file with this member's record. If it is None, the checks read that file
+        without locking it. Set `is_here` to False if `config` is for a member on another machine.
+        Some checks of this machine, such as that of the record, are then skipped.
         """
         self.config = config
         self.is_here = is_here
@@ -85,9 +86,10 @@ class Subject:
         return resolve_within_limit(host for host in hosts if not is_literal(host))
 
     def read_membership(self) -> None:
-        """Read the list of members in force from the disk into `membership`.
+        """Read the pool's head nodes and witnesses from this member's disk into `self.membership`.
 
-        Raises StoreError if the record is damaged, or if this member must not start with that list.
+        Raises StoreError if the file is damaged, or if this member must not start with the stored
+        list, for example because the list seems to come from an old backup.
         """
         config = self.config
         store = self._store or preview(config.state_dir, proposed(config))
@@ -101,7 +103,10 @@ Find = Callable[[Subject], Iterable[str]]
 
 @frozen_struct
 class Check:
-    """A Check is a function that finds problems, and what the daemons refuse if it finds one."""
+    """A Check is one test of the configuration, such as whether the log can be written.
+
+    `find` returns the problems. `refusal` says what a problem prevents, such as the start of HAD.
+    """
 
     find: Find
     refusal: Refusal | None = None  # `refusal` is None if the findings are only warnings.
@@ -109,8 +114,9 @@ class Check:
 
 @frozen_struct
 class Finding:
-    """A Finding is one problem that a check has found, and what the daemons refuse
-    because of it.
+    """A Finding is one problem that a check of the configuration has found.
+
+    `refusal` says what the problem prevents, such as the start of HAD. It is None for a warning.
     """
 
     error: Exception  # The cause of `error` tells whether the problem is temporary.
@@ -138,11 +144,10 @@ def findings(subject: Subject, among: Iterable[Check]) -> list[Finding]:
 
 
 def record(subject: Subject) -> Iterable[str]:
-    """Check that the member's record on disk is intact, and that the member may start with the list
-    of members in that record.
+    """Check that this member can start with the record and the list of members on its disk.
 
-    Raises StoreError if not. The result is always empty. The list is stored in
-    `subject.membership`.
+    A problem is raised as StoreError, so the result is always empty. After a success,
+    `subject.membership` has the list of members.
     """
     if subject.is_here:
         subject.read_membership()
@@ -150,7 +155,10 @@ def record(subject: Subject) -> Iterable[str]:
 
 
 def certificate(subject: Subject) -> Iterable[str]:
-    """Check that HAD can use its TLS certificate and key, if the configuration has any."""
+    """Check that HAD can use its TLS certificate and key, if the configuration has any.
+
+    A problem is raised as TlsError, so the result is always empty.
+    """
     config, known = subject.config, subject.membership
     alone = not known.addresses if known else len(config.voters) == 1
     return _try_certificate(subject, config.me.host, alone=alone)

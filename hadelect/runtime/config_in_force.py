@@ -58,7 +58,11 @@ class ConfigInForce:
         return self.facts.rules
 
     def follow(self, rules: Rules) -> None:
-        """Replace `rules`, which the status and the warnings of this member are based on."""
+        """Use `rules` from now on for this member's status and warnings.
+
+        Call this when a reload, or the pool's agreement on other members or another lease, has
+        changed the rules.
+        """
         self.facts = replace(self.facts, rules=rules)
 
     def replace_config(self, config: Config) -> None:
@@ -78,10 +82,11 @@ class ConfigInForce:
         return config.controllee.stop_timeout + config.hooks_take + 3 * config.lease + 5
 
     def still_true(self, warnings: Iterable[str]) -> list[str]:
-        """Return the `warnings` about this member's hadelect.conf that also apply to the pool.
+        """Return the `warnings` about hadelect.conf, without those about HAD_ARBITRATION if they
+        are outdated.
 
-        The warning that there are only two voters is dropped if the pool really has more voters
-        than the file lists.
+        Such a warning says, for example, that two members are too few. It is outdated if the pool
+        really has more members than the file lists.
         """
         is_outdated = len(self.rules.voters) > len(self.facts.file.voters)
         return [
@@ -107,10 +112,10 @@ class ConfigInForce:
         )
 
     def warning_about_list(self) -> str:
-        """Return a warning if this machine is not on the pool's list of members, or else "".
+        """Return a warning about the list of members that this member uses, or "" if there is none.
 
-        Until the pool has agreed on a list, also warn if hadelect.conf lists other members than
-        this member's record on disk did at the start.
+        There are two warnings. One says that this machine is not on the list. The other says that
+        hadelect.conf lists other members, and is given only until the pool has agreed on a list.
         """
         if not self.rules.is_voter:
             return stranger(self.rules.me)
@@ -143,7 +148,11 @@ def same_run(one: Controllee, other: Controllee) -> bool:
 
 @frozen_struct
 class ReloadTargets:
-    """A ReloadTargets holds the parts of a member that must learn of a reload."""
+    """A ReloadTargets holds the objects that get new settings at a reload, or report its result.
+
+    These are the core's driver, the connections to the peers, the TLS certificate, the log, the
+    supervisor, the metrics and systemd.
+    """
 
     driver: Driver
     wire: Wire
@@ -156,9 +165,11 @@ class ReloadTargets:
 
 
 class ReloadHandler:
-    """A ReloadHandler passes the result of a reload to the parts of HAD.
+    """A ReloadHandler makes a running HAD use a reloaded configuration, or reports that the reload
+    was refused.
 
-    It implements `Reloadable`, so `Reloader` calls its methods.
+    It updates the certificate, the log, the connections to the peers, the supervisor and the core.
+    `Reloader` reads the files, and then calls these methods.
     """
 
     def __init__(self, in_force: ConfigInForce, targets: ReloadTargets) -> None:
@@ -192,7 +203,13 @@ class ReloadHandler:
         self._tell_systemd_ready()
 
     def adopt(self, found: Found, outcome: Outcome) -> Outcome:
-        """Put the reloaded configuration in force, and return the outcome for the operator."""
+        """Make HAD use the configuration, the certificate and the log file that a reload has read
+        (`found`).
+
+        `outcome` lists the changed variables for the operator. Return it with the configuration's
+        warnings added. A changed list of members is marked in it as applied if the pool uses that
+        list already.
+        """
         in_force, targets, config = self._in_force, self._targets, found.merged
         if found.pair is not None and targets.tls is not None:
             targets.tls.renew(found.pair)

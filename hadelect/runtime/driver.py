@@ -66,8 +66,8 @@ class DatagramPort(Protocol):
 class StorePort(Protocol):
     """A StorePort writes the member's record to disk in the background.
 
-    It then calls `written` with the record's serial number and an error text,
-    which is "" after a success.
+    `persist` returns at once. After the write, its callback gets the record's serial number and an
+    error text, which is "" after a success.
     """
 
     def persist(self, record: Record, written: Callable[[int, str], None]) -> None: ...
@@ -152,7 +152,11 @@ class Observer:
 
 @frozen_struct
 class World:
-    """A World holds the parts through which the driver carries out the core's effects."""
+    """A World holds the objects with which the driver carries out the core's effects.
+
+    They send messages to peers, write the record to disk, start and stop the scheduler, run hooks,
+    ask the replication daemon, and write the log.
+    """
 
     peers: PeerPort
     datagrams: DatagramPort
@@ -166,7 +170,10 @@ class World:
 
 @dataclasses.dataclass(slots=True)
 class Waiting:
-    """A Waiting holds an operator's command that the core has not answered yet."""
+    """A Waiting stands for an operator's command that the core has not answered yet.
+
+    It has the future that will get the answer, and the operator's name.
+    """
 
     answer: "asyncio.Future[effects.Answer]"
     operator: str
@@ -266,9 +273,10 @@ class Driver:
         self._reload_operator = ""
 
     async def ask(self, command: Callable[[int], Order], operator: str) -> effects.Answer:
-        """Pass an operator's command to the core, and return the core's answer.
+        """Pass an operator's command to the core, wait for the core's answer, and return it.
 
-        `command` builds the event from the id that the driver chooses for it.
+        `command` is called with a new id, and must return the command's event with that id, as in
+        `lambda number: Retry(number, because)`. `operator` is the user's name, for the history.
         """
         number = self._next_command
         self._next_command += 1
@@ -344,10 +352,11 @@ class Driver:
                 found.set_result(decision.state)
 
     def _follow_rules(self) -> None:
-        """Put the members and the lease that the pool has agreed on into `rules`.
+        """Update `self.rules` with the members and the lease that the pool has agreed on.
 
-        If that changes `rules`, pass them to the callback `follow`. This must happen before the
-        effects of a step are carried out, because they may name new members.
+        If the rules change, pass them to the callback `self.follow`, which updates the rest of the
+        daemon. Call this before the core's effects are carried out, because these may name new
+        members.
         """
         rules = rules_in_force(self.own, self.state)
         if rules is not self.rules:
@@ -362,9 +371,10 @@ class Driver:
                 observer.emit(effect, operator)
 
     def _end_if_busy(self) -> None:
-        """Make the daemon exit if an exception has interrupted a step of the core.
+        """Make the daemon exit if an exception has interrupted the handling of an event.
 
-        The reports that still wait for the log and the history are passed to the observers first.
+        Call this in a `finally` block: `_busy` is then still set only after an exception. The
+        core's pending lines for the log and the history are passed on before the exit.
         """
         if self._busy:
             self._report()
@@ -459,7 +469,11 @@ class Driver:
     # --- The disk's answers ---
 
     def _written_elsewhere(self, serial: int, failed: str) -> None:
-        """Pass the result of a write from the store's thread to the event loop."""
+        """Tell the event loop, from the thread that writes the record, that a write has ended.
+
+        `serial` is the record's number. `failed` says why the write has failed, or is "" after a
+        success.
+        """
         with contextlib.suppress(RuntimeError):  # The loop is closed: nobody waits for the answer.
             self._loop.call_soon_threadsafe(self._written, serial, failed)
 
@@ -489,10 +503,11 @@ PATIENCE = 1.25
 
 
 class Pulse(Observer):
-    """A Pulse calls the function `look` about every `seconds`, for the daemon's regular checks.
+    """A Pulse calls a function at regular intervals on the event loop, by default once a second.
 
-    The time of the last call also shows whether the event loop still runs. Create a Pulse inside a
-    running event loop.
+    HAD uses this for small regular jobs, such as telling systemd that it is alive. The time of the
+    last call also shows whether the event loop still runs. Create a Pulse inside a running event
+    loop.
     """
 
     def __init__(
@@ -514,10 +529,11 @@ class Pulse(Observer):
         return self._loop.time() - self._at < DEAD_AFTER
 
     def beat(self) -> None:
-        """Have the event loop call the function `look` next, and set the timer for the next call.
+        """Have the event loop run the daemon's regular checks now, and set the timer for their next
+        run.
 
-        `look` does the daemon's regular checks. Warn if the last call was DEAD_AFTER seconds ago or
-        more, because the daemon was then frozen.
+        Log a warning if their last run was DEAD_AFTER seconds ago or more, because the daemon was
+        then frozen.
         """
         self.stop()
         now = self._loop.time()
@@ -535,11 +551,10 @@ class Pulse(Observer):
             self._timer.cancel()
 
     def late(self, seconds: float) -> None:
-        """Start the daemon's regular checks (`look`), if their interval has passed since the last
-        ones.
+        """Start the daemon's regular checks if they are due. `seconds` is not used.
 
-        The driver calls this whenever the core's timer fires, so that the checks need no wake-up of
-        their own. `seconds`, the delay of that timer, is not used.
+        The driver calls this whenever the core's timer fires, so that the checks need not wake the
+        process themselves.
         """
         if self._loop.time() - self._at >= self._seconds:
             self.beat()

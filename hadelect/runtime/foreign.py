@@ -97,9 +97,11 @@ class Program:
         return self._scheduler.users()
 
     def _has_command(self, pid: str) -> bool:
-        """Return whether the process `pid` runs the scheduler's program. Raises OSError.
+        """Return whether the process `pid` runs the scheduler's executable. Raises OSError.
 
-        If the program is a script, only its interpreter and its file name are compared.
+        If the scheduler is a script, the process must run the same interpreter on a file of the
+        same name, in any directory. If it is a general program, such as Python or `sleep`, the
+        process must also have the same arguments.
         """
         running = os.readlink(f"/proc/{pid}/exe").removesuffix(" (deleted)")
         if running != (self._interpreter or self._path):
@@ -175,10 +177,11 @@ def interpreter_of(path: str) -> str:
 
 
 def is_ours(pid: str, supervisor: int) -> bool:
-    """Return whether the process `pid` cannot be a foreign scheduler.
+    """Return whether the search for schedulers that hadelect did not start must skip the process
+    `pid`.
 
-    That is so if hadelect has started it, if it is in another PID namespace, or if it has just
-    exited. `supervisor` is the pid of this member's supervisor.
+    That is so if hadelect has started the process, if it is in another PID namespace, or if it has
+    just exited. `supervisor` is the pid of this member's supervisor.
     """
     try:
         if os.readlink(f"/proc/{pid}/ns/pid") != os.readlink("/proc/self/ns/pid"):
@@ -220,7 +223,10 @@ class ForeignWatch:
     def __init__(
         self, config: Callable[[], Config], hear: Callable[[ForeignControllee], None]
     ) -> None:
-        """Create the watch. It calls `hear` when a foreign scheduler has appeared or has exited."""
+        """Prepare the regular search for a scheduler on this machine that hadelect did not start.
+
+        `hear` gets an event for the core whenever such a scheduler has appeared or has exited.
+        """
         self._config = config
         self._hear = hear
         self._seen = self._told = (0, 0)
@@ -228,7 +234,11 @@ class ForeignWatch:
         self._looks = False
 
     def look(self) -> None:
-        """Begin a search for a foreign scheduler if one is due. Call this about once a second."""
+        """Begin a background search for a scheduler that hadelect did not start, if a search is
+        due.
+
+        Call this about once a second.
+        """
         if self._looks or boottime_ms() < self._due:
             return
         self._looks = True
@@ -262,10 +272,10 @@ class ForeignWatch:
 
 
 def scheduler_of(config: Config) -> ControlleeSpec:
-    """Return the scheduler's settings, by which the search for a foreign scheduler recognises it.
+    """Return the scheduler's command line and other settings, for recognising its processes.
 
-    A witness runs no scheduler, but searches too. Its result has the command line that its
-    configuration names for the scheduler.
+    The result is `config.controllee`. On a witness, which starts no scheduler itself, the
+    scheduler's command line from hadelect.conf is filled in.
     """
     spec = config.controllee
     return replace(spec, argv=config.witnessed_argv) if config.witness else spec

@@ -38,7 +38,10 @@ SERVICES = ("", ELECTION, "hadelect.v1.Control")
 
 
 class Server:
-    """A Server is HAD's gRPC server with its services. The caller adds the ports to `grpc`."""
+    """A Server is HAD's gRPC server, which answers other members, operators and health checks.
+
+    It listens nowhere at first. Add the ports to its attribute `grpc` before calling `start`.
+    """
 
     def __init__(
         self, peers: Peers, commands: Commands, control: ControlServicer, metrics: Metrics
@@ -77,9 +80,10 @@ class Server:
         await self.grpc.start()
 
     async def keep_socket(self, path: Path, note: Callable[[str], None]) -> None:
-        """Create the Unix socket again whenever it has been deleted, until the task is cancelled.
+        """Create the Unix socket `path` again whenever it has been deleted, until the task is
+        cancelled.
 
-        A disk that hangs blocks only this task.
+        `note` gets a line for the log each time. A disk that hangs blocks only this task.
         """
         while True:
             await asyncio.sleep(SOCKET_CHECK_SECONDS)

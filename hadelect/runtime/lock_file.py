@@ -88,7 +88,11 @@ def lock_state_in(name: str) -> LockState | None:
 
 
 def mark_name_of(state: LockState) -> str:
-    """Return the file name that encodes the state mark in this state of the lock."""
+    """Return the name of the file that stores `state.mark` on the shared disk, such as
+    "mark-65.0_by-65_9e2…".
+
+    The name has all the data: in which term, and on which files, a scheduler was last started.
+    """
     mark = state.mark
     return f"mark-{mark.term}.{mark.number}_by-{state.marked_by}_{mark.state_id}"
 
@@ -174,10 +178,11 @@ class LockDirectory:
             shutil.rmtree(new, ignore_errors=True)
 
     def create(self, why: str) -> None:
-        """Carry out `hadelect lock create`: make a lock if there is none, and store the lock's id.
+        """Carry out `hadelect lock create`: make the lock on the shared disk, unless it exists.
 
-        `why` is written into the file that has the id of a new lock. Raises LockError if the
-        directory exists, but lacks the lock's file or does not have exactly one file with an id.
+        In both cases, store the lock's id on this member's own disk. `why` is a remark for people,
+        which is stored with a new lock. Raises LockError if the lock's directory exists but is
+        damaged.
         """
         self.make(why)
         lock = id_in(self.names())
@@ -188,7 +193,11 @@ class LockDirectory:
 
 
 def id_in(names: list[str]) -> str:
-    """Return the lock's id among these file names, or "" unless there is exactly one id."""
+    """Return the one name in `names` that begins with "id-", or "" if there is none or more than
+    one.
+
+    `names` lists the lock's directory on the shared disk. That file name is the lock's id.
+    """
     found = [name for name in names if name.startswith("id-")]
     return found[0] if len(found) == 1 else ""
 
@@ -211,18 +220,19 @@ class RollCall:
         self._has_called = False
 
     def waits_for(self) -> list[str]:
-        """Return the head nodes for which this member must wait before it makes a new pool's lock.
+        """Return the head nodes that keep this member from creating a new pool's lock, or [] if it
+        may create it.
 
-        Each call rewrites this member's test file on the shared disk. The result has the head nodes
-        whose test files were not seen to change, because they may see another directory. If there
-        are none, it has the first head node in HAD_LIST, which makes the lock and so becomes the
-        leader. That head node itself then gets an empty list.
+        These are the head nodes that have not yet shown that they see the same shared directory. A
+        head node shows that by rewriting a test file there, as each call of this method does. When
+        all have shown it, the first head node in HAD_LIST gets [], and the others get the name of
+        that head node.
         """
         self._has_called = True
         self._files[self._me].write_text(secrets.token_hex(8))
         others = [name for name in self._files if name != self._me]
         silent = [name for name in others if not self._has_changed(name)]
-        first = next(iter(self._files))
+        first = next(iter(self._files))  # This head node makes the lock, and so becomes the leader.
         return silent or ([] if first == self._me else [first])
 
     def _has_changed(self, name: str) -> bool:
@@ -272,13 +282,13 @@ class LockFiles:
         assert_never(request)
 
     def lacks_state(self) -> str:
-        """Return why the scheduler's state seems to be missing here,
-        such as an unmounted file system.
+        """Return why the scheduler's state seems to be missing on this machine, or "" if it seems
+        to be there.
 
-        Return "" if no such reason is known. The reason keeps a scheduler from starting even when
-        this member needs no lock. Without STATE_FILE, the state is assumed to be on the file system
-        of the lock.
+        The reason is a file system that is not mounted, or a path in STATE_FILE that does not exist
+        or cannot be read. If STATE_FILE is not set, only the file system of the lock is checked.
         """
+        # The result keeps a scheduler from starting even when this member needs no lock.
         places = self._config.state_files
         try:
             for place in places or (self._lock_file,):
@@ -390,13 +400,14 @@ class LockFiles:
         return True
 
     def _store_mark(self, old: LockState, new: LockState) -> None:
-        """Store the state mark of `new` on the shared disk, in the name of a file beside the lock.
+        """Store `new.mark`, which says in which term a scheduler was last started, on the shared
+        disk.
 
-        The file with the mark of `old` is renamed, which needs no free space. If there is no such
-        file, a new one is created, or FileNotFoundError is raised if the lock is not in the state
-        `old` any more. If the disk is too full for a new file, no mark is stored. The members then
-        assume that every holder of the lock has started a scheduler.
+        `old` and `new` are the lock before and after a change that this member is about to make.
+        Raises FileNotFoundError if it finds that another member has changed the lock meanwhile. On
+        a full disk, the mark may be left out without an error.
         """
+        # The mark is in the name of a file. Renaming the old file needs no free space.
         if old.marked_by:
             with contextlib.suppress(FileNotFoundError):
                 (self.directory / mark_name_of(old)).rename(self.directory / mark_name_of(new))
@@ -407,6 +418,8 @@ class LockFiles:
         try:
             (self.directory / mark_name_of(new)).touch()
         except OSError as error:
+            # Without a mark, the members assume that every holder of the lock has started a
+            # scheduler.
             if error.errno not in (errno.ENOSPC, errno.EDQUOT):
                 raise
 
@@ -499,10 +512,11 @@ class LockPort:
 def lock_port(
     config: Config, found: Record | None, hear: Callable[[Event], None]
 ) -> LockPort | None:
-    """Return the core's connection to the lock, or None if the pool is not in mode lock.
+    """Return the object through which the core uses the lock on the shared disk, or None if the
+    pool is not in mode lock.
 
-    `found` is this member's record from an earlier run since the last boot, if there is one. That
-    run may have held the lock.
+    `hear` gets the lock's answers as events. `found` is the record that an earlier HAD has written
+    here since the last boot, or None. It is needed because that HAD may have held the lock.
     """
     if config.arbitration != "lock" or config.lock_file is None:
         return None

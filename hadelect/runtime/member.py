@@ -67,9 +67,11 @@ FAREWELL_SECONDS = 0.5
 
 
 class SupervisorLink(SupervisorPort, Protocol):
-    """A SupervisorLink is what a member needs of its connection to the supervisor.
+    """A SupervisorLink is a member's connection to its supervisor.
 
-    SupervisorClient implements it. Tests use an implementation that starts no processes.
+    Through it, the member starts and stops the scheduler, runs hooks, and passes on the peers'
+    addresses and a reloaded configuration. SupervisorClient implements it. Tests use an
+    implementation that starts no processes.
     """
 
     fence_kind: str
@@ -82,7 +84,11 @@ class SupervisorLink(SupervisorPort, Protocol):
 
 @frozen_struct
 class MemberDeps:
-    """A MemberDeps holds what a member gets from the process in which it runs."""
+    """A MemberDeps holds what the process, or a test, gives to a Member besides its configuration.
+
+    The main fields are the function that exits the process after a bug, the connection to systemd,
+    and the function that reads hadelect.conf again for a reload.
+    """
 
     crashed: Callable[[], None]
     systemd: Notifier
@@ -390,8 +396,9 @@ class Member:
     def hear(self, event: Event) -> None:
         """Pass an event to the core.
 
-        The end of a hook is delayed if hadelect's support for this scheduler (HAD_SCHEDULER) has
-        work of its own to do after that hook. The core is then told after that work.
+        The event that a hook has ended may be passed on later. That happens if hadelect has a
+        built-in step for this scheduler (HAD_SCHEDULER) that must run after the hook. The core then
+        gets the event when that step is over.
         """
         actions = self._service.actions if self._service else None
         if not (actions and isinstance(event, ActionFinished) and actions.takes(event)):
@@ -448,14 +455,23 @@ class Member:
             self.driver.disk_hangs(f"the disk has not answered for {busy:.0f} s")
 
     async def _make_way(self, to: str, because: str) -> bool:
-        """Ask the core to hand over to the head node `to`. Return whether the core has agreed."""
+        """Ask the core for a planned move to the head node `to`, because this leader cannot serve
+        users.
+
+        `because` names the trouble, such as a missing service address. Return whether the core has
+        agreed.
+        """
         answer = await self.driver.ask(
             lambda number: MakeWay(number, Name(to), because), "hadelect"
         )
         return answer.ok
 
     def _our_hello(self) -> Hello:
-        """Return the Hello with which this member introduces itself on a new connection."""
+        """Return the first message that this member sends on a new connection to a peer.
+
+        It names the pool, its members and its mode, and hadelect's version. Once the core runs, it
+        also has this member's role and the agreed configuration.
+        """
         if self._supervisor is None:
             return self._hello
         state = self.driver.state

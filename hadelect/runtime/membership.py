@@ -1,7 +1,8 @@
-"""Builds the core's Rules from a member's configuration and from the list of members in force.
+"""Builds the core's Rules, and decides which list of head nodes and witnesses a starting member
+uses.
 
-The voters' list names the head nodes and the witnesses. The list in force is on the member's disk.
-The configuration file only proposes a list.
+The member uses the list that is stored on its disk, which is called the list in force.
+hadelect.conf only proposes a list.
 """
 
 import hashlib
@@ -35,7 +36,9 @@ from hadelect.supervisor.spec import ConfigurationError
 
 @frozen_struct
 class Membership:
-    """A Membership holds the list of members in force, and the addresses of the other members."""
+    """A Membership holds the head nodes and witnesses with which a member starts, and the hosts and
+    ports of its peers.
+    """
 
     voters: Voters
     addresses: tuple[Address, ...]  # `addresses` has every voter except this member.
@@ -62,12 +65,13 @@ def member_key(config: Config) -> str:
 
 
 def reset(config: Config) -> tuple[Voters, Voters, tuple[str, ...]]:
-    """Replace the voters' list on this member's disk by the list in the configuration file.
+    """Replace the list of members on this member's disk by the list in hadelect.conf.
 
-    Return the old list, the new list and warnings. Raises StoreError, for example while a HAD runs
-    here. The supervisor of that HAD locks the state directory even if its daemon has crashed.
+    Return the old list, the new list, and warnings about the file on disk. Raises StoreError if
+    that file cannot be used, or while a HAD runs on this member.
     """
     try:
+        # The supervisor of a running HAD has this lock, even if its daemon has crashed.
         lock = previous_run.lock_state_dir(str(config.state_dir))
     except (OSError, ConfigurationError) as error:
         raise StoreError(str(error)) from error
@@ -80,9 +84,10 @@ def reset(config: Config) -> tuple[Voters, Voters, tuple[str, ...]]:
 
 
 def in_force(config: Config, store: Store | Preview) -> Membership:
-    """Return the voters' list from this member's disk, with the addresses of the other members.
+    """Return the head nodes and witnesses from `store`, with the addresses of the other members.
 
-    Raises StoreError if this member must not start with that list.
+    Raises StoreError if this member must not start with that list. For example, the list may name
+    only this member while hadelect.conf names more, so that it may come from an old backup.
     """
     voters, current = store.voters, store.current
     is_agreed = voters_of(store.found.record) is not None
@@ -108,11 +113,11 @@ def in_force(config: Config, store: Store | Preview) -> Membership:
 
 
 def own_rules(config: Config, record: Record | None, voters: Voters) -> Rules:
-    """Return the rules with which the core is started or reloaded.
+    """Return the rules to give to the core at a start or a reload, made from `config`.
 
-    `voters` is the list of members that is stored on this member's disk. The rules have that list
-    as long as `record` has no list that the pool has agreed on. After that, they have the list from
-    hadelect.conf, and the core itself puts the agreed list in its place.
+    If `record` has a list of members that the pool has agreed on, the result has the members from
+    hadelect.conf, and the core itself replaces them by the agreed ones. Otherwise the result has
+    the members in `voters`, the list that was read from this member's disk at the start.
     """
     if record is not None and record.config is not None:
         rules = rules_of(config)
@@ -141,9 +146,9 @@ def file_of(config: Config) -> PoolSettings:
 
 
 def warning_if_lists_differ(wanted: Voters, voters: Voters) -> str:
-    """Return a warning if the file's voters (`wanted`) differ from those in force, or else "".
+    """Return a warning if two lists of head nodes and witnesses differ, or "" if they are equal.
 
-    The list in force is the one on this member's disk, until the pool agrees on a list.
+    `wanted` is the list in hadelect.conf. `voters` is the list that this member really uses.
     """
     if wanted == voters:
         return ""
@@ -167,9 +172,10 @@ def rules_of(
     members_in_force: tuple[Name, ...] = (),
     witnesses_in_force: tuple[Name, ...] | None = None,
 ) -> Rules:
-    """Turn a configuration into the core's Rules, with the given head nodes and witnesses.
+    """Turn a configuration into the core's Rules.
 
-    If `members_in_force` is empty, the lists in the configuration are used.
+    If `members_in_force` is not empty, it replaces HAD_LIST, and `witnesses_in_force` replaces
+    HAD_WITNESS_LIST. None then means that there are no witnesses.
     """
     members, witnesses = members_in_force, witnesses_in_force or ()
     if not members:
@@ -205,11 +211,11 @@ def rules_of(
 
 
 def actions_of(config: Config) -> tuple[ActionKind, ...]:
-    """Return the hooks and probes that the core must ask for under this configuration.
+    """Return the kinds of hooks and probes that the core must run under this configuration.
 
-    These are the ones with a configured command. A head node with HAD_SCHEDULER always gets the
-    probe, and the hooks before a start, before a stop and after a stop. hadelect's own work for
-    that scheduler runs as a part of them (service/actions.py).
+    These are the kinds that have a command in the configuration. On a head node with HAD_SCHEDULER,
+    the result always has PRE_START, PRE_STOP, POST_STOP and CHECK too, because hadelect does
+    built-in work for that scheduler at these points.
     """
     kinds = [ActionKind(key) for key, _ in config.actions]
     if config.scheduler and not config.witness:
@@ -237,7 +243,9 @@ def check_digest(config: Config) -> str:
 
 
 def _how_to_take_the_list() -> str:
-    """Return the advice on how to replace the list of members in force by the list in the file."""
+    """Return advice for the operator on how to replace the stored list of members by the list in
+    hadelect.conf.
+    """
     return (
         f"if all other members run with that list already, stop this one, type `{HADELECT} had"
         " --reset-membership` and start it; else stop all members, type it on each, then start them"

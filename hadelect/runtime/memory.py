@@ -1,7 +1,8 @@
-"""Encodes and decodes the JSON in election.record, which is what a member remembers over a restart.
+"""Encodes and decodes the JSON in election.record, the file with a member's record and list of
+members.
 
-A name on disk never changes when a name in the code does. So the fields of Record keep their first
-names here.
+The JSON keys never change, even if a field is renamed in the code. So a key may differ from the
+name of its field in Record.
 """
 
 import json
@@ -40,8 +41,10 @@ class Voters:
 
 @frozen_struct
 class Memory:
-    """A Memory is the content of election.record: the voters' list,
-    the boot's id and the record.
+    """A Memory is the content of the file election.record.
+
+    It has the names of the head nodes and witnesses, the member's record, and the kernel's id of
+    the boot in which the file was written.
     """
 
     voters: Voters
@@ -142,7 +145,9 @@ def _mark(stored: Any) -> StateMark | None:
 
 
 def config_to(config: PoolConfig) -> dict[str, Any]:
-    """Return the pool's agreed configuration, including its voters' lists, as a JSON object."""
+    """Return as a JSON object what the pool has agreed on, such as the head nodes, the witnesses
+    and the lease.
+    """
     now = config.now
     return {"members": now.members, "witnesses": now.witnesses, "agreed": _agreed(config)}
 
@@ -185,10 +190,11 @@ def _agreed(config: PoolConfig) -> dict[str, Any]:
 
 
 def _machines(settings: PoolSettings) -> dict[str, Any]:
-    """Return the JSON key "machines", which says which machine may use a disputed member name.
+    """Return {"machines": [[index, machine id], …]} for the stored JSON, or {} if the list is
+    empty.
 
-    Most pools have never seen two machines under one name, and then the result is empty. Earlier
-    releases ignore this key.
+    There is an entry only if two machines have used the same member name. It says which machine may
+    use the name at that index of `settings.voters`. Earlier releases ignore this key.
     """
     places = [[settings.voters.index(name), machine] for name, machine in settings.machines]
     return {"machines": places} if places else {}

@@ -34,10 +34,12 @@ HandOver = Callable[[str, str], Awaitable[bool]]
 
 
 class Readiness:
-    """A Readiness collects the reasons why this member is not ready, from several of its parts.
+    """A Readiness collects the reasons why this member is not ready, and tells the core one of
+    them.
 
-    It tells the core only one reason, and only when that reason changes. A reason that prevents a
-    planned move to this member is preferred to the others.
+    Reasons come, for example, from <X>_READY and from the check of the service address. A reason
+    that prevents a planned move to this member is preferred to the others. The core is told only
+    when the chosen reason changes.
     """
 
     def __init__(self, hear: Callable[[Event], None]) -> None:
@@ -45,18 +47,21 @@ class Readiness:
         self._reasons: list[ReadinessChanged] = []
 
     def add_source(self, *, unable: bool = False) -> Tell:
-        """Return a function through which one more part reports why this member is not ready.
+        """Return a new function with which the caller reports why this member is not ready.
 
-        The part passes "" when it has no reason any more. If `unable` is set, the part's reasons
-        also prevent a planned move to this member.
+        Each call of that function replaces the caller's previous reason, and "" withdraws it. If
+        `unable` is set, these reasons are so serious that they also prevent a planned move to this
+        member.
         """
         self._reasons.append(ReadinessChanged("", unable))
         return partial(self._tell, len(self._reasons) - 1)
 
     def add_graded_source(self) -> Callable[[ReadinessChanged], None]:
-        """Return a function through which one more part reports why this member is not ready.
+        """Return a new function with which the caller reports why this member is not ready.
 
-        This part says with each reason whether the reason also prevents a planned move.
+        Each call of that function replaces the caller's previous reason. Its argument has the
+        reason, or "", and says in `is_unable` whether the reason also prevents a planned move to
+        this member.
         """
         self._reasons.append(ReadinessChanged(""))
         return partial(self._set, len(self._reasons) - 1)
@@ -107,11 +112,11 @@ async def _leave_if_cold(config: Config, tell: Tell, hand_over: HandOver) -> Non
     """Hand over if this leader's scheduler lacks data that it would have on another head node.
 
     An example is a negotiator whose own HTCondor collector knows no slots or no idle jobs. `tell`
-    gets the reason, or "". The check is made twice, because a user's first jobs reach one collector
-    a moment before the other.
+    gets that as the reason why this member is not ready, or "" if nothing is lacking.
+    `hand_over(name, reason)` is called for each better head node, until it returns True.
     """
     better, because = await _warmer_members(config)
-    if better:
+    if better:  # Check again: a user's first jobs reach one collector a moment before the other.
         await asyncio.sleep(LEADER_SECONDS)
         better, because = await _warmer_members(config)
     tell(because if better else "")

@@ -51,7 +51,11 @@ class Difference:
 
 
 def outcome(change: Change) -> str:
-    """Return the words that tell an operator what a reload did with a change, such as "applied"."""
+    """Return what a reload did with a changed variable: "applied", "needs a restart", "kept" or
+    "refused".
+
+    `change` says what a new value of that variable needs to take effect, such as a restart.
+    """
     match change:
         case Change.LIVE:
             return "applied"
@@ -65,10 +69,11 @@ def outcome(change: Change) -> str:
 
 
 def remedy(change: Change) -> str:
-    """Return the advice on how an operator puts a changed variable of this kind in force.
+    """Return what an operator must do so that a changed variable takes effect, or "" if the reload
+    has applied it.
 
-    The text is the second half of a sentence, whose first half comes from `outcome(change)`. It is
-    "" for a change that a reload applies at once.
+    `change` says what a new value of that variable needs, such as a restart. The result is made to
+    be appended to "needs a restart", "kept" or "refused", so it begins with a space or a colon.
     """
     match change:
         case Change.LIVE:
@@ -121,10 +126,11 @@ def differences(old: Config, new: Config) -> tuple[Difference, ...]:
 
 
 def with_agreed_lists(config: Config, new: Config) -> Config:
-    """Return `config` with the text of the members' lists taken from `new`.
+    """Return `config` with HAD_LIST and HAD_WITNESS_LIST taken from `new`, but only in
+    `config.values`.
 
-    Call this when the pool has agreed on the lists of `new`, so that the next reload does not
-    report them as changed.
+    `values` has the variables as strings, which the next reload compares with the file. Call this
+    when the pool has agreed on the lists of `new`, so that they are not reported as changed again.
     """
     lists = {row.name for row in VARIABLES if row.change is Change.MEMBERSHIP}
     after = dict(new.values)
@@ -242,9 +248,10 @@ class Outcome:
     operator: str = ""
 
     def with_agreed_lists(self) -> "Outcome":
-        """Return this outcome with the changes of the members' lists marked as applied.
+        """Return this result of a reload with the changes of HAD_LIST and HAD_WITNESS_LIST marked
+        as applied.
 
-        Call this when the pool has already agreed on the lists that the file has.
+        Call this when the pool has already agreed on the lists that hadelect.conf has.
         """
         differences = tuple(
             replace(item, change=Change.LIVE) if item.change is Change.MEMBERSHIP else item
@@ -263,7 +270,11 @@ class Outcome:
 
 
 class Reloadable(Protocol):
-    """A Reloadable is the part of a daemon to which a Reloader passes the results of a reload."""
+    """A Reloadable is the interface that HAD and the replication daemon implement to be reloaded.
+
+    A Reloader calls `reloading` when a reload begins. It then calls `adopt` with the new
+    configuration, or `refuse_reload` with the problems.
+    """
 
     @property
     def config(self) -> Config: ...
@@ -333,10 +344,12 @@ class Reloader:
 
 
 def read_all(read: Callable[[], Config], old: Config, *, alone: bool) -> Found:
-    """Read and check the new configuration of a reload, with its certificate and its log file.
+    """Return the new configuration of a reload, with its changed variables, its checked certificate
+    and its opened log.
 
-    `read` loads the new configuration, and `old` is the one in force. `alone` says that the pool
-    has no other member. Raises ConfigError. This function may block, so call it in a thread.
+    `read` loads the new configuration, and `old` is the one in use. `alone` says that the pool has
+    no other member, which makes the check of the certificate less strict. Raises ConfigError if the
+    reload must be refused. This function may block, so call it in a thread.
     """
     new = read()
     changes = differences(old, new)

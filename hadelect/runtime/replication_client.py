@@ -81,7 +81,11 @@ class Counting(Protocol):
 
 @frozen_struct
 class ClientDeps:
-    """A ClientDeps holds the settings and the parts of a member that ReplicationClient needs."""
+    """A ClientDeps holds what HAD needs for talking to its replication daemon.
+
+    The main fields are the daemon's socket, the addresses from REPLICATION_LIST, and functions that
+    return the core's present rules and state.
+    """
 
     rules: Callable[[], Rules]  # `rules` returns the rules in force.
     socket: Path
@@ -121,8 +125,11 @@ class ReplicationClient(Observer):
     # --- For the driver ---
 
     def run(self, effect: Run) -> None:
-        """Send a request of the core to the replication daemon, now or when a stream
-        is next opened.
+        """Send a request of the core, such as to copy the scheduler's last writes, to the
+        replication daemon.
+
+        If there is no connection, the request is sent when there is one. The core gets the result
+        later, as the event ActionFinished.
         """
         self._asked[effect.id] = effect
         loop = asyncio.get_running_loop()
@@ -151,11 +158,12 @@ class ReplicationClient(Observer):
         self._follow_leaving(new)
 
     def _follow_leaving(self, state: State) -> None:
-        """Start a temporary replication daemon if this leader resigns and no daemon answers.
+        """Start a temporary replication daemon if this leader resigns and no replication daemon
+        answers.
 
-        A daemon must copy the scheduler's last writes to a standby. If the leader has also lost its
-        majority, stop waiting for the daemon's comparison of the state files (COMPARE_STATE), so
-        that the scheduler is stopped before the lease ends.
+        That daemon copies the scheduler's last writes to a standby. If the leader has also lost its
+        majority, stop waiting for any daemon's search for changed files (COMPARE_STATE), so that
+        the core stops the scheduler before the lease ends.
         """
         needed = planned_stop.needs_daemon(state)
         if self._deps.stand_in is not None:
@@ -211,23 +219,26 @@ class ReplicationClient(Observer):
         return self._envelope(prepare=message)
 
     def _too_late(self, number: int) -> None:
-        """Cancel the request `number`, and report it to the core as failed for lack of time.
+        """Cancel the request to copy the scheduler's last writes, because REPLICATION_FLUSH_TIMEOUT
+        has passed.
 
-        The request is to copy the scheduler's last writes in a planned move, and has exceeded
-        REPLICATION_FLUSH_TIMEOUT.
+        `number` is the request's id. The core is told that the request has failed.
         """
         self._send(self._envelope(cancel=pb.Cancel(id=number)))
         limit = f"not done in {self._deps.flush_seconds:g} s (REPLICATION_FLUSH_TIMEOUT)"
         self._end(number, Outcome.FAILED, limit)
 
     def _uncompared(self, number: int) -> None:
-        """End the overdue request `number` with an unknown outcome, so that a planned stop goes on.
+        """Stop waiting for an overdue request to the replication daemon, so that a planned stop
+        goes on.
 
-        The request asks the replication daemon to compare the state files before the scheduler is
-        stopped. If a temporary replication daemon is starting or running, wait STAND_IN_SECONDS
-        more. If that daemon missed the scheduler's exit, it would have to make a saved copy.
+        The request has the id `number`. It asks the daemon to look for changed files before the
+        scheduler stops, which only makes the last copy quicker. The core is told that the outcome
+        is unknown. If a temporary replication daemon is starting or running, this happens
+        STAND_IN_SECONDS later.
         """
         give_up = partial(self._end, number, Outcome.UNKNOWN, "not done in time")
+        # If a temporary daemon missed the scheduler's exit, it would have to make a saved copy.
         if self._deps.stand_in is not None and self._deps.stand_in.is_coming:
             self._limits[number] = asyncio.get_running_loop().call_later(STAND_IN_SECONDS, give_up)
         else:
@@ -361,10 +372,11 @@ class ReplicationClient(Observer):
             self._hear(ReplicaChanged(replica, silent))
 
     def _lost(self) -> None:
-        """Tell the core that the replication daemon does not answer, because the stream has ended.
+        """Tell the core that the replication daemon does not answer, because the connection has
+        ended.
 
-        Unanswered requests are sent again on the next stream. They end with an unknown outcome if
-        no daemon answers after SILENT_SECONDS, unless a temporary daemon is starting.
+        Unanswered requests are sent again on the next connection. If no daemon answers in time,
+        they end with an unknown outcome.
         """
         loop = asyncio.get_running_loop()
         if self._answers:
@@ -378,9 +390,11 @@ class ReplicationClient(Observer):
         self._changed(self._doubted(OVERDUE_SECONDS), silent=True)
 
     def _doubted(self, silent_seconds: float) -> Replica:
-        """Return the replication daemon's last report, corrected for `silent_seconds` without news.
+        """Return what to assume about this member's copy when the replication daemon has been
+        silent for `silent_seconds`.
 
-        The copy is then not ready, and a lag of 0 becomes the length of the silence.
+        The result is the daemon's last report, marked as not ready. If that report had a lag of 0,
+        the lag becomes `silent_seconds`.
         """
         last = self._reported
         # The copy may have fallen behind during the silence.
@@ -425,8 +439,11 @@ def put_leader_update(update: LeaderUpdate) -> pb.Told:
 def client_of(
     config: Config, driver: Driver, counting: Counting, stand_in: StandIn | None
 ) -> ReplicationClient | None:
-    """Return a client of the local replication daemon, or None if this
-    member replicates nothing.
+    """Return HAD's client for the replication daemon on this host, or None if this member has no
+    such daemon.
+
+    `counting` puts the daemon's counters into HAD's metrics. `stand_in`, if it is given, starts a
+    temporary daemon when the leader resigns and the real daemon does not answer.
     """
     spec = config.replication
     if spec is None:

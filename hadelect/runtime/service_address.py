@@ -57,11 +57,11 @@ STUCK_MS = 2000  # If the kernel keeps the thread waiting for longer, the status
 
 
 def lifetime(left_ms: int, lease_ms: int) -> int:
-    """Return the lifetime, in whole seconds, that the service address gets in the kernel.
+    """Return after how many whole seconds the kernel shall remove the service address by itself.
 
-    The lifetime ends within `left_ms`, the time for which the leader may still lead. Return 0 if no
-    lifetime is short enough. With a lease below SHORTEST_LEASE, return at least 1 while any
-    time is left.
+    The result is clearly less than `left_ms`, the time for which this member may still lead,
+    because the kernel removes an address late. It is 0 if even 1 s would be too long. But if the
+    lease (`lease_ms`) is below SHORTEST_LEASE, the result is at least 1 while any time is left.
     """
     least = 1 if lease_ms < SHORTEST_LEASE * 1000 and left_ms > 0 else 0
     seconds = (left_ms - max(LATE_MS, left_ms // 4)) // 1000
@@ -83,10 +83,12 @@ class KernelAddress:
         self.trouble = ""  # `trouble` says why the last renewal or announcement failed, or is "".
 
     def renew(self, authority: tuple[int, int], owner: str) -> None:
-        """Add the service address, or extend its lifetime. A failure is stored in `trouble`.
+        """Add the service address, or postpone the time at which the kernel removes it.
 
-        `authority` holds the time until which the leader may lead, and the lease, in milliseconds.
-        `owner` names the other member that uses the address as its own, or is "".
+        `authority` holds the time until which this member may lead, and the lease, in milliseconds.
+        `owner` is normally "". Otherwise it names another member whose host has the same IP
+        address, and the address is then not taken here. Why a call has failed is stored in
+        `self.trouble`.
         """
         try:
             self._renew(authority, owner)
@@ -102,10 +104,11 @@ class KernelAddress:
         self._announce_at = [now + after for after in ANNOUNCE_AFTER_MS]
 
     def announce_if_due(self) -> None:
-        """Tell the machines on the network that the service address is here, if that is due.
+        """Tell the machines on the network that the service address is here, if an announcement is
+        due.
 
-        Call this right after `renew`, which reads the network device again if an
-        announcement is due.
+        Several announcements are planned whenever the address is added. Call this right after
+        `renew`, so that the network device is up to date.
         """
         place = self.place
         if place is None or self.trouble or not self._is_announcement_due():
@@ -152,12 +155,13 @@ class KernelAddress:
             self.place = None
 
     def _extend(self, place: Place, authority: tuple[int, int]) -> None:
-        """Add the service address at `place`, or renew the time after which the kernel removes it.
+        """Add the service address to the device in `place`, or postpone the time at which the
+        kernel removes it.
 
-        `authority` holds the time until which the leader may lead, and the lease, in milliseconds.
-        Nothing changes if the present lifetime is longer than the new one and still ends in time,
-        or if somebody else has added the address permanently. Raises OSError, also if the address
-        has expired and too little time is left to add it again.
+        That time is computed from `authority`, which holds the time until which this member may
+        lead, and the lease, in milliseconds. An address that somebody else has added permanently is
+        left alone. Raises OSError if the address cannot be added, for example because too little of
+        the lease is left.
         """
         if place.is_fixed:  # A renewal would give the machine's own address a lifetime.
             return
@@ -166,7 +170,7 @@ class KernelAddress:
         if not seconds and now >= self._expires_at:
             raise PlaceError("the lease is renewed too late for it: raise HAD_LEASE_DURATION")
         if not seconds or now + 1000 * seconds < self._expires_at <= until - LATE_MS:
-            return  # The present lifetime is the better one.
+            return  # There is no new lifetime, or the present one is longer and ends in time.
         netlink.add(self._address.packed, place.prefix, place.device.index, seconds)
         if now >= self._expires_at:  # The address is new here, or its lifetime has run out.
             self.plan_announcements()
@@ -174,8 +178,10 @@ class KernelAddress:
 
 
 class NoOwner(Enum):
-    """A NoOwner says that the service address is no other member's own address, or that this is not
-    known yet.
+    """A NoOwner is returned in place of a name, when asking which other member's host has the same
+    IP address as the service address.
+
+    It says that there is no such member, or that the host names have not been looked up yet.
     """
 
     NOBODY = auto()  # The service address is not the own address of another member.
@@ -194,10 +200,11 @@ class AddressHolder:
     """
 
     def __init__(self, address: ServiceAddress, owner: Callable[[], str | NoOwner]) -> None:
-        """Create the holder of the service address `address`.
+        """Prepare to add and remove the service address `address` on this machine.
 
-        `owner` returns the name of the other member that uses this address as its own, or else a
-        NoOwner.
+        `owner` returns the name of another member whose host has the same IP address, or a NoOwner
+        if there is none or if that is not known yet. The address is added only when it is known
+        that there is none.
         """
         self._address = address
         self._owner = owner
@@ -268,10 +275,10 @@ class AddressHolder:
         return self._has_thread
 
     def _work(self) -> None:
-        """Add, renew or remove the service address, as `take` and `release` have last asked.
+        """Keep the service address on this machine while it is wanted, and then remove it.
 
-        This is the main function of the holder's thread. It returns when it has removed the
-        address, and nothing new has been asked for.
+        This is the main function of a background thread. It renews the address every RENEW_SECONDS.
+        It returns after the removal, unless the address is wanted again by then.
         """
         while True:
             with self._changed:
@@ -305,8 +312,10 @@ class AddressHolder:
 
 @frozen_struct
 class AddressCheck:
-    """An AddressCheck is the result of one check of the service address,
-    here and on the network.
+    """An AddressCheck is the result of one regular check of the service address.
+
+    It says why this machine cannot take the address, whether somebody has added the address here
+    permanently, and which network cards answer for it if several machines have it.
     """
 
     trouble: str = ""  # `trouble` says why this machine cannot have the address, or is "".
@@ -317,7 +326,11 @@ class AddressCheck:
 
 @frozen_struct
 class AddressKeeperDeps:
-    """An AddressKeeperDeps holds the parts of a member that AddressKeeper needs."""
+    """An AddressKeeperDeps holds what the code for the service address needs from the rest of HAD.
+
+    These are the core's driver, and functions that mark this member as not ready, hand over to
+    another head node, and log a warning.
+    """
 
     driver: Driver
     # `unready` gets the reason why this member cannot take the address, or "" if it can.
@@ -348,15 +361,19 @@ class AddressKeeper(Observer):
 
     @property
     def trouble(self) -> str:
-        """Return why this member lacks the service address although it leads, or else "".
-
-        A standby's problem with the address is reported as the reason why it is not ready.
+        """Return why this leader lacks the service address. Return "" if it has it, and on a
+        standby.
         """
         return self._holder.trouble or (self._last_check.trouble if self._holder.is_taken else "")
 
     @property
     def warnings(self) -> list[str]:
-        """Return the warnings about the service address for `status`. Some may be empty strings."""
+        """Return three warnings about the service address for `status`. Each is "" if it does not
+        apply.
+
+        They say that this leader lacks the address, that somebody has added it here permanently,
+        and that several machines answer for it.
+        """
         return [self.trouble, self._fixed_warning() if self._belongs_here() else "", self._conflict]
 
     def decided(self, event: Event, decision: Decision) -> None:
@@ -404,9 +421,11 @@ class AddressKeeper(Observer):
             await asyncio.sleep(LOOK_SECONDS)
 
     def _other_owner(self) -> str | NoOwner:
-        """Return the other member that uses the service address as its own, or else a NoOwner.
+        """Return the name of another member whose host has the same IP address as the service
+        address.
 
-        Any thread may call this.
+        Return NoOwner.NOBODY if there is none, and NoOwner.NOT_KNOWN_YET until the members' host
+        names have been looked up. Any thread may call this.
         """
         known = self._voters.known
         if known is None:
@@ -418,10 +437,10 @@ class AddressKeeper(Observer):
         return (self._voters.known or {}).get(name or "", frozenset())
 
     def _belongs_here(self) -> bool:
-        """Return whether the service address belongs on this machine at present.
+        """Return whether it is right for this machine to have the service address at present.
 
-        It belongs on the leader. It also belongs here if it is this member's own address. No other
-        member takes the address then, so this member should lead.
+        That is so on the leader. It is also so if this member's own host name resolves to that
+        address, because no other member takes the address then.
         """
         own = self._addresses_of(self._deps.driver.rules.me)
         return self._holder.is_taken or self._address.interface.ip in own
@@ -481,12 +500,13 @@ class AddressKeeper(Observer):
 def rivals_for(
     address: ServiceAddress, place: Place, leader: frozenset[Ip] | None
 ) -> tuple[str, ...]:
-    """Return the network cards that answer for the service address, if several machines have it.
+    """Ask the network who has the service address, and return the answering cards if several
+    machines have it.
 
-    `leader` holds the leader's own addresses. It is None if this machine has the service address.
-    Linux answers ARP for each of its addresses on each of its cards. So a standby recognises the
-    leader's cards by their answers for the leader's own address. If the standby knows no such
-    address, it cannot tell two cards from two machines, and leaves the warning to the leader.
+    Return () if there is no such conflict, or if that cannot be told. The question is sent on the
+    device in `place`. `leader` is None if this machine has the address, so that any answer is a
+    conflict. Otherwise it holds the leader's own IP addresses, which are used to recognise several
+    cards of the leader as one machine.
     """
     cards = tuple(neighbours.who_has(address.packed, place.device))
     if leader is None:
@@ -495,6 +515,9 @@ def rivals_for(
         return ()
     if address.interface.version == 6:  # Only the card that has an IPv6 address answers for it.
         return cards
+    # Linux answers ARP for each of its addresses on each of its cards. So a standby recognises the
+    # leader's cards by their answers for the leader's own address. If the standby knows no such
+    # address, it cannot tell two cards from two machines, and leaves the warning to the leader.
     own = sorted(ip.packed for ip in leader if ip.version == 4 and ip != address.interface.ip)
     leaders = {card for ip in own for card in neighbours.who_has(ip, place.device)}
     return cards if own and not leaders.issuperset(cards) else ()

@@ -52,11 +52,11 @@ class LogError(Exception):
 
 
 class Attempts:
-    """An Attempts runs steps of a daemon's start, and collects their errors instead
-    of raising them.
+    """An Attempts runs steps of a daemon's start, and collects their errors instead of raising
+    them.
 
-    So an operator learns of all problems at once. Only errors of the classes in
-    `kinds` are collected.
+    So an operator learns of all problems at once. It collects only the exception classes that are
+    given to its constructor.
     """
 
     def __init__(self, *kinds: type[Exception]) -> None:
@@ -66,7 +66,8 @@ class Attempts:
     def __call__(self, make: Callable[[], Made]) -> Made | None:
         """Call `make`, which is one step of the daemon's start, and return its result.
 
-        If it raises an error of a class in `kinds`, add that error to `failed` and return None.
+        If `make` raises one of the exception classes that were given to the constructor, append the
+        error to `self.failed` and return None.
         """
         try:
             return make()
@@ -180,7 +181,9 @@ class UsageError(Exception):
 
 @frozen_struct
 class Arguments:
-    """An Arguments holds the options on a daemon's command line."""
+    """An Arguments holds the options on a daemon's command line: --port, --config, --set and
+    --member.
+    """
 
     port: int | None = None
     config: Path | None = None

@@ -34,6 +34,9 @@ from hadelect.supervisor.linux import boot_id
 LAST_SECONDS = 5.0  # This is long enough to close a store whose thread has nothing to write.
 
 
+# LastWrite uses /dev/shm, because that place is the same however hadelect is started. /run would
+# not do: systemd may show it read-only, a container often has it on its disk, and an ordinary user
+# cannot write there.
 IN_MEMORY = "/dev/shm"  # noqa: S108 - LastWrite trusts only a file of its own user.
 PREFIX = "hadelect-record-"  # The names of LastWrite's files begin with this.
 SUM = 65  # A checksum has so many bytes: SHA-256 in hexadecimal, and a newline.
@@ -47,30 +50,27 @@ class StoreError(Exception):
 
 
 class LastWrite:
-    """A LastWrite knows which record this member has last written since the machine booted.
+    """A LastWrite tells whether the record on disk is the last one that this member wrote since the
+    boot.
 
-    It keeps that knowledge in memory, so neither a backup nor a reboot can bring back
-    an old answer.
-
-    It stores two checksums: that of the last record that was reported as written, and that of the
-    record whose write has begun. A record on disk that matches neither is an older copy, or is from
-    another boot. So the checksums are stored before each write to the disk, and again before that
-    write is reported. If the checksums are missing, no record is taken for the newest.
-
-    The checksums are in /dev/shm, because that place is the same however hadelect is started. /run
-    would not do: systemd may show it read-only, a container often has it on its disk, and an
-    ordinary user cannot write there.
+    A record that was restored from a backup, or written before a reboot, is not. To tell this, a
+    LastWrite keeps the checksum of the newest record in a file in /dev/shm, which a reboot erases.
+    If that file is missing, no record is taken for the newest. Call `begin` before each write of
+    the record, and `finish` after it.
     """
 
     def __init__(self, directory: Path, member_key: str = "") -> None:
-        """Open or create this member's file of checksums in /dev/shm.
+        """Open or create the file in /dev/shm that has the checksum of this member's newest record.
 
-        `member_key` identifies the member by its network namespace, its name and its mode. With
-        this key, the record is still recognised as the newest after HAD_STATE_DIR has moved. And a
-        record from mode none is not trusted in mode majority.
+        `directory` is HAD_STATE_DIR. `member_key` is a string that identifies the member. It
+        selects the file, and `directory` does so if it is "". If the file cannot be used, no error
+        is raised, and the next start does not take its record for the newest.
         """
         self.path = self.path_for(directory, member_key)
         self._fd = -1
+        # _told is the checksum of the last record that was reported as written. _begun is that of
+        # the record whose write has begun. A record on disk that matches neither is an older copy,
+        # or is from another boot.
         self._told = self._begun = b""
         try:
             if _is_in_memory(IN_MEMORY):
@@ -88,16 +88,25 @@ class LastWrite:
 
     @staticmethod
     def path_for(directory: Path, member_key: str = "") -> Path:
-        """Return the path in /dev/shm of the file with the checksums of this member's last record.
+        """Return the path of the file in /dev/shm that has the checksum of this member's newest
+        record.
 
-        The name is made from `member_key`, or from `directory` if there is no key. It does not
-        depend on the record's file, so that a restored copy of that file is recognised as old.
+        The file's name is a hash of `member_key`, a string that identifies the member. If that is
+        "", the name is a hash of the path `directory`, which is HAD_STATE_DIR.
         """
+        # The name does not depend on the record's file, so a restored copy of that file is
+        # recognised as old. The key has the member's network namespace, name and mode. So the
+        # record is still the newest after HAD_STATE_DIR has moved, but a record from mode none is
+        # not trusted in mode majority.
         name = hashlib.sha256(os.fsencode(member_key or os.path.realpath(directory))).hexdigest()
         return Path(IN_MEMORY, PREFIX + name[:16])
 
     def is_newest(self, slot: Slot) -> bool:
-        """Return whether `slot` has the record that was last written since the machine booted."""
+        """Return whether the record that was read from disk (`slot`) is the last one written since
+        the boot.
+
+        Return False for a record that was restored from a backup, or written before a reboot.
+        """
         return _sum(slot) in (self._told, self._begun)
 
     def forget(self) -> None:
@@ -111,16 +120,20 @@ class LastWrite:
         self._put()
 
     def begin(self, slot: Slot) -> None:
-        """Store the checksum of the record in `slot` before it is written to disk.
-        Raises OSError.
+        """Store in /dev/shm the checksum of the encoded record `slot`, which is about to be written
+        to disk.
+
+        If the daemon dies during that write, its next start takes either this record or the
+        previous one for the newest. Raises OSError.
         """
         self._begun = _sum(slot)
         self._put()
 
     def finish(self, slot: Slot) -> None:
-        """Store the checksum of the record in `slot` as the only one that is taken for the newest.
+        """Store in /dev/shm that the encoded record `slot` is on disk, so that the next start takes
+        no older record for the newest.
 
-        Call this when the record is on disk, and before the core is told so. Raises OSError.
+        Call this after the write, and before the core is told of it. Raises OSError.
         """
         self._told = self._begun = _sum(slot)
         self._put()
@@ -148,12 +161,9 @@ class LastWrite:
 class Store:
     """A Store is the open file with a member's record, and the thread that writes this file.
 
-    No other daemon can open the file at the same time.
-
-    `found` is the content of the file at the start. `current` says that `found` is the newest
-    record of this boot, and not a restored copy or a record from before a reboot. After the first
-    write, the record on disk is taken to be current. So if `found` was not current, the first
-    record that is written must itself contain all precautions that follow from this.
+    No other daemon can open the file at the same time. The attribute `found` has the file's content
+    at the start. The attribute `current` is false if that content may be outdated, because it may
+    come from a backup or from before a reboot.
     """
 
     def __init__(
@@ -161,9 +171,10 @@ class Store:
     ) -> None:
         """Open or create the record's file in `directory`, and read it. Raises StoreError.
 
-        `proposed` is the voters' list in the configuration. A new member uses that list, and with
-        `reset_voters` it replaces the stored list.
-        `member_key` identifies the member for LastWrite.
+        `proposed` has the head nodes and witnesses in hadelect.conf. They replace the stored list
+        if this member has never voted or seen a leader, or if `reset_voters` is set. `member_key`
+        is a string that identifies the member. Under that key, a checksum of the newest record is
+        kept in /dev/shm, so that a restored backup is noticed.
         """
         self.path = directory / FILE
         # `warnings` holds the problems that were found at the start.
@@ -187,11 +198,12 @@ class Store:
         self._thread.start()
 
     def _begin(self, proposed: Voters, voters: Voters | None) -> None:
-        """Read the record's file, choose the list of members in force, and store it if it changed.
+        """Read the record's file, and set `self.voters` to the head nodes and witnesses that this
+        member uses.
 
-        `proposed` is the list in hadelect.conf, which is used if this member has never voted or
-        seen a leader. `voters`, if it is given, replaces the stored list in any case. Raises
-        OSError or StoreError.
+        That list is `voters` if it is given, and otherwise the list in the file. But a member that
+        has never voted or seen a leader uses `proposed`, the list in hadelect.conf, in place of the
+        file's. A changed list is written to the file. Raises OSError or StoreError.
         """
         try:
             self.found = self._read()
@@ -281,6 +293,9 @@ class Store:
         assert found.newest is not None
         self._sequence = found.newest.sequence
         is_newest = self._last.is_newest(found.newest)
+        # After the first write, the next start takes the record on disk to be current. So if this
+        # record is not current, the first one that is written must itself contain all precautions
+        # that follow from that.
         self.current = is_newest and memory.boot_id == self._boot_id
         if not self.current:
             self._last.forget()
@@ -341,10 +356,11 @@ class Store:
 
 @frozen_struct
 class Preview:
-    """A Preview holds the member's record and list of members, as read without locking their file.
+    """A Preview holds a member's record and list of members, as read from disk while HAD may be
+    running.
 
-    `current` says that the record was written since the last boot. Unlike a Store, a Preview cannot
-    tell whether the record is the newest one, or a restored older copy.
+    Its field `current` says that the record was written since the last boot. The record may still
+    be an older one that was restored from a backup.
     """
 
     found: Memory
@@ -353,9 +369,11 @@ class Preview:
 
 
 def preview(directory: Path, proposed: Voters) -> Preview:
-    """Read the member's record and voters' list without locking or changing the file.
+    """Read the member's record and list of members from `directory`, without locking or changing
+    their file.
 
-    Raises StoreError if the file is damaged or cannot be read.
+    The result has `proposed`, the list in hadelect.conf, if there is no file, or if the member has
+    never voted or seen a leader. Raises StoreError if the file is damaged or cannot be read.
     """
     path, boot = directory / FILE, _boot_id()
     try:
@@ -380,9 +398,10 @@ def _voters_in_force(found: Memory, proposed: Voters) -> Voters:
 
 
 def _decoded(path: Path, slot: Slot | None) -> Memory:
-    """Decode the record and the voters' list in `slot`, which was read from the file `path`.
+    """Decode the member's record and list of members from the bytes in `slot`.
 
-    Raises StoreError if there is no slot, if it is damaged, or if a newer release has written it.
+    `slot` is the newest intact entry of the file `path`, or None if the file has none. Raises
+    StoreError if it is None, if it cannot be parsed, or if only a newer release can read it.
     """
     if slot is None:
         raise _damaged(path, "no whole record is in it")

@@ -1,7 +1,8 @@
 """Tracks the answers that the daemon expects from the supervisor, and when they are overdue.
 
-The supervisor and its init process must acknowledge each `start` and each `extend` in time. They
-must also kill the scheduler's process tree at its deadline.
+The daemon gives the supervisor a deadline at which the scheduler must be killed, and postpones it
+with each renewal of the lease. The supervisor must acknowledge each new deadline in time. If a
+deadline passes, it must report that the scheduler is dead.
 """
 
 from collections import deque
@@ -15,25 +16,31 @@ SLACK_MS = 50
 
 
 def patience_ms(config: Config) -> int:
-    """Return how many milliseconds the supervisor may take to acknowledge
-    a scheduler's deadline.
+    """Return how many milliseconds the supervisor may take to acknowledge a new deadline for
+    killing the scheduler.
+
+    After that time, the daemon kills the scheduler itself.
     """
     before_deadline = config.lease - config.margin - config.heartbeat
     return int(1000 * max(config.margin / 2, config.lease / 4, min(0.25, before_deadline)))
 
 
 def slack_ms(config: Config) -> int:
-    """Return how long after the scheduler's deadline the daemon itself kills the scheduler.
+    """Return how many milliseconds the supervisor may be late in killing the scheduler when the
+    lease runs out.
 
-    This time is shorter with a short lease, so that the kill still happens within the margin.
+    After that time, the daemon kills the scheduler itself. The time is shorter with a short lease,
+    so that this kill still happens within the margin.
     """
     return min(SLACK_MS, round(config.lease * 100))
 
 
 class AckTracker:
-    """An AckTracker holds the scheduler's deadlines that the supervisor has not acknowledged yet.
+    """An AckTracker tells when an answer of the supervisor is overdue.
 
-    All times are milliseconds of CLOCK_BOOTTIME.
+    The daemon sends the supervisor deadlines at which the scheduler must be killed. The tracker
+    holds the newest deadline, and those that are not acknowledged yet. All times are milliseconds
+    of CLOCK_BOOTTIME.
     """
 
     def __init__(self) -> None:
@@ -62,10 +69,12 @@ class AckTracker:
 
     @property
     def due(self) -> int:
-        """Return when the supervisor's next answer is due at the latest.
+        """Return the time, in milliseconds since the boot, by which the supervisor must next
+        answer.
 
-        That answer is an acknowledgement, or the report that the scheduler was killed
-        at its deadline.
+        The supervisor must acknowledge each deadline for killing the scheduler soon after it was
+        sent. If the newest deadline passes, it must report that the scheduler is dead. The result
+        is the earlier of these two limits.
         """
         if self._unacknowledged:
             return min(self.end_due, self._unacknowledged[0][1] + self.patience_ms)

@@ -72,7 +72,10 @@ class Actions:
         self._specs = {ActionKind(name): spec for name, spec in actions}
 
     def probe_as(self, program: Body) -> None:
-        """Run later probes with the environment and the user of the scheduler in `program`."""
+        """Run all later probes with `program["environment"]`, and as `program["user"]`.
+
+        `program` describes how the scheduler is started after a reload.
+        """
         self._probe_environment, self._user = program["environment"], program["user"]  # type: ignore[assignment]
 
     def run(self, effect: Run) -> None:
@@ -145,19 +148,21 @@ class Actions:
         self._running[run.id] = (run, timer)
 
     def _on_overdue(self, action: int) -> None:
-        """Give the supervisor READ_FIRST_SECONDS more to report the end of an overdue command.
+        """Wait READ_FIRST_SECONDS more for the supervisor to report the end of an overdue hook,
+        probe or fence command.
 
-        `action` is the command's id. If no report comes, the core is told that the outcome is
-        unknown.
+        `action` is its id. If no report comes, the core is told that the outcome is unknown.
         """
         run, _ = self._running[action]
         because = "the supervisor does not say how it ended"
         self._arm(run, READ_FIRST_SECONDS, lambda number: self._end_as_unknown(number, because))
 
     def _nothing_to_do(self, action: int) -> None:
-        """Report a hook as done that a reload has removed while it waited to be run.
+        """Tell the core that the hook or probe with the id `action` has succeeded, without running
+        it.
 
-        A removed hook must neither prevent a start nor delay a stop.
+        This is for a hook that has no command, for example because a reload has removed it. Such a
+        hook must neither prevent a start nor delay a stop.
         """
         if self._running.pop(action, None):
             self._on_event(ActionFinished(action, Outcome.DONE, "no command is configured"))

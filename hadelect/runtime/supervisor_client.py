@@ -1,18 +1,16 @@
 """The daemon's connection to its supervisor: it sends commands, and turns the answers into events.
 
-The init is the supervisor's helper process that guards the scheduler's process tree. A fence is a
-means to find and kill all processes of that tree, such as a PID namespace or a cgroup.
-
-1. The daemon does not rely on the supervisor or the init being awake. It has a fence of its own,
-   and kills the process tree itself in three cases:
-   - No `extended` message acknowledges a `start` or an `extend` in time. No other message will do,
-     because it may be older.
+1. The daemon does not rely on the supervisor or the init being awake. It can find all processes of
+   the scheduler itself, for example through their PID namespace or cgroup (the code calls such a
+   means a fence). It kills them in three cases:
+   - The supervisor does not acknowledge in time a new deadline for killing the scheduler. Only
+     the message `extended` acknowledges one, because any other message may be older.
    - The deadline passes without a report that the process tree is gone.
    - The supervisor is gone.
-2. The daemon reports STOPPED to the core only when the process tree is gone.
-3. Before the daemon kills the process tree, it sends `stop` to the supervisor. A supervisor that
-   wakes up later then ignores a `start` that is queued before this `stop` (`drop_cancelled_starts`
-   in supervisor/supervisor.py).
+2. The daemon tells the core that the scheduler has stopped only when the process tree is gone.
+3. Before the daemon kills the process tree, it sends the command `stop` to the supervisor. A
+   supervisor that wakes up later then ignores an earlier `start` that is still queued
+   (`drop_cancelled_starts` in supervisor/supervisor.py).
 4. Only the supervisor can reveal the secret of a term, which proves to the other members that the
    scheduler of that term is dead.
 """
@@ -63,7 +61,11 @@ _STOP_FAILED = ControlleeState.STOP_FAILED
 
 
 class AsyncClock:
-    """An AsyncClock gives a `KillLoop` the timers of the asyncio event loop."""
+    """An AsyncClock runs a function after a delay, on the asyncio event loop.
+
+    KillLoop, which repeats SIGKILL until the scheduler is dead, needs such a clock when it runs in
+    the daemon.
+    """
 
     def after(self, length_ms: int, act: Callable[[], None]) -> asyncio.TimerHandle:
         return asyncio.get_running_loop().call_later(length_ms / 1000, act)
@@ -120,10 +122,11 @@ class SupervisorClient:
         """Begin to read the supervisor's socket `fd`. Call this inside a running event loop.
 
         - `on_event` gets the events for the core.
-        - `on_output(stream, line)` gets each line of output from the scheduler,
-          a hook or the supervisor.
-        - `on_lost` is called if the supervisor is gone, or if the client must kill a process tree
-          that it does not know. The daemon must then exit.
+        - `on_output(stream, line)` gets each line of output from the scheduler, a hook or the
+          supervisor.
+        - `on_lost` is called if the supervisor is gone. It is also called if the supervisor does
+          not answer, and has not told this client how to find the scheduler's processes. The daemon
+          must then exit.
         - `on_error` gets a problem that an operator must repair. The daemon must then exit with 78.
         """
         self._on_event = on_event
@@ -219,7 +222,10 @@ class SupervisorClient:
         self._send({"do": "start", "term": effect.term, "deadline": effect.deadline, **prelude})
 
     def extend(self, effect: Extend) -> None:
-        """Move the deadline at which the scheduler is killed, and expect an acknowledgement."""
+        """Tell the supervisor to postpone the killing of the scheduler to `effect.deadline`.
+
+        If the supervisor does not acknowledge this in time, this client kills the scheduler itself.
+        """
         if self._ending:
             return  # The daemon is killing the process tree.
         if effect.term == self._term:
@@ -286,11 +292,11 @@ class SupervisorClient:
             self._watch = None
 
     def _on_due(self) -> None:
-        """Kill the scheduler if an answer of the supervisor is really overdue.
+        """Kill the scheduler if the supervisor has not answered in time. A timer calls this.
 
-        The socket is read first, because this process may have been asleep. If the whole machine
-        was asleep, the supervisor has not run yet either, so it gets LATE_MS more to
-        acknowledge a command.
+        Messages that wait in the socket are read first, because the answer may be among them. If
+        the timer itself has fired late, the whole machine may have been frozen. The supervisor then
+        gets LATE_MS more, unless the scheduler should be dead already.
         """
         self._watch = None
         self._on_readable()
@@ -328,10 +334,10 @@ class SupervisorClient:
         self._ending.check()
 
     def _on_killed(self, because: str) -> None:
-        """Wait SECRET_WAIT_S for the supervisor to confirm that the scheduler is dead.
+        """Go on after this daemon has killed the scheduler itself, for the reason `because`.
 
-        This is called when the daemon itself has killed the scheduler, for the reason `because`. If
-        the supervisor is gone, report the scheduler as stopped at once, and call `on_lost`.
+        Wait at most SECRET_WAIT_S for the supervisor to confirm the death, before the core is told
+        of it. If the supervisor is gone, tell the core at once, and make the daemon exit.
         """
         if self._is_lost:
             self._finish_lost(because)
@@ -433,10 +439,10 @@ class SupervisorClient:
                 self._on_error(prose(body, "because"))
 
     def _hear_init(self, packet: Packet) -> None:
-        """Store the pid of a new init process, and the means to kill whatever that process starts.
+        """Handle the supervisor's message that a new init process is ready to start the scheduler.
 
-        `packet` is the supervisor's message that this init process is ready to start the scheduler.
-        The previous init process is forgotten.
+        Store that process's pid, and how this daemon can kill its process tree, for example through
+        its PID namespace or cgroup. These replace the data of the previous init process.
         """
         if self._ending:
             # Check the previous process tree a last time, while its pidfd is open.

@@ -18,7 +18,11 @@ CHARACTERS_SHOWN = 150  # Each line of the scheduler's stderr is cut to this len
 
 
 def stop_body(term: int, because: str, *, kill: bool) -> Body:
-    """Build the command that stops the scheduler of `term` for good, at once if `kill` is set."""
+    """Build the command that makes the supervisor stop the scheduler, and forbids another start in
+    `term`.
+
+    With `kill`, the scheduler gets SIGKILL at once. `because` is the reason for the stop, in words.
+    """
     return {"do": "stop", "term": term, "kill": kill, "because": because}
 
 
@@ -125,9 +129,11 @@ def configure_body(config: Config) -> Body:
 
 
 def adjust_body(config: Config, program: Body | None) -> Body:
-    """Build the command that gives the supervisor the settings that a reload may change.
+    """Build the command that gives the supervisor its new settings after a reload.
 
-    `program` is what the next start of the scheduler runs, or None if that has not changed.
+    These are the scheduler's stop signal, stop timeout and <X>_START_GRACE. `program` has the
+    command line, environment and user for the scheduler's next start, or is None if they have not
+    changed.
     """
     return {"do": "adjust", **_stop_settings(config.controllee), **(program or {})}
 

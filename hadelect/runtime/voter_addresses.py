@@ -26,10 +26,10 @@ class VoterAddresses:
         replication_hosts: Mapping[str, str],
         look: Lookup = lookup,
     ) -> None:
-        """Create the table of addresses, which `refresh` fills.
+        """Create the table of the members' IP addresses, which `refresh` fills.
 
-        `voters` returns the members' names. `replication_hosts` maps a member to its
-        host in REPLICATION_LIST.
+        `voters` returns the members' names. `replication_hosts` maps a member to its host in
+        REPLICATION_LIST, whose addresses are added to that member's. `look` resolves one host name.
         """
         self._voters = voters
         self._replication_hosts = replication_hosts

@@ -80,7 +80,12 @@ HOLD_SECONDS = 1.0  # The holder checks this often whether the time limit of its
 
 @frozen_struct
 class CommandDeps:
-    """A CommandDeps holds the parts of a member that operators' commands need."""
+    """A CommandDeps holds what carrying out or forwarding an operator's command needs from the rest
+    of HAD.
+
+    The main fields are the core's driver, the peers' addresses, the TLS certificate, and the code
+    for a reload, a drill, a restore and the cut-over.
+    """
 
     driver: Driver
     wire: Wire
@@ -187,11 +192,11 @@ class Commands:
         return await self._forward_to_leader(forwarded, self._deps.patience())
 
     async def hold(self, request: HoldRequest) -> CommandReply:
-        """Begin or end a pause or a disable, and return the reply for the operator.
+        """Carry out `hadelect pause`, `disable`, `resume` or `enable`, and return the reply for the
+        operator.
 
-        The command is forwarded to the leader. Without a leader, it goes to the head node that
-        shall keep the scheduler (`request.holder`). If `request.lost` says that this head node is
-        gone for good, this member carries the command out itself.
+        The command is forwarded to the leader. Without a leader, it goes to `request.holder`, the
+        head node that shall run the scheduler. A command with --lost is never forwarded.
         """
         if request.lost or self._leader == self.me:
             return await self._hold(request)
@@ -340,9 +345,9 @@ class Commands:
     async def _objection_to_successor(self, named: Name | None, override: str) -> str:
         """Ask the target of a planned move whether it could serve users. Return why not, or "".
 
-        That head node's last report may be a minute old, so it is asked anew. `named` is the target
-        that the operator chose, if any. `override` is the option that the returned text advises for
-        moving anyway.
+        `named` is the target that the operator chose. If it is None, the head node that the leader
+        would choose is asked. `override` is the option with which the operator can move anyway, and
+        is quoted in the result. The result is also "" if the target does not answer.
         """
         state, service = self._driver.state, self._deps.service
         to = named or successor(self._rules, state)
@@ -354,6 +359,7 @@ class Commands:
             reply = await self._forward(to, request, CHECK_SECONDS + FORWARD_SLACK)
             return (reply.text, reply.warning) if reply.ok else ("", "")
 
+        # The target's last report may be a minute old, so it is asked anew.
         harm = await service.harm_at(to, examine)
         return harm and cannot_take_over(to, harm, override)
 
@@ -466,18 +472,21 @@ class Commands:
         return self._reply(True, f"would go on without {' '.join(asked.lost)}")
 
     async def _hold(self, request: HoldRequest) -> CommandReply:
-        """Begin or end a pause or a disable on this member, and return the operator's reply.
+        """Carry out `hadelect pause`, `disable`, `resume` or `enable` on this member, and return
+        the reply.
 
-        Ending it is refused while a `hadelect state restore` is unfinished. The exception is a
-        request whose `lost` says that the head node that keeps the scheduler is gone for good.
+        `resume` and `enable` are refused while a `hadelect state restore` is unfinished, unless
+        they have the option --lost.
         """
         if not (request.begin or request.lost) and (refusal := self._deps.restorer.unfinished):
             return self._reply(False, refusal)
         return await self._hold_now(request)
 
     async def _hold_now(self, request: HoldRequest) -> CommandReply:
-        """Begin or end a pause or a disable here, even while a restore of the
-        state is unfinished.
+        """Ask the core to begin or end a pause or a disable, and return the reply for the operator.
+
+        This does not check for an unfinished `hadelect state restore`, because the restore itself
+        uses it to pause and resume the pool.
         """
         because = _reason_for_history(request.reason, request.operator, "no reason given")
         patience, now = self._deps.patience(), int(time.time())
@@ -525,10 +534,10 @@ class Commands:
         return [name for name in self._rules.others if name not in there]
 
     async def end_hold_in_time(self) -> None:
-        """End each pause or disable whose time limit has passed, until the task is cancelled.
+        """End a pause or a disable when its time limit has passed. Run until the task is cancelled.
 
-        A member does this only while it is the leader that keeps the scheduler during that pause or
-        disable. If the core refuses, it is asked again.
+        Only the leader ends it, and only if that leader is the head node on which the pause or
+        disable keeps the scheduler.
         """
         while True:
             await asyncio.sleep(HOLD_SECONDS)
@@ -541,10 +550,11 @@ class Commands:
         return Leases(self._driver.own.lease_ms, self._rules.lease_ms)
 
     async def agree_on_lease(self, reply: ReloadReply, before: Leases) -> None:
-        """Add to the `reply` of a reload whether the pool uses the lease in this member's file.
+        """After a reload, write into its `reply` whether the pool uses the HAD_LEASE_DURATION of
+        this member's file.
 
-        `before` holds the leases before the reload. Only if the reload has changed the file's
-        lease, the member proposes that lease, and this call waits briefly for the pool to agree.
+        `before` has the lease of the file and the lease of the pool, from before the reload. If the
+        reload has changed the file's lease, wait some seconds for the pool to agree on it.
         """
         if not reply.ok or self._driver.state.record.config is None:
             return

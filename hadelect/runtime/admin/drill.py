@@ -1,12 +1,12 @@
 """A member's part in `hadelect drill`. The command itself directs the drill (cli/drill.py).
 
-The command joins every member to the drill for a short time, and keeps renewing that time. While
-the primary takes part, it does not ask to get the scheduler back. If the time runs out, the command
-has died. The head node that led before the drill then takes the scheduler back. Nothing of this is
-stored on disk, except the results.
+The command tells each member that a drill runs for the next seconds, and keeps repeating that.
+Meanwhile the primary does not ask to get the scheduler back. If the messages stop, the command has
+died, and the head node that led before the drill takes the scheduler back. Only the results of a
+drill are stored on disk.
 
-A reply with `late` set means that the member has neither passed nor failed. Its test has ended
-early, but through no fault of this member.
+A reply whose field `late` is set means that the member has neither passed nor failed the drill.
+Something else has interrupted it, such as a pause.
 """
 
 import asyncio
@@ -35,7 +35,11 @@ RETRY_SECONDS = 1.0
 
 @frozen_struct
 class DrillDeps:
-    """A DrillDeps holds the parts of a member that its side of a drill needs."""
+    """A DrillDeps holds what a member's part in a drill needs from the rest of HAD.
+
+    The main fields are the core's driver, the configuration, the stored results of drills, and
+    functions that mark this member as not ready and that begin a planned move.
+    """
 
     driver: Driver
     config: Callable[[], Config]
@@ -47,9 +51,10 @@ class DrillDeps:
 
 
 class Drill(Observer):
-    """A Drill carries out on this member the steps that `hadelect drill` asks for.
+    """A Drill answers on this member the requests of the command `hadelect drill`.
 
-    It also observes the scheduler, to tell whether this member passes the drill.
+    For example, it saves a copy of the state, or waits until the scheduler runs here and passes a
+    probe. It also observes the core, to notice if the scheduler exits or this member resigns.
     """
 
     def __init__(self, deps: DrillDeps) -> None:
@@ -78,7 +83,12 @@ class Drill(Observer):
             self._expiry.cancel()
 
     async def step(self, request: DrillRequest) -> CommandReply:
-        """Carry out one step of a drill, and return the reply for the `hadelect drill` command."""
+        """Carry out one request of the command `hadelect drill`, and return the reply.
+
+        `request.step` says what to do: join the drill, save a copy of the state, wait until the
+        scheduler runs or passes a probe, watch it for some seconds, or leave the drill and store
+        the results.
+        """
         if self._drill not in {"", request.id}:
             return CommandReply(ok=False, text="another drill is under way")
         if request.id == self._last and request.step != DrillRequest.LEAVE:
@@ -123,10 +133,12 @@ class Drill(Observer):
         self._expiry = asyncio.get_running_loop().create_task(self._expire(home, seconds))
 
     async def _expire(self, home: str, seconds: float) -> None:
-        """Leave the drill after `seconds`, unless a renewal cancels this task before.
+        """Wait `seconds`, and then end the drill on this member, because `hadelect drill` seems to
+        have died.
 
-        If this member is `home`, the leader before the drill, it then tries to get
-        the scheduler back.
+        While that command lives, it keeps renewing the drill, which cancels this task. `home` is
+        the head node that led before the drill. If that is this member, it then tries to get the
+        scheduler back.
         """
         await asyncio.sleep(seconds)
         self._leave()
@@ -179,10 +191,11 @@ class Drill(Observer):
         return "" if state.leading else "it does not lead"
 
     def _early_end(self, state: State) -> CommandReply | None:
-        """Return the reply that ends this member's test in a drill early, or None if it goes on.
+        """Return a failed reply if this member has failed the drill or was interrupted in it, or
+        else None.
 
-        The test ends early if the member has failed, or if it was interrupted, for example by a
-        pause. Only the reply for an interruption has `late` set.
+        An interruption, such as a pause, is not this member's fault. The reply then has its field
+        `late` set, so that `hadelect drill` can tell the two cases apart.
         """
         failure = self._failure(state)
         text = failure or self._interruption(state)

@@ -23,8 +23,9 @@ FILES_CHANGED = 1
 async def save_copy(config: Config, operator: str, seconds: float) -> CommandReply:
     """Save a copy of the scheduler's state before a drill, and return the reply for the operator.
 
-    If the state is replicated, the replication daemon saves the copy. Otherwise the copy is a tar
-    archive in HAD_STATE_DIR.
+    If the state is replicated, the replication daemon saves the copy, and is told which `operator`
+    has asked for it. Otherwise the copy is a tar archive in HAD_STATE_DIR. `seconds` is the time
+    limit for the daemon, or for each program that is run.
     """
     if config.replication is not None:
         return await _save_version(config.replication_socket, operator, seconds)

@@ -1,7 +1,7 @@
-"""This file judges whether the pool is well, and says what to do if it is not.
+"""Judges from a member's status reply whether the pool is well, and says what to do if it is not.
 
-`hadelect status`, `check pool` and the pages of a member use it. All functions depend only on one
-status. Nothing here asks, waits or prints.
+`hadelect status`, `hadelect check pool` and a member's web page use this file. Its functions only
+compute: they send no request, wait for nothing and print nothing.
 """
 
 from collections.abc import Iterable
@@ -20,7 +20,10 @@ RUNNING = "running"
 
 
 class Verdict(IntEnum):
-    """A Verdict says how well the pool is. Its value is the exit code of `hadelect status`."""
+    """A Verdict says that the pool is well, is degraded, has no single leader, or does not answer.
+
+    Its value is the exit code of `hadelect status`.
+    """
 
     OK = 0
     DEGRADED = 1
@@ -29,7 +32,11 @@ class Verdict(IntEnum):
 
 
 class FaultKind(StrEnum):
-    """A FaultKind says what a fault is about, so that no code has to read the fault's text."""
+    """A FaultKind classifies a problem in the pool's status, such as an unreachable or a drained
+    member.
+
+    Code uses the kind, so that it need not parse the problem's text.
+    """
 
     WAY_OUT = auto()  # The text is advice on how the pool gets a leader again.
     REPORTED = auto()  # A member has sent the text, for example about a twin.
@@ -49,7 +56,10 @@ class FaultKind(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """A Fault is one thing that is wrong with the pool."""
+    """A Fault is one problem that `hadelect status` reports, such as an unreachable member.
+
+    It has the text for the operator, a kind for programs, and the member that it is about.
+    """
 
     kind: FaultKind
     member: str  # `member` is empty if the fault is not about one member.
@@ -60,7 +70,11 @@ class Fault:
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """A Health is the verdict on a pool, with its reasons."""
+    """A Health says whether a pool is well, as `hadelect status` reports it.
+
+    It has the command's exit code, a summary line that names the leader or says why there is none,
+    and the list of problems.
+    """
 
     code: Verdict
     line: str  # `line` names the leader and its term, or says why there is no single leader.
@@ -72,7 +86,10 @@ class Health:
         return tuple(fault.text for fault in self.details)
 
     def fault_lines(self) -> list[str]:
-        """Return one line for each fault, with a label before it, to print below `line`."""
+        """Return the lines that are printed below the pool's summary line, one for each fault.
+
+        Each begins with "degraded: ", "problem: " or "what to do: ".
+        """
         label = "degraded" if self.code is Verdict.DEGRADED else "problem"
         return [
             f"{'what to do' if fault.kind is FaultKind.WAY_OUT else label}: {fault.text}"
@@ -281,8 +298,10 @@ def state_warnings(view: StatusReply) -> list[tuple[str, str]]:
 
 
 def how_it_starts(view: StatusReply, leader: MemberStatus) -> str:
-    """Return advice on how to start the leader's stopped scheduler, to append to a fault, or "" if
-    there is none.
+    """Return advice on how to start the leader's stopped scheduler, or "" if there is no advice.
+
+    There is advice during a pause, and if the scheduler is being restarted and no other head node
+    could lead. The result is made to be appended to a text such as "SLURMCTLD stopped".
     """
     if leader.controllee.state != "stopped":
         return ""

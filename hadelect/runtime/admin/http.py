@@ -48,9 +48,10 @@ class WebView:
 
 @frozen_struct
 class HttpView:
-    """An HttpView holds the functions that compute the answers of a member's HTTP server.
+    """An HttpView holds one function for each page of a member's HTTP server, such as /leader,
+    /health, /metrics and /status.json.
 
-    Each function reads a snapshot of the member's state.
+    The server's threads call these functions to get the content of the pages.
     """
 
     leads: Callable[[], bool]  # This member leads and its scheduler runs.
@@ -232,7 +233,9 @@ class Pages(BaseHTTPRequestHandler):
             self.wfile.write(body)
 
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the base class's name
-        """Log nothing, because no request changes anything."""
+        """Do nothing, so that HTTP requests are not logged. The base class would write each to
+        stderr.
+        """
 
 
 class HttpServer:

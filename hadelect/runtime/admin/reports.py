@@ -43,7 +43,11 @@ from hadelect.runtime.telemetry.recorder import FlightRecorder
 
 @frozen_struct
 class StatusSources:
-    """A StatusSources holds the parts of a member that contribute to its status."""
+    """A StatusSources holds the objects from which a member's reply to `hadelect status` is made.
+
+    The main ones are the core's driver, the configuration and the connections to the peers. Most
+    others add warnings, for example about the certificate, the log or the service address.
+    """
 
     driver: Driver
     in_force: ConfigInForce
@@ -124,7 +128,11 @@ class StatusReporter:
 
 @frozen_struct
 class HttpSources:
-    """An HttpSources holds the parts of a member from which its HTTP answers are made."""
+    """An HttpSources holds the objects from which a member's HTTP pages are made.
+
+    The main ones are the core's driver, the metrics, and the functions that return the status and
+    the web page's timeline.
+    """
 
     driver: Driver
     in_force: ConfigInForce
@@ -148,7 +156,7 @@ class HttpAnswers:
         self._in_force = sources.in_force
 
     def view(self) -> HttpView:
-        """Return the functions that the HTTP server calls to answer requests."""
+        """Return the functions that make the HTTP server's pages, such as /leader and /metrics."""
         sources = self._sources
         return HttpView(
             leads=self._leads,

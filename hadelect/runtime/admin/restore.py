@@ -56,8 +56,10 @@ class Outcome:
 
 @frozen_struct
 class Order:
-    """An Order holds one `hadelect state restore` command, and the function that
-    pauses the pool.
+    """An Order is one `hadelect state restore` command that is being carried out.
+
+    It has the operator's request, the reason for the history, and the function that pauses or
+    resumes the pool.
     """
 
     request: RestoreStateRequest
@@ -91,10 +93,11 @@ class Restorer:
         unready: Callable[[str], None],
         patience: Callable[[], float],
     ) -> None:
-        """Create the restorer, and read the note of an unfinished restore from the disk.
+        """Create the restorer, and read from the disk whether an earlier restore is unfinished.
 
-        `unready` gets the reason why this member is not ready, or "". `patience` returns how many
-        seconds a stop or a start of the scheduler may take.
+        An unfinished restore makes this member not ready. The restorer calls `unready` with that
+        reason, or with "" when there is none. `patience` returns how many seconds a stop or a start
+        of the scheduler may take.
         """
         self._driver = driver
         self._config = config
@@ -183,15 +186,18 @@ class Restorer:
         return copy
 
     async def _keep_others_out(self, order: Order) -> UnfinishedRestore:
-        """Note the restore on disk, and pause the pool so that no other head node takes over.
+        """Keep all members from starting a scheduler during the restore, and return what was stored
+        about it.
 
-        The pause does not wait for members that do not answer, because they are too few to elect a
-        leader. In mode none, a single member could elect itself. So in that mode the restore goes
-        on without a pause if a member does not answer.
+        Write the file that marks the restore as unfinished, which prevents a start on this member.
+        Then pause the pool, unless it is paused or disabled already. In mode none, the pool is not
+        paused if a member does not answer. Raises StepFailed if the write or the pause fails.
         """
         rules, before = self._driver.rules, self._noted
         there = reached(rules, self._driver.state, self._driver.now)
         absent: list[Name] = [name for name in rules.others if name not in there]
+        # The pause does not wait for members that do not answer, because they are too few to elect
+        # a leader. In mode none, a single member could elect itself, so a pause would not help.
         pauses = rules.hold is None and (rules.counts_votes or not absent)
         has_paused = pauses or (before is not None and before.has_paused)
         noted = UnfinishedRestore(order.request.name, order.request.member, has_paused)
@@ -221,10 +227,12 @@ class Restorer:
         )
 
     async def _go_on(self, order: Order, noted: UnfinishedRestore, done: str) -> Outcome:
-        """Mark the restore as finished, start the scheduler, and return the operator's result.
+        """Finish a restore: delete the file that marks it as unfinished, and start the scheduler.
 
-        The scheduler is not started if the pool was paused by an operator, and not by the restore
-        `noted` itself. `done` says what the restore did, and begins the text for the operator.
+        Return the result for the operator. Its text begins with `done`, which says what has
+        happened to the state. `noted` is the content of the deleted file, which says whether the
+        restore has paused the pool. If an operator has paused the pool instead, the scheduler is
+        not started.
         """
         await self._note(None)
         rules = self._driver.rules
@@ -322,10 +330,11 @@ class Restorer:
                     await self._drop_outdated_note()
 
     async def _drop_outdated_note(self) -> None:
-        """Forget the note of an unfinished restore if that restore cannot matter any more.
+        """Stop treating a restore as unfinished if it cannot matter any more.
 
-        This is so if another head node leads, because its state will replace the files here. It is
-        also so if the replication daemon has finished the restore and has removed the note.
+        If another head node leads, delete the file that marks the restore as unfinished, because
+        that leader's state will replace the files here. If the replication daemon has finished the
+        restore and has deleted that file, just forget the restore.
         """
         home, state, before = self._config.state_dir, self._driver.state, self._running
         if state.leading is None and leader_lives(state, self._driver.now):

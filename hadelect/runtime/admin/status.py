@@ -93,7 +93,12 @@ Digests = Mapping[Name, str]  # These are the configuration digests that the pee
 
 @frozen_struct
 class Facts:
-    """Facts holds what a member needs for its status, besides the state of its core."""
+    """A Facts holds the inputs of a member's status that are not in the core's state.
+
+    These are the rules, hadelect's version, the hash of the configuration, the members and the
+    lease in hadelect.conf, and warnings from outside the core, such as that the certificate expires
+    soon.
+    """
 
     rules: Rules
     version: str
@@ -107,7 +112,8 @@ class Facts:
 def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> StatusReply:
     """Return the status of the pool as this member sees it, with one row for each member.
 
-    `digests` maps each peer to the hash of its configuration, as the peer has sent it.
+    `facts` has this member's rules, version and warnings. `digests` maps each peer to the hash of
+    its configuration, as the peer has sent it.
     """
     rules, hold = facts.rules, _shown_hold(facts.rules, state, now)
     leader = state.leader if leads_or_follows(state, now) else None
@@ -135,8 +141,9 @@ def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> Stat
 def _shown_hold(rules: Rules, state: State, now: Millis) -> vocabulary.Hold | None:
     """Return the pause or `disable` that the status shows, or None if there is none.
 
-    A pause whose time limit has passed on this member is still shown while the head node that it
-    left the scheduler on still leads, and has not ended the pause.
+    Even after its time limit, it is returned while the leader has not ended it. That applies only
+    if the leader is alive, and is the head node on which the pause or `disable` keeps the
+    scheduler.
     """
     agreed = state.record.config.hold if state.record.config else None
     is_kept = agreed and agreed.holder == state.leader and leader_lives(state, now)
@@ -214,8 +221,9 @@ def file_difference(file: PoolProposal, now: PoolProposal) -> str:
 def own_file_difference(facts: Facts, state: State) -> str:
     """Return in a few words how this member's hadelect.conf differs from what the pool agreed on.
 
-    The lists of members and the lease are compared. Return "" if they are equal, or if the pool has
-    not agreed on any yet.
+    The members and the lease in the file (`facts.file`) are compared with the agreed ones in
+    `state`. An example is "lacks cm3:51450". Return "" if they are equal, or if the pool has not
+    agreed on any yet.
     """
     agreed = _agreement(facts, state)
     return file_difference(agreed.file, agreed.now) if agreed else ""
@@ -250,10 +258,14 @@ def _own_row(facts: Facts, state: State, now: Millis) -> MemberStatus:
 
 
 def _check(rules: Rules, check: Check) -> CheckStatus:
-    """Return the status of the scheduler's probe on this member.
+    """Return the result of the scheduler's probes on this member, for the status.
 
-    Its `state` is "passing", "failing" or "unknown", or "none" if no probe is configured, due or
-    running. After a failure, it stays "failing" even if the next probe's outcome is unknown.
+    The result's field `state` is one of these:
+
+    - "none" if no probe is configured, or if none is due or running.
+    - "failing" if a probe has failed, and none has passed since.
+    - "passing" if the last probe has passed.
+    - "unknown" otherwise, for example while no probe has passed yet during <X>_START_GRACE.
     """
     if ActionKind.CHECK not in rules.actions or (check.due is None and not check.id):
         return CheckStatus(state="none")
@@ -281,8 +293,9 @@ def _peer_row(
 
 
 def _put_lasting(row: MemberStatus, peer_state: PeerState) -> None:
-    """Copy into `row` the parts of a member's report that stay true while it is silent: its drain
-    and its term.
+    """Copy a member's term, and whether and why it is drained, from its last report into `row`.
+
+    The status shows these values even if the member is unreachable.
     """
     row.drained, row.drained_because = peer_state.drained, peer_state.drained_because
     row.term = peer_state.term
@@ -359,17 +372,18 @@ def _warnings(
 def _other_configurations(
     facts: Facts, digests: Digests, state: State, now: Millis
 ) -> Iterator[str]:
-    """Yield warnings about reachable members whose configurations differ.
+    """Yield warnings about reachable members whose configurations differ. There are two kinds.
 
-    One kind of warning names the members whose hadelect.conf has other lists of members, or another
-    lease, than the pool has agreed on. The other kind names the members whose hash of the
-    configuration (`digests`) differs. That hash covers the lists and the lease too, so it is
-    compared only among members whose files agree in these. All members yield the same texts.
+    One names the members whose hadelect.conf has other members, or another lease, than the pool has
+    agreed on. The other names the members that differ from the rest in other variables. That is
+    seen from `digests`, which maps each peer to the hash of its configuration.
     """
     rules = facts.rules
     there = {rules.me, *reached(rules, state, now)}
     files = {**dict(facts.other_files), rules.me: own_file_difference(facts, state)}
     known = {**digests, rules.me: facts.config_digest}
+    # The hash covers the lists and the lease too, so it is compared only among members whose files
+    # agree in these. All members yield the same texts.
     alike: dict[str, list[Name]] = {}
     for name in rules.voters:
         if name in there:
@@ -415,12 +429,12 @@ def outdated_program(rules: Rules, controllee: Controllee) -> Iterator[str]:
 
 
 def _probe_warning(rules: Rules, check: Check) -> Iterator[str]:
-    """Yield a warning if the last probe of the scheduler has not passed, or if none has so far.
+    """Yield a warning if the last probe of the scheduler has not passed.
 
-    Yield nothing before the first probe has run. The core does not store a failure during
-    <X>_START_GRACE, so such a failure is recognised by the next probe being due later than the
-    first.
+    Yield nothing if it has passed, or if no probe has ended yet.
     """
+    # The core does not store a failure during <X>_START_GRACE. Such a failure is recognised by the
+    # next probe being due later than the first.
     first_due = check.grace_until - rules.start_grace_ms
     if check.because:
         yield f"{check.because}; {check.failures} in a row"
@@ -563,7 +577,10 @@ def _check_dict(check: CheckStatus) -> dict[str, Any]:
 
 
 class Situation(StrEnum):
-    """A Situation is the pool's overall condition, which selects the headline of the web page."""
+    """A Situation is the pool's overall condition, such as running, paused or without a leader.
+
+    It selects the headline of the web page.
+    """
 
     TWO_LEADERS = auto()
     NO_LEADER = auto()
@@ -575,7 +592,11 @@ class Situation(StrEnum):
 
 @frozen_struct
 class BannerLine:
-    """A BannerLine is one line below the headline of the web page."""
+    """A BannerLine is one line below the headline of the web page, which states a problem or gives
+    advice.
+
+    It may end with a command for the operator to type.
+    """
 
     text: str
     fault: Fault | None = None  # The page says since when this fault lasts.
@@ -625,9 +646,11 @@ def _situation(reply: StatusReply) -> Situation:
 
 
 def _banner(reply: StatusReply, situation: Situation, faults: Iterable[Fault]) -> list[BannerLine]:
-    """Return the lines that the web page shows below its headline: faults, and what to do.
+    """Return the lines that the web page shows below its headline: the pool's faults, and what to
+    do.
 
-    `situation` selects the headline. Faults that the headline itself states are left out.
+    `situation` is the condition that the headline states, such as "paused". A fault that says the
+    same is left out.
     """
     if situation is Situation.NO_LEADER:
         return list(_why_nobody_leads(reply))
@@ -662,10 +685,11 @@ def _why_nobody_leads(reply: StatusReply) -> Iterator[BannerLine]:
 
 
 def _banner_dicts(banner: Iterable[BannerLine]) -> Iterator[dict[str, str | None]]:
-    """Yield as JSON the lines that the web page shows below its headline.
+    """Yield a JSON object for each line that the web page shows below its headline.
 
-    The `id` of a fault stays the same while a count or an age in its text changes. Faults that
-    differ only in their texts, such as two alarms of one member, are numbered in their order.
+    A line about a fault has a key "id", by which the page recognises that fault in the next status,
+    even if its text has changed. The id is made of the fault's kind, its members and a serial
+    number.
     """
     seen = Counter[str]()
     for line in banner:
@@ -682,10 +706,12 @@ def _banner_dicts(banner: Iterable[BannerLine]) -> Iterator[dict[str, str | None
 
 
 def _quoted_causes(reply: StatusReply, above: list[str]) -> list[str]:
-    """Return the reasons that the web page must not repeat in its table of members.
+    """Return the reasons in the members' rows that already appear within one of the texts in
+    `above`.
 
-    A reason says, for example, why a member is unfit. It is returned if it is a part of a text in
-    `above`, which holds the warnings that the page shows elsewhere.
+    Such a reason says why a member is unfit or unreachable, or what is wrong with its copy. `above`
+    has the warnings that the web page shows anyway. The page leaves the returned reasons out of its
+    table of members.
     """
     causes = [one.because for one in reply.tagged]
     causes += [text for row in reply.members for text in (row.unfit_because, row.replica.problem)]

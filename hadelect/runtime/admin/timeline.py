@@ -51,7 +51,11 @@ Entry = Mapping[str, Any]
 
 @frozen_struct
 class ReadHistory:
-    """A ReadHistory holds the lines that were read so far from one member's history."""
+    """A ReadHistory caches the newest lines of one member's history, for the web page's timeline.
+
+    It also has the position at which the next read goes on, how far that member's clock is ahead,
+    and why the last read has failed.
+    """
 
     lines: tuple[str, ...] = ()
     cursor: str = ""
@@ -61,7 +65,9 @@ class ReadHistory:
 
 @frozen_struct
 class SilentPeer:
-    """A SilentPeer is a member that this member does not reach."""
+    """A SilentPeer describes an unreachable member: its name, when its last message came, and
+    whether it was the leader then.
+    """
 
     member: str
     # `since` is the time of its last message, in seconds since 1970. If this member has received no
@@ -145,12 +151,10 @@ def _of_the_day(
 
 
 def _is_shown(entry: Entry) -> bool:
-    """Return whether the web page's timeline lists this entry of a history as a change.
+    """Return whether the web page's timeline lists this entry of a history among its changes.
 
-    An entry is listed if an operator's command caused it, or if a leader wrote it. But it is not
-    listed if it records a change of the member's role, or if its kind is in ROUTINE. Those kinds
-    are a resignation, the handover of the state, the steps of the scheduler's start, and a reload
-    that changed nothing.
+    It lists the entries that an operator's command caused, or that a leader wrote. It leaves out
+    changes of a member's role, and routine events such as the steps of the scheduler's start.
     """
     is_notable = entry.get("operator") or entry["role"] == Role.LEADER.value
     return entry.get("was") is None and bool(is_notable) and event_of(entry)[0] not in ROUTINE

@@ -49,7 +49,11 @@ class Watcher:
 
 
 class Watchers(Observer):
-    """A Watchers object sends the status to all watching clients whenever it changes visibly."""
+    """A Watchers object sends a new status to all clients of the gRPC call Watch when the pool
+    changes.
+
+    A new leader or an unreachable member is such a change. A growing lag is not.
+    """
 
     def __init__(self, rules: Rules, reply: Callable[[], StatusReply]) -> None:
         self.rules = rules
@@ -96,9 +100,12 @@ class Watchers(Observer):
                     await asyncio.sleep(0)
 
     def _visible(self, state: State) -> object:
-        """Return the parts of `state` whose change is worth a new status for the watchers.
+        """Return the values in `state` whose change makes this member send a new status to watching
+        clients.
 
-        Values that change only because time passes are left out.
+        Examples are the role, the term, the leader and the reachable members. The result is only
+        for comparing with an earlier one. Values that change all the time, such as the lag, are
+        left out.
         """
         return (
             state.role,
@@ -115,7 +122,12 @@ class Watchers(Observer):
 
 
 def _shown_of_peer(peer: PeerView) -> object:
-    """Return the facts about a peer whose change is worth a new status for the watchers."""
+    """Return the values of a peer whose change makes this member send a new status to watching
+    clients.
+
+    Examples are the peer's role and term, and whether it is fit. The result is only for comparing
+    with an earlier one.
+    """
     peer_state = peer.peer_state
     if peer_state is None:
         return (peer.version, peer.refused_because)
@@ -137,8 +149,10 @@ def _shown_of_peer(peer: PeerView) -> object:
 
 
 def _shown_of_copy(replica: Replica | None) -> object:
-    """Return the facts about a member's copy whose change is worth a new status for the watchers.
+    """Return the version, readiness, problem and warnings of a head node's copy, or None without a
+    report.
 
-    The lag is left out, because it changes all the time.
+    If these change, watching clients get a new status. The lag is left out, because it changes all
+    the time.
     """
     return replica and (replica.version, replica.ready, replica.problem, replica.warnings)
