@@ -20,7 +20,10 @@ from hadelect.schedulers.table import program_of
 
 @frozen_struct
 class Process:
-    """A Process is what /proc shows about a process that runs the scheduler's program."""
+    """A Process describes a running process of the scheduler's program, as /proc shows it.
+
+    It has the arguments, the environment, the possible start directories and the open files.
+    """
 
     argv: tuple[str, ...]
     environ: Mapping[str, str]
@@ -58,9 +61,11 @@ class PoolScheduler:
         """Return whether this process is this pool's scheduler, and not another instance of the
         program.
 
-        The answer is False only if the process does not use this pool's state, and names another
-        configuration. If several instances may share a configuration, as schedds do, and STATE_FILE
-        is set, the answer is whether the process has a file of the state open.
+        It is, unless it both names another configuration and does not use this pool's state. In
+        doubt, the answer is True.
+
+        A schedd is the exception, because several schedds may share a configuration. If STATE_FILE
+        is set, a schedd is this pool's only if it has a file of the state open.
         """
         program = self._program
         if program.is_known_by_state and self._state:

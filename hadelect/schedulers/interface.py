@@ -31,7 +31,10 @@ from hadelect.schedulers.service import Service
 
 @dataclass(frozen=True, slots=True)
 class StatePlace:
-    """A StatePlace says where the scheduler's own configuration puts the state."""
+    """A StatePlace has the path at which the scheduler's own configuration puts the state.
+
+    It also names the setting that gives this path, such as StateSaveLocation, for messages.
+    """
 
     path: Path
     source: str  # `source` tells the administrator which setting names the path.
@@ -50,12 +53,13 @@ class Findings:
 
 
 class Program:
-    """A Program answers questions about the scheduler's program, as hadelect.conf starts it.
+    """A Program answers questions about the scheduler's program, such as where its state is.
 
-    hadelect chooses the subclass by the file name of the program (`is_called`), also without
-    HAD_SCHEDULER. This base class answers for a program that no module knows, so every method is
-    optional. hadelect makes a new Program for almost every question, so a Program cannot remember
-    anything. A method must not raise an error unless its docstring allows that.
+    Other questions are which configuration the program reads, and which of its settings break the
+    pool. hadelect chooses the subclass by the program's file name, also without HAD_SCHEDULER. This
+    base class answers for an unknown program, so every method is optional. hadelect makes a new
+    Program for almost every question, so a Program cannot remember anything. A method must not
+    raise an error unless its docstring allows that.
     """
 
     # `wrapper` is the name of a script in deploy/ that runs the program which its arguments name.
@@ -132,15 +136,14 @@ class Program:
 
     @staticmethod
     def default_environment(spec: ControlleeSpec) -> dict[str, str]:
-        """Return the environment variables that the scheduler gets unless the administrator has set
-        them.
+        """Return the environment variables that the scheduler gets unless they are set otherwise.
 
-        The default returns {}.
+        `spec` is the scheduler's command in hadelect.conf. Return {}, as the default does, if this
+        class is not responsible for that command. HAD asks every `Program` class, because a script
+        may hide the program's name, and uses the first answer that is not empty.
 
         HAD calls this on every member when it starts, and at a reload that changes the scheduler's
-        command. This may run on the event loop, and must not block. Every module is asked, because
-        a script or another manager may start its program. The first answer that is not empty is
-        used, so return {} if `spec` is another module's program.
+        command. This may run on the event loop, and must not block.
         """
         return {}
 
@@ -246,21 +249,21 @@ class Program:
         return []
 
     def configurations(self) -> list[Path]:
-        """Return the places where the configuration of this pool's scheduler may be.
+        """Return the files or directories that may be the configuration of this pool's scheduler.
 
-        This is the one place that hadelect.conf names, or else all of `usual_configurations`. A
-        subclass need not override this method.
+        If the scheduler's arguments or variables in hadelect.conf name a path, return only that
+        path. Otherwise return the program's default paths. A subclass need not override this
+        method.
         """
         named = self.named_configuration(self.argv, self.environ)
         return [Path(named)] if named else self.usual_configurations()
 
     def states_in(self, configuration: Path) -> list[Path]:
-        """Return the paths at which the scheduler stores its state if it reads this configuration
-        file.
+        """Return the paths at which the scheduler stores its state if it reads `configuration`.
 
-        Return [] if that cannot be told without starting a tool, as the default does. A process
-        with another configuration is still taken for this pool's scheduler if both configurations
-        have the same state.
+        Return [] if that cannot be told without starting a tool, as the default does. The search
+        for a second scheduler uses the result to recognise a process that has another configuration
+        file, but this pool's state.
         """
         return []
 
@@ -280,24 +283,25 @@ class Program:
         return False
 
     def warm_up_lacks(self, me: Address, members: Sequence[Address]) -> str:
-        """Return which data a daemon on this standby has yet to collect before the scheduler would
+        """Return which data a daemon on this standby still lacks, so that the scheduler would not
         work here.
 
-        An example is the collector beside HTCondor's negotiator. Return "" if nothing is missing,
-        as the default does.
+        An example is a collector that knows too few slots for HTCondor's negotiator. Return "" if
+        nothing is missing, as the default does. Any other result, or an OSError, makes this standby
+        not ready. `me` is this head node, and `members` are all head nodes.
 
-        HAD calls this on each standby in a separate thread, every 30 s, or every 5 s while there is
-        a reason. The method may block. `members` are the head nodes. A reason or an OSError makes
-        this standby not ready.
+        HAD calls this on each standby in a separate thread, every 30 s, or every 5 s while data is
+        missing. The method may block.
         """
         return ""
 
     def warmer_members(self, me: Address, members: Sequence[Address]) -> tuple[list[Address], str]:
-        """Return the head nodes to move to, if the scheduler on this leader lacks data that they
-        have.
+        """Return the head nodes that have data which the scheduler lacks on this leader, and a
+        message that says why to move.
 
-        An example is a negotiator whose collector is empty. The second value is the reason. Return
-        no head nodes if the scheduler works here, as the default does.
+        For example, HTCondor's negotiator matches no job while the collector beside it is empty,
+        but another head node's collector may be full. Return ([], "") if the scheduler works here,
+        as the default does. `me` is this head node, and `members` are all head nodes.
 
         HAD calls this on the leader in a separate thread, every 3 s. The method may block, and an
         OSError is taken for an empty list. If two calls in a row return head nodes, the leader
@@ -311,22 +315,27 @@ class Program:
     async def check_machines(pool: PoolView, seconds: float) -> Findings:
         """Return what is wrong in the scheduler's configuration on the cluster's machines.
 
-        The check must end within `seconds`. The default checks nothing.
+        An example is an HTCondor machine whose COLLECTOR_HOST lacks a head node. The check must end
+        within `seconds`. Return an empty `Findings()`, as the default does, if the pool runs
+        another kind of scheduler. Every `Program` class is asked, and the first answer that is not
+        empty is printed.
 
         `hadelect check pool` awaits this on the machine where the command is typed, so the method
-        must not block that event loop. Every module is asked, and the first answer that is not
-        empty is printed. So return `Findings()` if the pool runs another module's program.
+        must not block that event loop.
         """
         return Findings()
 
     @staticmethod
     async def rival_at(ip: str, port: int, seconds: float) -> str:
-        """Return a warning if the scheduler's own failover daemon answers at this address, or "".
+        """Return a warning if the scheduler's own failover daemon answers at `ip` and `port`.
 
-        An example of such a daemon is condor_had. Any member's HAD asks every module when something
-        at a peer's port breaks off the handshake. The method runs on the event loop, must not block
-        it, and must return within `seconds` (0.25). The log and `hadelect status` show the warning.
-        The default returns "".
+        Another member's HAD should listen there, but condor_had, for example, may still have the
+        port. Return "" if no such daemon answers there, as the default does. The log and `hadelect
+        status` show the warning.
+
+        The HAD of any member asks every `Program` class if the program at that port breaks off the
+        handshake. The method runs on the event loop, must not block it, and must return within
+        `seconds` (0.25).
         """
         return ""
 
@@ -362,7 +371,12 @@ class Advertiser(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Module:
-    """A Module names the classes that support one scheduler. `MODULES` in table.py lists all."""
+    """A Module names the classes that support one kind of scheduler, such as Slurm.
+
+    `program` reads the scheduler's configuration, `recipe` sets the scheduler up, `service` checks
+    and repairs it, and `advertiser` shows the head nodes in its tools. `MODULES` in table.py lists
+    all modules.
+    """
 
     # `name` is the value of `init --scheduler` and of HAD_SCHEDULER. It must be in lower case.
     name: str

@@ -107,13 +107,15 @@ def read_below(top: Path, path: Path) -> bytes:
 
 
 def disk_obstacles(state: Path, bytes_to_save: int) -> Iterator[Obstacle]:
-    """Yield an obstacle if the disk of `state` is read-only, full, or nearly full.
+    """Yield a fault if the disk of the directory `state` is read-only, full, or nearly full.
 
-    A planned move needs room for the scheduler's last save, which has `bytes_to_save` bytes, and
-    for our copy of that save. The blocks that are reserved for root are not counted as free,
-    because a scheduler has a user of its own.
+    A nearly full disk only causes a warning. The other faults make a leader hand over, and keep a
+    planned move away from a standby. `bytes_to_save` is the size of one save of the scheduler. The
+    larger it is, the more room must be free.
     """
     disk = os.statvfs(state)
+    # A planned move needs room for the scheduler's last save, and for our copy of that save. The
+    # blocks that are reserved for root are not counted, because a scheduler has its own user.
     free, needed = disk.f_bavail * disk.f_frsize, LEAST_ROOM + 3 * bytes_to_save
     # btrfs and CephFS have no limit on the number of files.
     has_limit = disk.f_files > 0 and 0 <= disk.f_favail <= disk.f_files
@@ -135,7 +137,10 @@ def disk_obstacles(state: Path, bytes_to_save: int) -> Iterator[Obstacle]:
 
 
 def enabled_unit_obstacles(name: str) -> Iterator[Obstacle]:
-    """Yield an obstacle if systemd would start the scheduler's own unit `name` at the next boot."""
+    """Yield a fault if systemd would start the scheduler's own unit `name` at the next boot.
+
+    The fault degrades the pool, and makes a standby not ready. It does not make a leader hand over.
+    """
     unit = f"{name}.service"
     is_masked = os.path.realpath(UNITS / unit) == os.devnull
     wanting = (*UNITS.glob("*.wants"), *UNITS.glob("*.requires"))

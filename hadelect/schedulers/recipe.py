@@ -49,7 +49,11 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class Pool:
-    """A Pool has the settings of hadelect.conf that a `Recipe` needs for its steps and commands."""
+    """A Pool has the settings of hadelect.conf that the set-up commands need.
+
+    These are the head nodes, the witnesses, the service address, the paths of the state, whether
+    the state is replicated, and the scheduler's command.
+    """
 
     members: tuple[Address, ...]  # `members` has only the head nodes, in the order of HAD_LIST.
     witnesses: tuple[Address, ...]
@@ -252,7 +256,10 @@ def environ_of(spec: ControlleeSpec | None) -> dict[str, str]:
 
 
 def guard_lines(guard: str) -> str:
-    """Return the lines of hadelect.conf that run `guard` before each start, or "" for no guard."""
+    """Return the lines of hadelect.conf that run the command `guard` before each start.
+
+    That command checks that a shared state is mounted. Return "" if `guard` is "".
+    """
     return guard and f"HAD_PRE_START = {guard}\nHAD_POST_STOP = /bin/true\n"
 
 

@@ -1,4 +1,6 @@
-"""Defines what HAD asks of a scheduler's module if HAD_SCHEDULER names that module.
+"""Defines `Service`, the class with which HAD checks, stops and repairs one kind of scheduler.
+
+HAD_SCHEDULER selects the subclass. Its methods answer these questions:
 
 | question | methods |
 |---|---|
@@ -32,7 +34,10 @@ from hadelect.core.vocabulary import Outcome
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """An Answer is the result of `Service.ask`: it says whether the scheduler serves users."""
+    """An Answer is the result of one query to the scheduler, such as `squeue`.
+
+    It says whether the scheduler has answered (`outcome`), and otherwise why not (`because`).
+    """
 
     # DONE means that the scheduler has answered. FAILED means that the scheduler does not answer.
     # UNKNOWN means that the question has failed for another reason, so a restart would not help.
@@ -47,10 +52,15 @@ class Answer:
 
 
 class Severity(IntEnum):
-    """A Severity says how grave an `Obstacle` is, and so what HAD does about it.
+    """A Severity says what HAD does about a fault of this machine, such as a full disk.
 
-    UNABLE and CANNOT_SAVE take effect after they have lasted 9 s. The check before a planned move
-    does not wait for that. On a witness, every severity above WARNING only degrades the pool.
+    - WARNING: `hadelect status` only shows the fault.
+    - NOT_READY: The pool is degraded, and a standby is not ready. A leader stays.
+    - UNABLE: A leader hands over, and a planned move to this standby is refused.
+    - CANNOT_SAVE: As with UNABLE, but a leader hands over even without copying its last changes.
+
+    A leader hands over only after the fault has lasted 9 s. On a witness, every severity above
+    WARNING only degrades the pool.
     """
 
     # Users are served, but that may end soon. `hadelect status` shows a head node's warning.
@@ -60,6 +70,7 @@ class Severity(IntEnum):
     NOT_READY = 2
     # Users would not be served on this member. A standby comes last in an election, and a planned
     # move to that standby is refused. A leader hands over, if another head node is ready.
+    # This takes effect after 9 s, but at once in the check before a planned move.
     UNABLE = 3
     # This is like UNABLE, but a leader hands over although it cannot copy its last changes.
     CANNOT_SAVE = 4
@@ -67,7 +78,11 @@ class Severity(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Obstacle:
-    """An Obstacle is a fault of this machine that keeps, or may keep, users from being served."""
+    """An Obstacle is a fault of this machine that keeps, or may keep, users from being served.
+
+    An example is a full disk. `text` is the message for the administrator. `severity` decides
+    whether the fault is only a warning, makes a standby not ready, or makes the leader hand over.
+    """
 
     severity: Severity
     text: str  # `text` is shown to the administrator, and must include the remedy.
@@ -75,9 +90,7 @@ class Obstacle:
 
 @dataclass(frozen=True, slots=True)
 class Counter:
-    """A Counter holds the id of the next new job as the scheduler has written it to disk, and when
-    it did so.
-    """
+    """A Counter has the next job id that is stored in the state, and the time of that save."""
 
     next_id: int
     # `saved_at` is when the scheduler wrote `next_id` to disk, in seconds since 1970.
@@ -90,8 +103,8 @@ class Counter:
 class LostJob:
     """A LostJob describes a job that the scheduler had accepted, but that the state lacks.
 
-    `hadelect lost` shows these fields. A text is "" if it is unknown. The texts come from the
-    user's own environment, so they cannot be trusted.
+    It has the job's id, user, working directory and script, which `hadelect lost` shows. An unknown
+    string is "". The strings come from the user's own environment, so they cannot be trusted.
     """
 
     id: int
@@ -123,8 +136,10 @@ class Service(ABC):
     """A Service checks, stops and repairs one kind of scheduler for the HAD of one member.
 
     The HAD of every member, also of a witness, has one Service for its whole life. A subclass must
-    implement `ask`, `obstacles`, `facts` and `difference`. The defaults of the other methods suit a
-    scheduler that gives no job ids, and needs no steps around its start and its stop.
+    query the scheduler (`ask`), find the faults of this machine (`obstacles`), describe this
+    machine's set-up (`facts`), and compare two such descriptions (`difference`). The defaults of
+    the other methods suit a scheduler that gives no job ids, and needs no steps around its start
+    and its stop.
     """
 
     def __init__(self, config: Callable[[], Config]) -> None:
@@ -163,66 +178,74 @@ class Service(ABC):
 
     @abstractmethod
     def ask(self, *, leads: bool) -> Answer:
-        """Query the scheduler as a user would, and return an Answer with the outcome.
+        """Query the scheduler as a user would, such as with `squeue`, and return the outcome.
 
         The outcome is DONE if the scheduler has answered, FAILED if it does not answer, and UNKNOWN
-        if the query has failed for another reason.
+        if the query has failed for another reason. A raised error is taken for UNKNOWN. `leads` is
+        True if this member is the leader. Give up after `self._config().check.timeout`, which is
+        40 s by default.
 
-        While the pool runs a scheduler, every member calls this every 10 s, or 5 s after a failure.
-        `leads` is True on the leader. HAD sets no time limit for these calls, so give up after
-        `self._config().check.timeout`, which is 40 s by default. Before a planned move, HAD also
-        asks on the successor, and waits 5 s. An error is taken for UNKNOWN.
+        HAD calls this in a separate thread, on three occasions:
 
-        - If a head node gets no DONE for 25 s, the pool is degraded.
-        - If only one standby gets no DONE, that standby is not ready.
-        - If the leader gets DONE, but two other members do not, the leader hands over.
-
-        Unless <X>_CHECK is set, this method is also the leader's probe, by default every 40 s.
-        After three FAILED probes (<X>_CHECK_FAILURES) without a DONE between them, HAD restarts the
-        scheduler. UNKNOWN never causes a restart.
+        1. While the pool runs a scheduler, every member calls it every 10 s, or 5 s after a
+           failure. If a head node gets no DONE for 25 s, the pool is degraded. If only one standby
+           gets no DONE, that standby is not ready. If the leader gets DONE, but two other members
+           do not, the leader hands over.
+        2. Unless <X>_CHECK is set, the leader calls it as its probe, by default every 40 s. HAD
+           restarts the scheduler after <X>_CHECK_FAILURES (3) FAILED probes without a DONE between
+           them. UNKNOWN never causes a restart.
+        3. Before a planned move, the standby that is to take over calls it. Only this occasion has
+           a time limit, of 5 s.
         """
 
     @abstractmethod
     def obstacles(self, *, leads: bool, in_doubt: bool) -> list[Obstacle]:
         """Return the faults of this machine that would keep the scheduler from serving users.
 
-        Every member calls this every 5 s, also a witness, and also while no scheduler runs. `leads`
-        is True on the leader. `in_doubt` is False if the scheduler has just answered this member.
-        Skip costly checks then, if such an answer proves them. `Severity` says what each obstacle
-        causes. If the call raises an error or takes longer than 25 s, the member is not ready.
+        An example is a full disk. The severity of each fault decides whether it is only a warning,
+        makes a standby not ready, or makes the leader hand over. `leads` is True if this member is
+        the leader. `in_doubt` is False if the scheduler has just answered this member. In that
+        case, skip the costly checks that such an answer makes needless.
 
-        Before a planned move, the successor calls this with `in_doubt`, and the move is refused if
-        the call fails or takes longer than 5 s. `hadelect check config` calls this in its main
-        thread, and prints each obstacle as a warning.
+        - The HAD of every member, also of a witness, calls this every 5 s in a separate thread,
+          even while no scheduler runs. An error, or a call of more than 25 s, makes the member not
+          ready.
+        - Before a planned move, the standby that is to take over calls this in a separate thread,
+          with `in_doubt`. An error, or a call of more than 5 s, makes that standby refuse the move.
+        - `hadelect check config` calls this in its main thread, and prints each fault as a warning.
         """
 
     @abstractmethod
     def facts(self, *, leads: bool) -> Facts:
-        """Return the names and values that a standby must compare with those of the leader.
+        """Return (name, value) pairs that describe the scheduler's set-up on this machine.
 
-        Examples are the scheduler's release and a digest of its configuration. Leave out what
-        cannot be read. The leader's facts are sent to the standbys, which pass them to
-        `difference`. Only 32 pairs arrive, and each text is cut to 2000 characters.
+        Examples are the scheduler's release and a checksum of its configuration. Leave out what
+        cannot be read. Each standby compares its pairs with those of the leader. Only 32 pairs are
+        sent, and each string is cut to 2000 characters. `leads` is True if this member is the
+        leader, which should report the release that runs, even if a newer one is installed.
 
-        Each head node calls this every 5 s, after `obstacles` and within the same 25 s. Before a
-        planned move, the leader and the successor call this, and wait 5 s.
+        Each head node calls this every 5 s in a separate thread, after `obstacles`. If that round
+        of checks takes longer than 25 s, the head node is not ready. Before a planned move, the
+        leader and the standby that is to take over call this, too, and wait 5 s.
         """
 
     @abstractmethod
     def difference(self, own: Facts, leaders: Facts, leader: str) -> str:
-        """Compare a head node's set-up with the leader's, and return why it must not take over, or
-        "".
+        """Return how a standby's set-up differs from the leader's, or "" if it may take over.
 
-        `own` has that head node's result of `facts`, such as its release of the scheduler.
+        `own` and `leaders` describe the two set-ups as (name, value) pairs, such as the scheduler's
+        release. Either may be empty. `leader` is the leader's name, for the message. Compare only
+        the arguments, because this machine is not always the standby.
 
-        `leaders` are the facts of the leader, and `leader` is its name. Either set may be empty.
-        Each standby calls this every 5 s, after `facts` and within the same 25 s. A text that has
-        lasted 45 s acts like an obstacle with the severity UNABLE. A text acts at once before a
-        planned move, and on a standby that has not yet matched the leader since its HAD started.
+        HAD calls this in a separate thread, on three occasions:
 
-        Before the leader hands over because of an obstacle, it calls this with the successor's
-        facts as `own`, and waits 5 s. A text or an error makes the leader stay. So compare only the
-        arguments, and do not look at this machine.
+        1. Each standby calls it every 5 s, in a round of checks that may take 25 s. After a
+           difference has lasted 45 s, the standby is not ready, and comes last in an election. That
+           happens at once if the standby has never matched the leader since its HAD started.
+        2. Before a planned move, the standby that is to take over calls it. A difference makes that
+           standby refuse the move.
+        3. The leader calls it before it hands over because of a fault of its own, and waits 5 s. A
+           difference or an error makes the leader stay.
         """
 
     def before_stop(self) -> None:  # noqa: B027 - Most schedulers need nothing.
@@ -236,15 +259,16 @@ class Service(ABC):
         """
 
     def shut_down(self) -> bool:
-        """Stop the scheduler with its own command, if SIGTERM alone would not stop it.
+        """Stop the scheduler with its own command, such as `qterm`, if SIGTERM would not stop it.
 
-        Return False to be called again after 0.3 s, as for a scheduler that does not listen yet.
-        Otherwise return True. The calls end when the scheduler has exited.
+        Return True if no further attempt is needed. Return False to be called again after 0.3 s, as
+        for a scheduler that does not listen yet. The calls end when the scheduler has exited. The
+        default does nothing, and returns True.
 
-        The leader calls this after `before_stop`, and when a probe's answer has `is_ending`. HAD
-        waits 10 s for each call, and logs an error. In a planned stop, the scheduler gets
-        <X>_STOP_SIGNAL when this method has returned True or has failed, and after 10 s at the
-        latest. The default does nothing, and returns True.
+        The leader calls this in a separate thread, waits 10 s for each call, and logs an error. It
+        calls this in a planned stop, after `before_stop`, and sends <X>_STOP_SIGNAL when the
+        attempts are over, or after 10 s at the latest. It also calls this if the probe finds that
+        the scheduler will never serve again, but does not exit (`Answer.is_ending`).
         """
         return True
 
@@ -260,17 +284,18 @@ class Service(ABC):
         """
 
     def counter(self) -> Counter | None:
-        """Return the id of the next new job, as the scheduler has written it into its state.
+        """Return the id of the next new job as it is stored in the state, and when it was saved.
 
         Return None if that id cannot be read, as the default does.
 
-        While its scheduler runs, the leader calls this every 5 s, after `obstacles` and within the
-        same 25 s. All members store the id, and the next `plan_start` gets it as `given`. If the id
-        goes backwards, the pool is degraded.
+        HAD calls this in a separate thread, on two occasions:
 
-        HAD also calls this after a planned stop or a clean exit, and waits 10 s. Only a Counter
-        that was saved during that stop proves that nothing is lost. Without this proof, the next
-        `plan_start` gets `is_unplanned`.
+        1. While its scheduler runs, the leader calls it every 5 s, in a round of checks that may
+           take 25 s. All members store the id, so that no later scheduler gives a lower one. If the
+           id goes backwards, the pool is degraded.
+        2. After a planned stop or a clean exit, the head node on which the scheduler ran calls it,
+           and waits 10 s. Unless the id was saved during that stop, the next start assumes that
+           jobs may be lost.
         """
         return None
 
@@ -284,42 +309,47 @@ class Service(ABC):
         return max(one, other)
 
     def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
-        """Return how the state must be repaired before the scheduler starts, and which job ids to
-        skip.
+        """Return how to repair the state before the scheduler starts, and which job ids to skip.
 
         Do not change the state here. The default plans no repair, and skips no ids.
 
-        The pool knows that all job ids before `given` were used. `given` is 0 if none is known.
-        `is_unplanned` means that the state may lack the last changes of the previous run.
+        `given` is the next job id that the members have recorded, so all ids before it were used.
+        It is 0 if none is known. `is_unplanned` means that the state may lack the scheduler's last
+        changes, as after a crash or a failover.
 
-        The leader calls this before each start, after HAD_PRE_START. The start waits for at most 10
-        s. If the call fails, HAD logs a warning, and starts the scheduler without a repair.
+        The leader calls this in a separate thread before each start, after HAD_PRE_START, and waits
+        at most 10 s. If the call fails, HAD logs a warning, and starts the scheduler without a
+        repair.
         """
         return StartPlan(given)
 
     def lost_in(self, copy: Path, void: tuple[int, int]) -> Iterable[LostJob]:
-        """Return the jobs in a saved copy whose ids are in the range `void`, including both ends.
+        """Return the jobs that the saved copy in the directory `copy` has among the skipped job
+        ids.
 
-        The directory `copy` has one entry for each path of STATE_FILE. For a day after a start that
-        has skipped ids, each head node calls this once for each of its saved copies, and waits
-        without a time limit. HAD writes the first 500 jobs into the history, for `hadelect lost`.
-        An error is ignored. The default finds no jobs.
+        `void` is the first and the last id that a start has skipped, because lost jobs may have had
+        them. `copy` has one entry for each path of STATE_FILE. The default finds no jobs.
+
+        For a day after such a start, each head node calls this once for each of its saved copies,
+        in a separate thread and without a time limit. HAD writes the first 500 jobs into the
+        history, for `hadelect lost`. An error is ignored.
         """
         return ()
 
     def clean_up(self, lost_at: float, *, is_first: bool) -> str:
-        """Repair the running scheduler after trouble, such as a job that has ended but is shown as
-        running.
+        """Repair what a crash or an outage has left wrong in the running scheduler.
 
-        Return what has failed, or "". The default does nothing.
+        An example is a job that has ended, but is shown as running. Return a message if the repair
+        has failed, or else "". HAD logs that message, or a raised error, as a warning. The default
+        does nothing.
 
-        Trouble is a start after an unplanned end, an answer of `ask` that is not DONE, or a new
-        `Answer.generation`. For ten minutes after trouble, the leader calls this twice a minute
-        while users are served, and waits without a time limit. HAD logs a returned text or an error
-        as a warning.
+        The leader calls this in a separate thread, without a time limit, twice a minute while users
+        are served. It does so for ten minutes after each of these events: a start after a crash or
+        a failover, a query that the scheduler did not answer, and a change of `Answer.generation`,
+        which shows that the scheduler may have refused requests.
 
-        `is_first` is True until a call has succeeded for this trouble and this process of the
-        scheduler. `lost_at` is the time of the last start that skipped job ids, in seconds since
-        1970, or 0.
+        `lost_at` is when a start last skipped job ids because jobs may have been lost, in seconds
+        since 1970, or 0. `is_first` is True until a call has succeeded since the last such event,
+        and again if the scheduler goes on in a new process.
         """
         return ""

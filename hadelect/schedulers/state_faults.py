@@ -31,7 +31,8 @@ SYSTEM_DIRECTORIES = (
 def scheduler_faults(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterator[str]:
     """Yield a message for each setting with which the scheduler would ignore the replicated state.
 
-    `roots` are the paths of STATE_FILE.
+    Such a setting is an option that discards the state at each start, or a state directory outside
+    `roots`, the paths of STATE_FILE.
     """
     if option := program_of(scheduler).discarding_option():
         yield (

@@ -153,10 +153,11 @@ def recipe_for(spec: ControlleeSpec) -> Recipe:
 
 
 async def check_machines(pool: PoolView, seconds: float) -> Findings:
-    """Return what the responsible module finds on the cluster's machines, for `check pool`.
+    """Return what is wrong in the scheduler's configuration on the cluster's machines.
 
-    A machine that is no member does not know the pool's program. So all modules are asked in turn,
-    and the first answer that is not empty is returned.
+    This is for `hadelect check pool`, which may run on a machine that does not know the pool's
+    scheduler. So the check of each kind of scheduler is tried in turn, for at most `seconds`, and
+    the first result that is not empty is returned.
     """
     for module in MODULES:
         if (found := await module.program.check_machines(pool, seconds)) != Findings():

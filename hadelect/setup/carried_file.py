@@ -47,7 +47,10 @@ class Purpose(Enum):
 
 @dataclass(frozen=True, slots=True)
 class CarriedFile:
-    """A CarriedFile has all that `hadelect init --from FILE` needs to set up the machine `host`."""
+    """A CarriedFile is the content of the file that `hadelect init --from FILE` installs on `host`.
+
+    It has the text of hadelect.conf, that machine's certificate and key, and the pool's authority.
+    """
 
     host: str
     purpose: Purpose

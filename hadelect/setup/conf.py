@@ -33,7 +33,11 @@ CHOSEN = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class InitRequest:
-    """An InitRequest has the administrator's options and answers for `hadelect init`."""
+    """An InitRequest has what the administrator has asked of `hadelect init`.
+
+    The main parts are the scheduler, the head nodes, the witnesses, the service address, the paths
+    of the state, and the values of --set.
+    """
 
     scheduler: Recipe
     members: tuple[Address, ...]

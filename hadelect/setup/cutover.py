@@ -27,8 +27,10 @@ LEADING = (Stage.ACTIVE, Stage.CUTTING_OVER)  # A head node in one of these stag
 
 @dataclass(frozen=True, slots=True)
 class Voter:
-    """A Voter is what one head node or witness reports about itself to `activate` or
-    `deactivate`.
+    """A Voter is what one head node or witness reports about itself to `activate` or `deactivate`.
+
+    For example, it says whether the member is active, waits for the cut-over or is deactivated,
+    whether the scheduler runs there, and which version its copy has.
     """
 
     name: str
@@ -54,8 +56,10 @@ class Voter:
 
 @dataclass(frozen=True, slots=True)
 class Survey:
-    """A Survey is all that `activate` or `deactivate` has learned about the members before it
-    acts.
+    """A Survey has what `activate` or `deactivate` has learned about the members before it acts.
+
+    For each member, it says whether HAD answers, whether the member is active, and whether the
+    scheduler runs there. It also lists the members that the option --lost declares to be off.
     """
 
     me: Voter
@@ -74,11 +78,11 @@ class Survey:
 
     @property
     def sent_elsewhere(self) -> list[Voter]:
-        """Return the other members that are deactivated in favour of a head node other than this
-        machine.
+        """Return the other members at which `deactivate` has given the scheduler to another head
+        node than this one.
 
-        `deactivate` makes each member store the one head node that may run the scheduler without
-        hadelect.
+        Each deactivated member stores the name of the one head node that may run the scheduler
+        without hadelect.
         """
         return [one for one in self.others if one.home not in {"", self.me.name}]
 
@@ -105,7 +109,12 @@ class Act(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """A Plan is the decision of `hadelect activate` for this machine, with its explanation."""
+    """A Plan is the decision of `hadelect activate` for this machine, such as to wait or to cut
+    over.
+
+    It may have a note on what to do next, or a reason why the administrator must confirm the
+    cut-over.
+    """
 
     act: Act
     note: str = ""  # If the act is WAIT, `note` may say what the administrator must do next.
@@ -186,11 +195,17 @@ def _where_it_runs(survey: Survey) -> Plan:
 
 
 def _where_it_does_not_run(survey: Survey, *, as_standby: bool, begins_here: bool) -> Plan:
-    """Plan `activate` for a head node that does not run the scheduler, or that got --standby.
+    """Decide whether `activate` does the cut-over on this head node, or only starts hadelect to
+    wait for it.
 
-    The head node does the cut-over itself if the other members are prepared, and if it has a state
-    or no head node has one. Otherwise, or with --standby, it waits for the cut-over on another head
-    node. With --here (`begins_here`), an unmet condition raises SetupError instead.
+    The scheduler does not run here, or the administrator has typed --standby (`as_standby`). With
+    --standby, the head node always waits. Otherwise it does the cut-over if both of these
+    conditions hold:
+
+    - All other members answer and are prepared, and none of them runs the scheduler.
+    - This head node has a state, or no head node has one.
+
+    With --here (`begins_here`), an unmet condition raises SetupError.
     """
     me = survey.me
     holders = [one for one in (me, *survey.heads) if one.state_changed]
@@ -265,8 +280,9 @@ def _require_lost_to_be_silent(survey: Survey) -> None:
 class WayBack(Enum):
     """A WayBack is what `hadelect deactivate` does on this machine.
 
-    It only stops hadelect here, or it also starts the scheduler's own service, after deactivating
-    the other members if they are still active.
+    LEAVE only stops hadelect here. STOP_POOL deactivates all members, and then starts the
+    scheduler's own service here. FINISH only does that second part, because all members are
+    deactivated already.
     """
 
     LEAVE = "leave"  # Only stop hadelect on this machine.

@@ -134,9 +134,11 @@ def finish_writing(home: Path) -> None:
 
 
 class _Switch:
-    """A _Switch is the temporary directory through which all files change with a single rename.
+    """A _Switch replaces several files at once, by renaming one symbolic link.
 
-    Its entries also list the files that are being written, so that a later command can clean up.
+    For a moment, each file is a link that leads through this common link, first to the old content
+    and then to the new. The common link is in a temporary directory. That directory also lists the
+    files, so that a later command can clean up after a kill.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -164,12 +166,12 @@ class _Switch:
             _sync(place.parent for place in places)
 
     def _list(self, places: Sequence[Path]) -> None:
-        """Make the temporary directory `.writing`, which lists the files that are about to be
-        replaced.
+        """Make the temporary directory `.writing`, which lists `places`, the files that are about
+        to be replaced.
 
-        For each path in `places`, it has links to the hidden files for the old and the new content.
-        This comes before any file is written, so that after a kill the next command finds every
-        leftover file, which may contain a private key.
+        For each file, the directory has two links, to the hidden files that will have its old and
+        its new content. Call this before any file is written. After a kill, the next command then
+        finds every leftover file, which may contain a private key.
         """
         self.directory.mkdir()
         for side in (NEW, OLD):
@@ -181,10 +183,10 @@ class _Switch:
         _sync([self.directory / OLD, self.directory / NEW, self.directory, self.directory.parent])
 
     def turn(self) -> None:
-        """Give all prepared files their new content at once, by renaming the link through which
-        they lead.
+        """Give all files that `prepare` has written their new content at once. Raises SetupError.
 
-        Raises SetupError.
+        Each of these files is a symbolic link that leads through one common link. This points the
+        common link to the new contents, with a single rename.
         """
         with _writing(self.directory):
             self._next.replace(self._now)
@@ -247,8 +249,9 @@ def _require_different_places(files: Sequence[File]) -> None:
 
 
 def _make_directory(path: Path, stack: contextlib.ExitStack) -> None:
-    """Make the directory and its missing parents. `stack` removes those that are empty at its
-    end.
+    """Make the directory `path` and its missing parents.
+
+    When `stack` is closed, each directory that was made is removed again if it is empty.
     """
     for directory in reversed([one for one in (path, *path.parents) if not one.exists()]):
         directory.mkdir(mode=0o755)
@@ -303,10 +306,11 @@ def _remove_those_beside(place: Path) -> None:
 
 
 def _stage(file: File, place: Path, way: Path) -> None:
-    """Make the three hidden files that are needed to replace the file at `place`.
+    """Make the three hidden files that are needed to replace the file at the path `place`.
 
     .NAME.new has the content of `file`. .NAME.old is a hard link to the present file, if there is
-    one. .NAME.link is a symbolic link to the path `way`, and later takes the file's name.
+    one. .NAME.link is a symbolic link that later takes the file's name. It points to `way`, a path
+    that leads first to .NAME.old, and to .NAME.new once all files are switched.
     """
     _remove_those_beside(place)
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL
@@ -323,7 +327,8 @@ def _stage(file: File, place: Path, way: Path) -> None:
 def _set_rights(fd: int, path: Path, mode: int) -> None:
     """Give the open file `fd` the owner and mode of the file at `path`, or `mode` if there is none.
 
-    If `mode` is SECRET, the old rights of the group are kept, but other users get none.
+    If `mode` is SECRET (0600), as for a private key, users other than the owner and the group get
+    no rights, whatever the old file allowed.
     """
     if _exists(path):
         old = path.stat()

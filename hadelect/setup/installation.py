@@ -109,10 +109,11 @@ def first_machine(conf: str, layout: Layout, units: Path) -> Installation:
 
 
 def _require_no_other_pool(running: Running) -> None:
-    """Raise SetupError if a HAD of another pool answers at one of the new pool's members.
+    """Raise SetupError if `init` would make a new pool on machines where another pool runs already.
 
-    The exception is a pool without TLS in which this machine is a running member. There, `init`
-    makes no new pool, but adds TLS to the existing one.
+    `running` has the HADs that answer at the new pool's members. A HAD is of another pool if it has
+    another certificate authority, or no TLS. A pool without TLS is accepted if this machine's HAD
+    runs, too, because `init` then only adds TLS to that pool.
     """
     for daemon in running.conflicting:
         if daemon.found is Found.OTHER_AUTHORITY:
@@ -240,10 +241,11 @@ def _voters(settings: Settings) -> tuple[Address, ...]:
 
 
 def _hosts_of_own_certificate(tls: TlsSpec, new: Settings, layout: Layout) -> list[str]:
-    """Return the hosts of those members in `new` for which this machine's certificate is valid.
+    """Return the hosts of the members for which this machine's present certificate is valid.
 
-    The list is empty on a machine that is not a member in `new`. So a machine that has left the
-    pool may become a client.
+    `new` is the hadelect.conf that is being installed, and names the members. The certificate is
+    read from `tls.cert`, or else from the usual path in `layout`. The list is empty if there is no
+    certificate, if it is only a client's, or if this machine is not a member in `new`.
     """
     cert = certificate_if_any(tls.cert) or certificate_if_any(layout.tls.cert)
     if cert is None or is_of_client(cert):
@@ -262,6 +264,7 @@ def _require_free_address(settings: Settings, me: Address) -> None:
     owner = owned_by(pool.address, machines)
     # Debian resolves a machine's own name to 127.0.1.1, so the interfaces must be checked, too.
     if not owner and all(ip.is_loopback for ip in machines.get(me.host, ())):
+        # Among several addresses, one may be a service address that a script has moved so far.
         owner = me.host if _fixed_addresses_in_subnet(pool.address) == [pool.address.packed] else ""
     if owner:
         raise SetupError(
@@ -273,7 +276,7 @@ def _require_free_address(settings: Settings, me: Address) -> None:
 def _fixed_addresses_in_subnet(address: ServiceAddress) -> Sequence[bytes]:
     """Return this machine's permanent IP addresses in the subnet of the service address.
 
-    If there are several, one of them may be the service address, which a script has moved so far.
+    Each address is in packed form. The list is empty if the addresses cannot be read.
     """
     try:
         fixed = [one.ip for one in netlink.addresses() if one.ip and one.is_fixed]

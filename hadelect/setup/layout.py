@@ -31,7 +31,11 @@ class Layout:
     root: Path = Path("/")  # In a trial with `init --root`, nothing is written outside `root`.
 
     def below_root(self, path: Path) -> Path:
-        """Return `path` moved below the directory of `init --root`, unless it is there already."""
+        """Return the path at which `path` is written in a trial with `init --root DIRECTORY`.
+
+        For example, /etc/x becomes DIRECTORY/etc/x. A path that is below DIRECTORY already stays as
+        it is, and so does every path without that option.
+        """
         is_inside = path.resolve().is_relative_to(self.root.resolve())
         return path if is_inside else self.root / path.resolve().relative_to("/")
 
@@ -169,6 +173,7 @@ def drop_ins(units: Path, example: str, *, replicates: bool) -> list[File]:
     """Return the systemd drop-ins that HAD's unit needs for one scheduler, as files below `units`.
 
     `example` names the scheduler's directory in deploy/. The list is empty if `example` is "".
+    Unless the pool `replicates`, the replication daemon's unit is taken out of the drop-ins.
     """
     files = []
     for path in sorted(deploy().glob(f"{example}/{HAD_UNIT.plain}.service.d/*")) if example else ():

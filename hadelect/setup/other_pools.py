@@ -129,8 +129,10 @@ def _resources_in(name: str, settings: Settings) -> Iterator[UsedResource]:
 
 
 def _local_entries(settings: Settings, entries: Sequence[Address]) -> list[Address]:
-    """Return the entries that are this machine's, and those that may be because they do not
-    resolve.
+    """Return those of `entries`, such as cm1:51450, that stand for this machine.
+
+    If `settings` has HAD_MEMBER, only that entry is returned. Otherwise an entry whose host does
+    not resolve is included, because it may be this machine.
     """
     if named := settings.text("HAD_MEMBER").strip("<>").lower():
         return [entry for entry in entries if entry.name.lower() == named]

@@ -59,17 +59,17 @@ class OwnScheduler:
         """Return whether hadelect cannot tell how this head node starts the scheduler without
         hadelect.
 
-        That is so for a program that no module knows, unless the administrator has named its unit.
+        That is so for any program other than slurmctld, pbs_server, condor_negotiator and
+        condor_schedd, unless the administrator has named its unit with --unit.
         """
         return not (self._config.witness or self.recipe.unit or self.recipe.example)
 
     def _recipe(self) -> Recipe:
         """Return the `Recipe` that has the commands to stop and start the scheduler's own service.
 
-        On a witness, the result has at most the name of that service's unit.
-
-        A witness need not have the scheduler installed. If it has, the scheduler's unit must be off
-        there, too, unless that unit serves another cluster.
+        On a witness, the result only names the scheduler's unit, which must be off there, too. It
+        names no unit if the witness has none, or if that unit runs the scheduler of another
+        cluster.
         """
         if not self._config.witness:
             return recipe_for(self._spec)
@@ -93,7 +93,10 @@ class OwnScheduler:
         return int(max(_times_in(self.pool.state), default=0))
 
     def require_means_to_stop(self) -> None:
-        """Raise SetupError if we have no command that would stop the scheduler that runs here."""
+        """Raise SetupError if hadelect cannot stop the scheduler that runs here without hadelect.
+
+        That is so if no stop command is known, or if the scheduler's own unit is not active.
+        """
         unit = self.recipe.unit
         if not self.recipe.stop(self.pool) or (unit and not _systemctl("is-active", unit)):
             owner = f"the unit {unit} does not run it" if unit else "its unit is not known"
@@ -103,10 +106,10 @@ class OwnScheduler:
             )
 
     def require_idle_unit(self) -> None:
-        """Raise SetupError if the scheduler's own unit is active.
+        """Raise SetupError if the scheduler's own systemd unit is active.
 
-        Call this when no process of this pool's scheduler was found. The unit then runs something
-        else, which `activate` must not stop.
+        Call this only if no process of this pool's scheduler was found. An active unit then runs
+        another program or configuration than hadelect.conf names, and `activate` must not stop it.
         """
         if (unit := self.recipe.unit) and _systemctl("is-active", unit):
             raise SetupError(

@@ -32,7 +32,11 @@ ANSWER_SECONDS = 5.0
 
 @dataclass(frozen=True, slots=True)
 class Daemon:
-    """A Daemon describes a running HAD that `init` has found on one member."""
+    """A Daemon describes a running HAD that `init` has found on one member.
+
+    It has the member's name, and says whether that HAD replicates. `conflict` says why it cannot
+    work with a member that has the new hadelect.conf and certificates, or is "".
+    """
 
     name: str
     # `found` says who answers at the member's port. It is NOBODY if only the control socket does.
@@ -63,9 +67,11 @@ class Running:
 
 
 def find_running_daemons(conf: str, path: Path, me: Address, identity: Identity) -> Running:
-    """Ask all members at once whether a HAD runs there, and whether it fits the new configuration.
+    """Return the HADs that run on the members, and whether each fits the files that `init` writes.
 
-    `conf` is the text that `init` will write to `path`. Raises SetupError.
+    `conf` is the text of the hadelect.conf that `init` will write to `path`, and names the members.
+    `me` is this machine's entry, and `identity` has the certificate to connect with. All members
+    are asked at once. Raises SetupError.
     """
     new = settings_with_config_d(conf, path)
     old = settings_with_config_d((content_of(path) or b"").decode(errors="replace"), path)
@@ -85,14 +91,16 @@ def find_running_daemons(conf: str, path: Path, me: Address, identity: Identity)
 
 
 def _new_lock(old: Settings, new: Settings) -> Path | None:
-    """Return the new HAD_LOCK_FILE if this machine's running HAD cannot be using it, or else None.
+    """Return the HAD_LOCK_FILE of the settings `new`, if this machine's running HAD surely does not
+    use it.
 
-    No HAD says which lock it uses. But the lock is not in use if it does not exist yet, or if the
-    old configuration names another lock.
+    That is so if the lock does not exist yet, or if `old`, the installed hadelect.conf, names
+    another lock. Return None otherwise, and also if `new` has no lock or its disk is not mounted.
     """
     lock = new.path("HAD_LOCK_FILE")
     if lock is None or unmounted(lock):
         return None
+    # No HAD says which lock it uses, so this must be inferred.
     exists = os.path.isdir(f"{lock}.d")  # noqa: PTH112 - it never raises
     return None if exists and old.path("HAD_LOCK_FILE") in {None, lock} else lock
 
@@ -112,12 +120,14 @@ class DaemonFinder:
     """
 
     def __init__(self, settings: Settings, identity: Identity, new_lock: Path | None) -> None:
-        """Prepare to compare running HADs with `settings`, the new hadelect.conf.
+        """Prepare to compare running HADs with `settings`, the hadelect.conf that `init` will
+        write.
 
-        `identity` is the certificate to connect with. `new_lock` is the new HAD_LOCK_FILE if this
-        machine's running HAD cannot be using it, or else None. The values are copied out of
-        `settings` now, because several threads will share this object.
+        `identity` has the certificate to connect with. `new_lock` is the HAD_LOCK_FILE of
+        `settings` if the caller knows that the running HADs do not use that lock, or else None. In
+        mode lock, it is reported as a difference for each HAD.
         """
+        # The values are copied out of `settings`, because several threads will share this object.
         has_tls = bool(settings.text("HAD_TLS_CA"))
         self._pair = KeyPair(identity.cert, identity.key, identity.ca) if has_tls else None
         self._witnesses = settings.members("HAD_WITNESS_LIST")
@@ -169,11 +179,11 @@ class DaemonFinder:
         )
 
     def _differences(self, says: InForce) -> Iterator[str]:
-        """Yield a text for each setting in which a running HAD (`says`) differs from the new
-        hadelect.conf.
+        """Yield a phrase for each setting in which a running HAD differs from the hadelect.conf
+        that `init` will write.
 
-        Only HAD_POOL, the mode, HAD_CONTROLLEE and the lock file are compared, because they must
-        change on all members at the same time.
+        `says` has the settings that the HAD reports. Only HAD_POOL, the mode, HAD_CONTROLLEE and
+        the lock file are compared, because they must change on all members at the same time.
         """
         for name, old, new in (
             ("HAD_POOL", says.pool, self._pool),

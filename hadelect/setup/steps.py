@@ -103,7 +103,8 @@ def stop(running: Running) -> list[Step]:
 def of_running(me: Address, pool: Pool, running: Running, *, is_changed: bool) -> list[Step]:
     """Return what the administrator must do after `init` on a machine where HAD already runs.
 
-    The steps make the daemons use the new files. `is_changed` says whether `init` changes any file.
+    The steps make the daemons use the new files, usually by a restart. `running` has the HADs that
+    were found on the members. `is_changed` says whether `init` changes any file.
     """
     is_switched = any(daemon.replicates == (not pool.replicates) for daemon in running.daemons)
     if not running.conflicting:
@@ -152,10 +153,11 @@ def _activation(purpose: Purpose) -> Step:
 
 
 def for_lost(names: list[str], danger: str) -> list[Step]:
-    """Return one step for each member that `activate` or `deactivate` has not reached.
+    """Return a warning step for each of the members `names`, which `activate` or `deactivate` has
+    not reached.
 
-    The step says how to keep that member from starting a second scheduler. `danger` says what may
-    happen when it boots.
+    The step says how to keep that member from starting a second scheduler when it boots. `danger`
+    is a phrase for the message, such as "its own scheduler may start".
     """
     text = f"When it boots, {danger}. Boot it without a network, and disable that service first."
     return [Step(f"{name} was not reached. {text}") for name in names]

@@ -1,9 +1,10 @@
 """This module runs the scheduler-specific steps around each start and stop, and the built-in probe.
 
-The steps are methods of the scheduler's module (a `Service`). To the core, they are a part of the
-hooks. Before a start or a stop, the administrator's own hook runs first. So that hook can mount the
-state before a start, and can still query the scheduler before a stop. After a stop, the
-administrator's hook runs last.
+Examples of such steps are the repair of the state before a start, and TORQUE's `qterm` at a stop.
+To the core, they are a part of the hooks HAD_PRE_START, HAD_PRE_STOP and HAD_POST_STOP. Before a
+start or a stop, the administrator's own hook runs first. So that hook can mount the state before a
+start, and can still query the scheduler before a stop. After a stop, the administrator's hook runs
+last.
 
 A step that fails or hangs causes a warning. It never prevents the start or the stop.
 """
@@ -85,7 +86,11 @@ def sync_files(paths: Sequence[Path]) -> None:
 
 @frozen_struct
 class ActionDeps:
-    """An ActionDeps holds the parts of the daemon that ServiceActions uses."""
+    """An ActionDeps has what ServiceActions needs from the rest of the daemon.
+
+    The main parts are the scheduler-specific code (`service`), the record of the used job ids
+    (`ledger`), and the function that gives an event to the core (`hear`).
+    """
 
     service: Service
     ledger: Ledger
@@ -137,10 +142,11 @@ class ServiceActions:
         self._supervisor.actions.cancel(effect)
 
     def takes(self, ran: ActionFinished) -> bool:
-        """Start the scheduler-specific step that follows the finished hook `ran`, if there is one.
+        """Start the work that must follow the finished hook `ran`, and return whether there is any.
 
-        Return whether a step was started. If so, the caller must not pass `ran` to the core. This
-        object passes it on when the step is over.
+        After HAD_PRE_STOP, the scheduler is shut down with its own command. After a successful
+        HAD_PRE_START, the repair of the state is planned. If the result is True, the caller must
+        not pass `ran` to the core, because this object does that when the work is over.
         """
         run = self._in_hook.pop(ran.id, None)
         if run is not None and run.action is ActionKind.PRE_STOP:
@@ -213,12 +219,11 @@ class ServiceActions:
         return self._shutting_down
 
     async def _after_stop(self, run: Run) -> None:
-        """Call `Service.after_stop` when the scheduler is gone, then start the hook HAD_POST_STOP
-        (`run`).
+        """Finish a stop when the scheduler is gone, and then start `run`, the hook HAD_POST_STOP.
 
-        In between, record for all members that the next start need not skip job ids, if no job can
-        have been lost. That is the case if the scheduler saved its state during the stop. It is
-        also the case if the scheduler failed to start, because it has then given out no ids.
+        First undo the preparations for the stop, such as a firewall rule. Then, if no job can have
+        been lost, record for all members that the next start need not skip job ids. No job is lost
+        if the scheduler saved its state during the stop, or if it failed to start.
         """
         service, ledger = self._deps.service, self._deps.ledger
         began, ended, self._stopped_at = self._stopped_at, time.time(), None
@@ -284,11 +289,10 @@ class ServiceActions:
             await call(partial(sync_files, [self._deps.history, *scripts]), seconds=None)
 
     async def _plan(self, given: int) -> StartPlan:
-        """Ask the scheduler's module what must be repaired before this start, and return its plan.
+        """Return how the state must be repaired before this start, and which job ids to skip.
 
-        All job ids below `given` are known to be used. If the module fails, return a plan with a
-        warning and no repair. The scheduler then starts all the same, and the next start tries the
-        repair again.
+        `given` is the next job id that the members have recorded. If the planning fails, return a
+        plan with a warning and no repair, so that the scheduler starts all the same.
         """
         service = self._deps.service
         # An earlier daemon may have died during a stop, before it could run this step.

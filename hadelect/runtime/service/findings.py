@@ -22,8 +22,10 @@ DIFFERENCE, DISAGREEMENT = "difference", "disagreement"
 
 @frozen_struct
 class Timing:
-    """A Timing says how often the scheduler is checked and how long problems must last,
-    in seconds.
+    """A Timing has the intervals and delays of HAD's checks of the scheduler, in seconds.
+
+    For example, it says how often the scheduler is queried (`ask`), and how long a fault of this
+    machine must last before the leader hands over (`obstacle`).
     """
 
     ask: float = 10.0  # The scheduler is queried at this interval.
@@ -42,7 +44,10 @@ class Timing:
 
 
 class Match(Enum):
-    """A Match says whether this member's set-up of the scheduler equals the leader's."""
+    """A Match says whether the scheduler's set-up on this member equals that on the leader.
+
+    The set-up is, for example, the scheduler's release and its configuration files.
+    """
 
     NOT_COMPARED = auto()
     SAME = auto()
@@ -51,7 +56,10 @@ class Match(Enum):
 
 @frozen_struct
 class Comparison:
-    """A Comparison is the result of comparing this member's set-up with the leader's."""
+    """A Comparison says whether the scheduler's set-up on this member equals that on the leader.
+
+    If it does not, `difference` says what differs, such as the release or slurm.conf.
+    """
 
     match: Match = Match.NOT_COMPARED
     # `difference` describes what differs. It is empty unless `match` is DIFFERENT.
@@ -100,7 +108,7 @@ class Findings:
         return is_recent and self.answer.outcome is Outcome.DONE
 
     def unserved(self, now: float) -> str:
-        """Return why the scheduler does not answer, once that has lasted for `Timing.unserved`.
+        """Return why the scheduler does not answer, once that has lasted 25 s (`Timing.unserved`).
 
         Return "" before that, and also while no scheduler runs.
         """
@@ -112,11 +120,14 @@ class Findings:
         self, now: float, obstacles: Sequence[Obstacle], comparison: Comparison, *, others: bool
     ) -> ConfirmedFindings:
         """Record the problems that were found at `now`, and return those that have lasted long
-        enough.
+        enough to act on.
 
-        `Timing` says how long each kind must last. `obstacles` are the faults of this machine.
-        `comparison` says whether this member's set-up differs from the leader's. `others` is true
-        if at least two other members report that they get no answer from the scheduler.
+        There are four kinds of problems, and `Timing` has the delay for each:
+
+        - The scheduler does not answer this member.
+        - This machine has faults, such as a full disk (`obstacles`).
+        - This member's set-up differs from the leader's (`comparison`).
+        - The scheduler answers here, but at least two other members get no answer (`others`).
         """
         timing = self._timing
         self._has_fitted |= self._was_served and comparison.match is Match.SAME

@@ -1,9 +1,10 @@
 """This module remembers which job ids the pool has given out, so that no id is given twice.
 
-Every member has this ledger, including the witnesses. The leader makes a new entry before each
-start of the scheduler, when the scheduler has saved further jobs, and after a planned stop. The
-entry travels in the leader's heartbeats, and each member stores the newest entry that it receives.
-Nothing waits for these writes.
+That knowledge is one small entry (`JobIds`), with the next job id and the ids that were last
+skipped after a loss of jobs. The leader makes a new entry before each start of the scheduler, when
+the scheduler has saved further jobs, and after a planned stop. The entry travels in the leader's
+heartbeats. Every member, also a witness, stores the newest entry that it receives. Nothing waits
+for these writes.
 """
 
 import asyncio
@@ -26,7 +27,10 @@ RETRY_SECONDS = 10.0
 
 
 class Ledger:
-    """A Ledger holds the newest record of the job ids in use, and stores it in job-ids.json."""
+    """A Ledger remembers which job ids the pool has used, and stores that in job-ids.json.
+
+    Its entry `newest` has the next job id, and the ids that were last skipped after a loss of jobs.
+    """
 
     def __init__(self, state_dir: Path, warn: Callable[[str], None]) -> None:
         self._path = state_dir / FILE
@@ -106,9 +110,10 @@ def read(path: Path) -> JobIds:
 
 
 def _rank(entry: JobIds) -> tuple[int, bool, int]:
-    """Return a sort key by which the newer one of two records of the used job ids is greater.
+    """Return a sort key for a record of the used job ids. The newer record has the greater key.
 
-    The higher serial number wins. Two sides of a split network may use the same serial number. In
-    that case, the entry that makes the next start skip more job ids wins.
+    The higher serial number wins. Two sides of a split network may use the same serial number. Then
+    a record of a scheduler that was not stopped cleanly wins, and after that the higher next job
+    id.
     """
     return (entry.serial, not entry.is_closed, entry.next_id)

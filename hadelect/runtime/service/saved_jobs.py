@@ -14,8 +14,9 @@ MOST_NAMED = 500  # The history has room for this many lost jobs.
 
 
 class SavedJobs:
-    """SavedJobs searches the saved copies for lost jobs.
-    Each copy is searched once for each loss.
+    """SavedJobs searches the saved copies for jobs that a crash or a failover has lost.
+
+    It searches each copy only once, until a later start has lost jobs again.
     """
 
     def __init__(self, service: Service, copies: Path) -> None:
@@ -25,10 +26,11 @@ class SavedJobs:
         self._searched: set[tuple[str, int]] = set()
 
     def new_in(self, loss: JobIds) -> list[LostJob]:
-        """Return the lost jobs from those saved copies that were not yet searched for this loss.
+        """Return the lost jobs that are in the saved copies, for the history.
 
-        `loss` gives the range of job ids that were lost. This method blocks while it reads the
-        disk.
+        `loss` has the range of job ids that a start has skipped, because lost jobs may have had
+        them. A copy that an earlier call has searched for that range is left out. This method
+        blocks while it reads the disk.
         """
         found: dict[int, LostJob] = {}
         for why in self._copies.glob("*/why.json"):

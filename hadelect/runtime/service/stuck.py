@@ -1,13 +1,13 @@
 """This module inspects a scheduler's threads, to tell a stuck scheduler from a slow one.
 
-A scheduler is stuck if it is stopped by a signal, or if its threads wait for each other. For the
-second case, all of the following must be true in several samples of its threads:
+A scheduler is stuck if it is stopped by a signal, or if its threads wait for each other. A "place"
+is the point in the code at which a thread waits. A place is usual if a thread was mostly found
+there while the scheduler still answered, as when it waits for the next request. The threads wait
+for each other if all of the following is true in several samples:
 
 1. The scheduler uses almost no processor time.
-2. Each thread waits for a lock, sleeps, or waits at a usual place. A place is usual if a thread was
-   mostly found there while the scheduler still answered, such as the place where it waits for the
-   next request. So the scheduler is not stuck if one thread waits at an unusual place for a disk or
-   for the network.
+2. Each thread waits for a lock, sleeps, or waits at a usual place. So the scheduler is not stuck if
+   one thread waits at an unusual place for a disk or for the network.
 3. One thread waits for a lock without a time limit, at a place that is not usual.
 
 In any doubt, for example without the permission to inspect the threads, the scheduler is not
@@ -39,7 +39,11 @@ Place = tuple[str | int, ...]
 
 @dataclass(frozen=True, slots=True)
 class Thread:
-    """A Thread says where one thread of the scheduler waits, as /proc shows it."""
+    """A Thread describes one thread of the scheduler, as /proc shows it.
+
+    It says whether the thread sleeps, at which point in the code it waits, and whether that wait
+    has a time limit.
+    """
 
     state: str  # `state` is the letter that `ps` shows, such as S for a sleeping thread.
     waits_in: str  # The thread waits in this function of the kernel.
@@ -128,10 +132,10 @@ class ThreadWatch:
         return thread.state == "S" and (is_inside or thread.place in self._usual)
 
     def _blocked(self, sample: Sample) -> set[Place]:
-        """Return the places at which a thread of the scheduler waits for a lock without a time
+        """Return the points in the code at which threads in `sample` wait for a lock without a time
         limit.
 
-        A place is left out if threads usually waited there while the scheduler still answered.
+        A point is left out if threads usually waited there while the scheduler still answered.
         """
         waiting = (one for one in sample.threads if "futex" in one.waits_in and not one.has_timeout)
         return {thread.place for thread in waiting} - self._usual

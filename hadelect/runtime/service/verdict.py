@@ -49,7 +49,11 @@ class ConfirmedFindings:
 
 @frozen_struct
 class Verdict:
-    """A Verdict says whether a member is ready to run the scheduler, and what it should report."""
+    """A Verdict is what a member concludes from its checks of the scheduler and of its machine.
+
+    It has the gravest reason why the member is not ready, if there is one, and the faults and
+    warnings that the member reports to the pool.
+    """
 
     # `gravest` is the most severe reason why this member is not ready, or None. A leader hands over
     # if that reason means that it cannot serve users.
@@ -93,7 +97,11 @@ def cannot_reach(leader: Name | None, because: str) -> str:
 
 
 def verdict_on(rules: Rules, state: State, confirmed: ConfirmedFindings) -> Verdict:
-    """Decide whether this member is ready to serve users, and which faults and warnings it has."""
+    """Return whether this member is ready to serve users, and the faults and warnings to report.
+
+    `confirmed` has this member's lasting problems, such as a full disk or a scheduler that does not
+    answer. The other members' reports in `state` show whether only this member gets no answer.
+    """
 
     def named(obstacles: Iterable[Obstacle]) -> list[str]:
         return [f"on {rules.me}: {one.text}" for one in obstacles]

@@ -55,7 +55,11 @@ RECENT_SECONDS = 600  # A leader cleans up for this long after a loss of jobs or
 
 @frozen_struct
 class LocalCheck:
-    """A LocalCheck holds the result of one check whether this machine could run the scheduler."""
+    """A LocalCheck is the result of one check whether this machine could run the scheduler.
+
+    It has the machine's faults (`obstacles`), a description of its set-up such as the scheduler's
+    release (`facts`), the comparison of that set-up with the leader's, and the next job id.
+    """
 
     obstacles: tuple[Obstacle, ...]
     facts: Facts = ()
@@ -66,7 +70,11 @@ class LocalCheck:
 
 @frozen_struct
 class WatchDeps:
-    """A WatchDeps holds the parts of the daemon that ServiceWatch uses."""
+    """A WatchDeps has what ServiceWatch needs from the rest of the daemon.
+
+    These are the driver of the core, the configuration, the intervals of the checks, a function
+    that reports whether this member is ready, and one that logs a warning.
+    """
 
     driver: Driver
     config: Callable[[], Config]
@@ -104,8 +112,10 @@ class ServiceWatch(Observer):
         self._published: ServiceReport | None = None
 
     def attach(self, supervisor: Supervisor) -> ServiceActions:
-        """Create and return the object that runs the scheduler-specific steps at
-        each start and stop.
+        """Create and return the object that runs the hooks and probes for this kind of scheduler.
+
+        That object adds steps such as the repair of the state before a start. A head node is also
+        reported as not ready here, because the scheduler has not answered it yet.
         """
         deps = ActionDeps(
             self._service,
@@ -270,11 +280,12 @@ class ServiceWatch(Observer):
         return LocalCheck((Obstacle(Severity.NOT_READY, because),), self._report.facts)
 
     def _with_ids(self, checked: LocalCheck) -> LocalCheck:
-        """Record the scheduler's next job id for all members, and return `checked` with any problem
-        added.
+        """Record the next job id in `checked` for all members, and return `checked`, perhaps with
+        more faults.
 
-        An obstacle is added if the scheduler gives out ids that were used before. A warning is
-        added if the repair of the state before the last start has failed.
+        If that id has gone backwards, it is not recorded, and a fault that degrades the pool is
+        added. On the leader, a warning is added if the repair of the state before the last start
+        has failed.
         """
         known, actions = self.ledger.newest, self.actions
         if actions is not None and actions.unrepaired and self._leads:
@@ -292,9 +303,11 @@ class ServiceWatch(Observer):
         return replace(checked, obstacles=(*checked.obstacles, Obstacle(Severity.NOT_READY, text)))
 
     async def _judge(self, checked: LocalCheck) -> None:
-        """Decide from a local check whether this member is ready, and tell the core and the peers.
+        """Decide whether this member is ready, and tell the core and the other members.
 
-        A leader that cannot serve users tries to hand over.
+        `checked` has the faults that the last check of this machine has found, such as a full disk.
+        If this member leads, and a lasting fault keeps it from serving users, it tries to hand
+        over.
         """
         rules, state = self._driver.rules, self._driver.state
         others = len(unserved_peers(rules, state)) >= AGREEING
@@ -318,17 +331,17 @@ class ServiceWatch(Observer):
             await self._make_way(gravest)
 
     async def _make_way(self, obstacle: Obstacle) -> None:
-        """Ask the core to hand over to the best standby,
-        because `obstacle` keeps this leader from serving.
+        """Ask the core to hand over to the best standby, because this leader cannot serve users.
 
-        Do nothing if no standby could lead, or if the best standby's set-up differs from the
-        leader's. The set-ups are compared here, too, because the standby may not have reported a
-        new difference yet.
+        `obstacle` is the leader's fault, such as a full disk. Do nothing if no standby could lead,
+        or if the best standby's set-up, such as its slurm.conf, differs from the leader's.
         """
         rules, state = self._driver.rules, self._driver.state
         to = best_successor(rules, state, state.now)
         if to is None:
             return
+        # The set-ups are compared here, too, because the standby may not have reported a new
+        # difference yet.
         if theirs := report_of(rules, state, to):
             compare = partial(self._service.difference, theirs.facts, self._report.facts, rules.me)
             if await call(compare, CHECK_SECONDS):
@@ -410,17 +423,14 @@ class ServiceWatch(Observer):
             await asyncio.sleep(self._timing.tend if is_served else self._timing.local_check / 5)
 
     async def _clean_up(self) -> None:
-        """Call `Service.clean_up` after a crash or a failed query, until cancelled.
+        """Repair the running scheduler for ten minutes after each crash or failed query, until
+        cancelled.
 
-        That method repairs the running scheduler, such as jobs that have ended but are shown as
-        running.
-
-        A scheduler that refused our query may also have refused the message that a job has ended.
-        Some harm shows only later, so the clean-up is repeated for RECENT_SECONDS.
-
-        If the scheduler goes on in a new process, as after `scontrol reconfigure`, the clean-up
-        begins anew. That process may have been too young for the earlier clean-up.
+        The repair is `Service.clean_up`, which is called twice a minute. For example, it corrects
+        jobs that have ended, but are shown as running. A failure is logged as a warning.
         """
+        # A scheduler that refused our query may also have refused the message that a job has ended.
+        # Some harm shows only later, so the clean-up is repeated for RECENT_SECONDS.
         is_recent = time.time() - self.ledger.newest.lost_at < RECENT_SECONDS
         if is_recent or (self.actions is not None and self.actions.follows_crash):
             self._trouble_at = time.monotonic()
@@ -431,6 +441,8 @@ class ServiceWatch(Observer):
             await asyncio.sleep(self._timing.local_check)
             if time.monotonic() - self._trouble_at > RECENT_SECONDS or not self._is_served():
                 continue
+            # If the scheduler goes on in a new process, as after `scontrol reconfigure`, the
+            # clean-up begins anew. That process may have been too young for the earlier clean-up.
             occasion = (self._trouble_at, self._driver.state.controllee.pid)
             await asyncio.sleep(self._timing.clean_up)
             lost_at = self.ledger.newest.lost_at
@@ -453,11 +465,11 @@ class ServiceWatch(Observer):
         return self._threads
 
     async def _end_if_stuck(self) -> None:
-        """Tell the core when the scheduler does not answer and its threads are stuck,
-        until cancelled.
+        """Watch for a stuck scheduler until cancelled, and tell the core if one is found.
 
-        This check is skipped if the administrator has set a probe or changed the probe's limits,
-        because those settings take precedence.
+        A scheduler is stuck if it does not answer, and is deadlocked or stopped by a signal.
+        Nothing is done while the pool is paused. Nothing is done either if the administrator has
+        set a probe or changed the probe's limits, because those settings take precedence.
         """
         while True:
             await asyncio.sleep(self._timing.local_check)

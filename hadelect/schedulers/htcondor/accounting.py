@@ -19,10 +19,10 @@ QUESTION = ("-negotiator", "-long", "-modular")
 def publish(tools: Tools, own: str, collectors: Sequence[str], *, is_only: bool) -> None:
     """Fetch the users' priorities from the negotiator, and send them to all `collectors`.
 
-    `own` is this member's collector, which knows the negotiator. `is_only` means that the pool
-    allows only one negotiator. The ads of the previous leader are then removed, so that no user is
-    listed twice. A daemon that does not answer is not reported here, because `hadelect status`
-    reports it.
+    `own` is this member's collector, through which the negotiator is found. If the pool allows only
+    one negotiator (`is_only`), the priorities that other negotiators have sent are removed, so that
+    no user is listed twice after a move. Failures are ignored, because `hadelect status` reports a
+    daemon that does not answer.
     """
     names = tools.run("condor_status", "-pool", own, "-negotiator", "-af:V", "Name").output.split()
     modular = {"USERPRIO_USE_NEGOTIATOR_MODULAR_QUERY": "true"}
@@ -43,9 +43,11 @@ def publish(tools: Tools, own: str, collectors: Sequence[str], *, is_only: bool)
 
 
 def ads_in(printed: str, quoted_name: str, now: int) -> Iterator[str]:
-    """Yield accounting ads from `printed`, the output of `condor_userprio -long`.
+    """Yield the ads with the users' priorities that are to be sent to the collectors.
 
-    There is an ad for each group, and for each user who waits or had a slot in the last day.
+    `printed` is the output of `condor_userprio -long`. There is an ad for each group, and for each
+    user who waits or had a slot in the last day. Each ad gets the negotiator's name, `quoted_name`,
+    and the time `now`.
     """
     more = f'MyType = "Accounting"\nNegotiatorName = {quoted_name}\nLastUpdate = {now}\n'
     for ad in filter(None, map(str.strip, printed.split("\n\n"))):

@@ -36,7 +36,10 @@ Value = str | int | bool | None
 
 @frozen_struct
 class Identity:
-    """An Identity has the attributes that are the same in every ad that one HAD process sends."""
+    """An Identity has the parts of a head node's ad in the collectors that never change.
+
+    These are the ad's name, the machine, the address of HAD, and the version of HTCondor.
+    """
 
     name: str  # A collector stores one ad for each `name`.
     machine: str
@@ -136,8 +139,9 @@ def sinful(entry: Address) -> str:
 def had_ad(config: Config, rules: Rules, identity: Identity, *, leads: bool) -> dict[str, Value]:
     """Return the attributes of the ad that shows this member in HTCondor's collectors.
 
-    They are those that condor_had sends, plus HadelectVersion and ClassAdLifetime. HadIndex is None
-    for a witness.
+    They are those that condor_had sends, plus HadelectVersion and ClassAdLifetime. `identity` has
+    the ad's name and address. `leads` says whether this member is the leader, and becomes
+    HadIsActive.
     """
     members = rules.identity.members
     return {

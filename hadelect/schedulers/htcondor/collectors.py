@@ -28,12 +28,11 @@ Counts = dict[str, int]  # This maps each kind in KINDS to the number of its ads
 
 
 def lacks_ads(tools: Tools, me: Address, members: Sequence[Address]) -> str:
-    """Return a message if this head node's collector knows far fewer slots or users than another
-    one.
+    """Return a message if the collector on this head node (`me`) is too empty for a negotiator.
 
-    The limit is the share ENOUGH of the fullest collector among `members`. A collector that does
-    not answer also gives a message. Return "" if it has enough ads, or if no other collector
-    answers.
+    It is too empty if it does not answer, or if it knows less than 80% of the slots, or of the
+    users with idle jobs, that another collector on `members` knows. Return "" otherwise, and also
+    if no other collector answers.
     """
     collectors = tools.collectors_of([me.host, *(member.host for member in members)])
     counts = _ask_all(tools, collectors)

@@ -1,4 +1,8 @@
-"""Defines the variables and the probe that hadelect gives a daemon of HTCondor by default."""
+"""Defines the environment variables and the probe that a daemon of HTCondor gets by default.
+
+For example, one variable makes the negotiator ask the collector beside it first. The probe checks
+that the kernel still runs the negotiator's process.
+"""
 
 from hadelect.config.model import ActionSpec, CheckSpec
 

@@ -53,10 +53,11 @@ def next_cluster(fd: int, end: int, start: int = 0) -> int | None:
 
 
 def raise_next_cluster(path: str, old: int, new: int) -> None:
-    """Append a record to job_queue.log that changes the next cluster id from `old` to `new`.
+    """Change the next cluster id in the job_queue.log at `path` from `old` to `new`.
 
-    An unfinished end of the log is cut off first, because the schedd would drop our record together
-    with that end. The process exits with an error if the log does not have `old`.
+    This appends a record. An unfinished transaction at the end of the log is cut off first, because
+    the schedd would drop the new record together with it. Raises SystemExit if the log does not
+    have `old`.
     """
     fd = os.open(path, os.O_RDWR | os.O_NOFOLLOW)
     end = committed_end(fd)

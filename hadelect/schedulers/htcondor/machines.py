@@ -39,8 +39,10 @@ Addresses = Mapping[str, frozenset[str]]
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """A Machine is a host of the HTCondor pool, with the settings that its condor_master
-    reports.
+    """A Machine is a host of the HTCondor pool, with its name and its IP address.
+
+    Once its condor_master has answered, it also has its settings DAEMON_LIST, COLLECTOR_HOST and
+    ALLOW_NEGOTIATOR.
     """
 
     name: str
@@ -146,10 +148,11 @@ def parse_machines(listed: str) -> list[Machine]:
 
 
 async def ask_machine(machine: Machine, turns: asyncio.Semaphore, end: float) -> Machine:
-    """Ask a machine's condor_master for its settings, and return the machine with their values.
+    """Return `machine` with its settings DAEMON_LIST, COLLECTOR_HOST and ALLOW_NEGOTIATOR filled
+    in.
 
-    Return it unchanged if it gives no answer before `end`, a time of the event loop. `turns` limits
-    how many machines are asked at once.
+    The machine's condor_master is asked for them. Return `machine` unchanged if there is no answer
+    before `end`, a time of the event loop. `turns` limits how many machines are asked at once.
     """
     try:
         async with asyncio.timeout_at(end), turns:
@@ -224,7 +227,10 @@ def is_same_machine(host: str, name: str, ip: str, known: Addresses) -> bool:
 
 
 def is_collector(host: str, machine: Machine, known: Addresses) -> bool:
-    """Return whether the machine's COLLECTOR_HOST lists `host`, under any of that host's names."""
+    """Return whether the machine's COLLECTOR_HOST lists `host`, under any of that host's names.
+
+    `known` maps host names to their IP addresses.
+    """
     for entry in machine.words("COLLECTOR_HOST"):
         other = host_of(entry)
         same = known.get(host, frozenset({host})) & known.get(other, frozenset({other}))
@@ -244,7 +250,8 @@ def host_of(entry: str) -> str:
 def refuses(machine: Machine, host: str, known: Addresses) -> bool:
     """Return whether the machine has a schedd that would refuse a negotiator on `host`.
 
-    The answer is False if ALLOW_NEGOTIATOR is not set, because HTCondor's defaults work.
+    `known` maps host names to their IP addresses. The answer is False if ALLOW_NEGOTIATOR is not
+    set, because HTCondor's defaults work.
     """
     patterns = [word for name in ALLOW for word in machine.words(name) if word]
     if not patterns or "SCHEDD" not in map(str.upper, machine.words("DAEMON_LIST")):

@@ -72,12 +72,12 @@ class NegotiatorService(CondorService):
     # --- Are users served? ---
 
     def ask(self, *, leads: bool) -> Answer:
-        """Check that a collector knows the negotiator, and on the leader that its process is not
-        frozen.
+        """Check that the negotiator works, and return the outcome.
 
-        The outcome is DONE if so, FAILED if the kernel has not run the process within the probe's
-        timeout, and otherwise UNKNOWN. The negotiator itself is not asked, because a healthy one
-        answers nothing during a long cycle.
+        The outcome is DONE if a collector knows the negotiator, and otherwise UNKNOWN. The leader
+        (`leads`) first checks that the negotiator's process is not frozen. The outcome is FAILED if
+        that process gets no processor time within the probe's timeout. The negotiator itself is not
+        asked, because a healthy one answers nothing during a long cycle.
         """
         config = self._config()
         if not leads:

@@ -1,4 +1,7 @@
-"""Answers questions about a daemon of HTCondor, from its options and with HTCondor's tools."""
+"""Answers questions about a daemon of HTCondor, from its options and with HTCondor's tools.
+
+For example, it says where the negotiator stores its state, and at which port a schedd listens.
+"""
 
 import os
 from collections.abc import Mapping, Sequence
@@ -40,10 +43,13 @@ class CondorDaemon(Program):
 
     @staticmethod
     def default_environment(spec: ControlleeSpec) -> dict[str, str]:
-        """Return the default variables for a daemon of HTCondor, or {} for any other program.
+        """Return the default environment variables for a daemon of HTCondor, or {} for another
+        program.
 
-        A scheduler with the name NEGOTIATOR is taken for such a daemon, because a script may start
-        the negotiator. condor_master gets no variables, because its children may trust each other.
+        They turn off SEC_USE_FAMILY_SESSION, which only works for the children of condor_master. So
+        condor_master itself gets {}. condor_negotiator gets further variables, which keep it from
+        waiting for a dead collector. A script is taken for a daemon of HTCondor if HAD_CONTROLLEE
+        is NEGOTIATOR.
         """
         started = Path(spec.argv[0]).name if spec.argv else ""
         is_daemon = spec.name.upper() == "NEGOTIATOR" or started.startswith("condor_")

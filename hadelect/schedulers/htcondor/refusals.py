@@ -40,9 +40,11 @@ class Refusals:
         self._times: dict[tuple[str, tuple[str, ...]], list[float]] = {}
 
     def obstacles(self, tools: Tools, collector: str, log: Path) -> Iterator[Obstacle]:
-        """Yield an obstacle if the collector's log shows that it keeps refusing some machines.
+        """Yield a fault if `log`, the log of this collector, shows that it keeps refusing some
+        machines.
 
-        The obstacle is only a warning if the collector knows slots of other machines.
+        The fault is only a warning if the collector knows slots of other machines. Otherwise it
+        degrades the pool, and makes a standby not ready.
         """
         with contextlib.suppress(OSError):
             self._follow(log)
@@ -94,7 +96,10 @@ def _time_of(stamp: str) -> float:
 
 
 def _last_heard_from(tools: Tools, collector: str, *selection: str) -> dict[str, int]:
-    """Return, by IP address, when the collector last received an ad that matches `selection`."""
+    """Return, by each machine's IP address, when the collector last received an ad from it.
+
+    `selection` has the options of condor_status that choose the kind of ad, such as `-master`.
+    """
     words = ("-pool", collector, *selection, "-af", "MyAddress", "LastHeardFrom")
     found = ADDRESS.findall(tools.run("condor_status", *words).output)
     return {address: int(at) for address, at in sorted(found)}

@@ -75,15 +75,12 @@ class ScheddService(CondorService):
         self._times_unknown = 0
 
     def environment(self) -> dict[str, str]:
-        """Return the variables that bind the schedd to the service address and to its own port.
+        """Return the environment variables that bind the schedd to the service address and its own
+        port.
 
-        Running jobs then find the next schedd, because it has the same address and port. The
-        schedd's own connections come from that address, too, so the next leader resets the
-        connections of a dead leader. Otherwise a job that ends during a failover would wait five
-        minutes for the dead machine.
-
-        The variables also make the schedd ask the collectors in a fixed order, and give it a log
-        that it shares with no ordinary schedd.
+        Running jobs then find the next schedd after a failover, because it has the same address and
+        port. Further variables make the schedd ask the collectors in a fixed order, and give it a
+        log that it shares with no ordinary schedd.
         """
         address = self._config().service_address
         settings = {
@@ -93,6 +90,9 @@ class ScheddService(CondorService):
             "SCHEDD_INTERVAL": "30",
         }
         if address:
+            # The schedd's own connections come from the service address, too, so the next leader
+            # resets the connections of a dead leader. Otherwise a job that ends during a failover
+            # would wait five minutes for the dead machine.
             settings |= {
                 "NETWORK_INTERFACE": str(address.interface.ip),
                 "BIND_ALL_INTERFACES": "False",
@@ -150,11 +150,11 @@ class ScheddService(CondorService):
         return Answer(Outcome.DONE)
 
     def tend(self) -> None:
-        """Check whether any collector knows the schedd, and record how many checks in a row have
+        """Check whether any collector knows the schedd, and count the checks in a row that have
         failed.
 
-        After UNKNOWN_TIMES failures, `obstacles` reports a fault, because no job is matched unless
-        a collector knows its schedd.
+        After three failures, the pool is degraded, because no job is matched unless a collector
+        knows its schedd.
         """
         tools, own = self._tools, self._config().me.host
         named = values.entries(tools.settings("COLLECTOR_HOST")["COLLECTOR_HOST"])
@@ -167,10 +167,12 @@ class ScheddService(CondorService):
     # --- Could this member serve? ---
 
     def obstacles(self, *, leads: bool, in_doubt: bool) -> list[Obstacle]:
-        """Return what is wrong with the schedd's configuration, spool, disk or port on this
-        machine.
+        """Return the faults of this machine that would keep the schedd from serving users.
 
-        A leader is not moved for a mistake that its successor would have, too.
+        Examples are a missing spool, a job_queue.log outside STATE_FILE, a port that another
+        program has, and a full disk. Each makes a standby not ready. The leader (`leads`) hands
+        over only because of its disk, since the next leader would share its other mistakes.
+        `in_doubt` is not used.
         """
         if self._config().witness:
             return []
@@ -231,12 +233,14 @@ class ScheddService(CondorService):
         return Counter(next_id, time.time(), time.time()) if next_id else None
 
     def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
-        """Return a plan that skips cluster ids at the schedd's start if job_queue.log may lack the
-        last jobs.
+        """Return a plan that skips cluster ids at the schedd's start if job_queue.log may lack
+        jobs.
 
-        That is so if the log's next id is below `given`, the next id that the members have
-        recorded. It is also so after a crash or a failover (`is_unplanned`), unless the spool is
-        shared and CONDOR_FSYNC is on.
+        Jobs may be lacking in two cases:
+
+        - The log's next id is below `given`, the next id that the members have recorded.
+        - The start follows a crash or a failover (`is_unplanned`), and the spool is replicated or
+          CONDOR_FSYNC is off.
         """
         self._read, self._times_unknown = (b"", 0, 0), 0
         settings = self._read_settings()

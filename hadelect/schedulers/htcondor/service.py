@@ -12,8 +12,9 @@ from hadelect.schedulers.service import Service
 
 
 class CondorService(Service):
-    """A CondorService is the common base of the `Service` classes for the negotiator and the
-    schedd.
+    """A CondorService has what HAD's checks of the negotiator and of the schedd have in common.
+
+    It runs HTCondor's tools, and compares HTCondor's settings between the head nodes.
     """
 
     program: ClassVar[str]
@@ -32,10 +33,11 @@ class CondorService(Service):
         return Tools(self._argv, {**os.environ, **dict(spec.environment)}, spec.user)
 
     def facts(self, *, leads: bool) -> Facts:
-        """Return one digest for each group of HTCondor's settings that all head nodes must share.
+        """Return checksums of the HTCondor settings that must be equal on all head nodes.
 
-        Return () if the configuration cannot be read. Settings that have their default are left
-        out, because the defaults differ while HTCondor is being upgraded.
+        Each pair has the name of a group of settings, such as `GROUP_*`, and its checksum. Return
+        () if the configuration cannot be read. Settings that have their default are left out,
+        because the defaults differ while HTCondor is being upgraded. `leads` is not used.
         """
         try:
             changed = sorted(self._tools.changed_settings())

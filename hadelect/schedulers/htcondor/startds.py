@@ -36,11 +36,14 @@ class Startds:
     def obstacles(
         self, tools: Tools, collector: str, its_address_file: Path, state_dir: Path
     ) -> Iterator[Obstacle]:
-        """Yield an obstacle if a restarted collector still lacks many execute nodes that it knew
+        """Yield a fault if a restarted collector still lacks many execute nodes that it knew
         before.
 
-        Otherwise store the collector's present nodes in `state_dir`. The time of `its_address_file`
-        tells when the collector last started or was reconfigured.
+        The fault is only a warning if the collector knows some nodes. Otherwise it degrades the
+        pool, and makes a standby not ready. If there is no fault, the collector's nodes are stored
+        in `state_dir` for the next comparison. `its_address_file` is the collector's
+        COLLECTOR_ADDRESS_FILE, whose time tells when the collector last started or was
+        reconfigured.
         """
         if time.monotonic() - self._well_at < AGAIN_SECONDS:
             return
@@ -64,10 +67,11 @@ class Startds:
 
 
 def _missing(file: Path, *, knows_some: bool) -> Obstacle:
-    """Return the obstacle which says that a restarted collector lacks execute nodes.
+    """Return the fault that a restarted collector lacks execute nodes.
 
-    Its remedy reconfigures the nodes whose addresses are in `file`. If the collector knows some
-    nodes (`knows_some`), the others may be off, so the obstacle is only a warning.
+    Its message advises to reconfigure the nodes whose addresses are in `file`. If the collector
+    knows some nodes (`knows_some`), the others may be off, so the fault is only a warning.
+    Otherwise it degrades the pool, and makes a standby not ready.
     """
     remedy = f"to fill it now, run `xargs condor_reconfig < {shlex.quote(str(file))}` there twice"
     if knows_some:

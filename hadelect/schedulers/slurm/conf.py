@@ -72,10 +72,12 @@ def slurmctld_options(argv: Sequence[str]) -> Iterator[tuple[str, str]]:
 
 
 def conf_of(argv: Sequence[str], environ: Mapping[str, str]) -> Path | None:
-    """Return the slurm.conf that a slurmctld with these arguments and variables reads.
+    """Return the slurm.conf that a slurmctld with these arguments and variables reads, or None if
+    unsure.
 
-    If neither -f nor SLURM_CONF names the file, return None, unless this is the distribution's
-    slurmctld and exactly one of the packages' paths for slurm.conf exists.
+    That is the file which -f or SLURM_CONF names. Without them, the file is known only for the
+    distribution's slurmctld, and only if exactly one of /etc/slurm/slurm.conf and
+    /etc/slurm-llnl/slurm.conf exists.
     """
     named = dict(slurmctld_options(argv)).get("f", environ.get("SLURM_CONF", ""))
     if named:
@@ -198,10 +200,12 @@ class SlurmConf:
     def _include(
         self, name: str, parent: Path, number: int, within: tuple[tuple[int, int], ...]
     ) -> None:
-        """Read the file that the Include line `number` of `parent` names. Raises ConfError.
+        """Read the file `name`, which line `number` of the file `parent` includes. Raises
+        ConfError.
 
         A relative name is looked up beside slurm.conf, and then beside `parent`, where Slurm looked
-        before 23.02.
+        before 23.02. `within` has the device and the inode of each file whose Include lines lead
+        here.
         """
         line, cluster = f"{parent}, line {number}", self.values.get("clustername", "").lower()
         self._includes += 1
@@ -230,9 +234,10 @@ class SlurmConf:
 
     @cached_property
     def digests(self) -> tuple[tuple[str, str], ...]:
-        """Return the name and a digest of each file, so that head nodes can compare their files.
+        """Return the name and a checksum of slurm.conf and of each file that it includes.
 
-        The digests leave out comments, and the settings that name the controller's machine.
+        The head nodes compare these. A checksum leaves out comments, and the settings that name the
+        controller's machine, such as SlurmctldHost. All files after the tenth share one checksum.
         """
         kept = {
             name: [one for one in settings if one[0] not in HOST_SETTINGS]

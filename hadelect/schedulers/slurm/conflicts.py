@@ -1,9 +1,9 @@
-"""Finds the settings in slurm.conf that work against hadelect.
+"""Finds the settings in slurm.conf that work against hadelect, such as a wrong SlurmctldAddr.
 
-controllers.py handles the lines that name controllers. The functions here give two kinds of
-results. A Step is about a setting that breaks the pool, and its `commands` are lines of slurm.conf.
-Advice is a sentence about a setting that the administrator may have chosen on purpose, and never
-makes a command refuse.
+For a setting that breaks the pool, a function yields a `Step`: an instruction for the
+administrator, with the lines to write. For a setting that may be on purpose, it yields a sentence
+of advice, which never makes a command refuse. controllers.py handles the lines that name
+controllers.
 """
 
 import contextlib
@@ -28,7 +28,13 @@ CLEANED = ("/tmp", "/var/tmp", "/run", "/var/run", "/dev/shm")  # noqa: S108 - N
 
 
 def required_edits(conf: SlurmConf, ip: Ip) -> Iterator[Step]:
-    """Yield the edits of slurm.conf without which users are not served at the service address."""
+    """Yield an instruction for each setting in slurm.conf that works against the service address
+    `ip`.
+
+    These are a SlurmctldAddr with another address, CommunicationParameters that keep slurmctld from
+    listening at `ip`, and a SlurmctldPrimaryOnProg or SlurmctldPrimaryOffProg whose script contains
+    `ip`.
+    """
     if (named := conf.values.get("slurmctldaddr")) and ip not in ips_of(named):
         yield removal_step(conf.lines("slurmctldaddr"), f"commands go there, and not to {ip}")
     yield from _communication(conf, ip)
@@ -43,7 +49,9 @@ def removal_step(lines: list[Line], because: str) -> Step:
 
 
 def _communication(conf: SlurmConf, ip: Ip) -> Iterator[Step]:
-    """Yield a step if CommunicationParameters keeps slurmctld from listening at `ip`."""
+    """Yield an instruction to correct CommunicationParameters in slurm.conf, if that setting keeps
+    slurmctld from listening at the service address `ip`.
+    """
     name = "communicationparameters"
     harmful = ["NoCtldInAddrAny", *["DisableIPv4"] * (ip.version == 4)]
     causes = [f"with {word}" for word in harmful if conf.has_word(name, word)]
@@ -85,11 +93,13 @@ def missing_prerequisites(conf: SlurmConf, environ: Mapping[str, str]) -> Iterat
 
 
 def parse_errors(conf: SlurmConf, program: str, environ: Mapping[str, str]) -> Iterator[Step]:
-    """Yield a step if Slurm's own parser, in `scontrol`, finds an error in slurm.conf.
+    """Yield an instruction to correct slurm.conf if `scontrol` cannot parse that file.
 
-    Only Slurm knows all its keywords. With a wrong keyword, even the old slurmctld could not be
-    started again after a failed cut-over.
+    Nothing is checked unless `scontrol` is of the same installation as `program`, the path of
+    slurmctld.
     """
+    # Only Slurm knows all its keywords. With a wrong keyword, even the old slurmctld could not be
+    # started again after a failed cut-over.
     tool = find_tool("scontrol", program)
     if tool is None or Path(tool).resolve().parents[1] != Path(program).resolve().parents[1]:
         return
@@ -148,6 +158,8 @@ def advice_on(conf: SlurmConf) -> Iterator[str]:
 def doubtful_settings(conf: SlurmConf) -> Iterator[str]:
     """Yield advice about settings that may harm the pool, but that only the administrator can
     judge.
+
+    An example is a StateSaveLocation in /tmp, where the system may delete files.
     """
     for line in conf.lines(*PRIMARY_PROGRAMS):
         yield f"{line} runs at every move; remove that line if the program moves an address"

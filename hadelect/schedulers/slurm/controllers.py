@@ -136,10 +136,12 @@ def moving_controller(conf: SlurmConf, members: Sequence[Address], ip: Ip) -> Co
 
 
 def _name_of(member: Address, me: Address | None, present: Sequence[Controller]) -> str:
-    """Return the `hostname -s` of the head node `member`, or a placeholder if it cannot be known.
+    """Return the short host name of the head node `member`, as a SlurmctldHost line must have it.
 
-    For another machine, the name comes from `present`, the controllers in slurm.conf. Failing that,
-    it comes from HAD_LIST, if HAD_LIST has this machine (`me`) under its host name.
+    For this machine (`me`), that is its `hostname -s`. For another head node, it is the name in
+    `present`, the controllers that slurm.conf has. Failing that, it is the name in HAD_LIST,
+    provided that HAD_LIST also has this machine under its host name. Otherwise return a placeholder
+    for the administrator to replace.
     """
     if member == me:
         return own_name()
@@ -192,10 +194,11 @@ def own_controller(members: Sequence[Address]) -> Controller:
 
 
 def is_reached_here(address: str, members: Sequence[Address], ip: Ip | None) -> bool:
-    """Return whether `address` leads clients to this machine once the service address `ip` is gone.
+    """Return whether clients that connect to `address` reach this machine, also without hadelect.
 
-    An address that is neither `ip` nor another head node's is presumed to lead here, as the public
-    address of a cloud machine does.
+    The answer is False if `address` is the service address `ip`, or belongs to another head node in
+    `members`. Any other address that resolves is presumed to lead here, as the public address of a
+    cloud machine does.
     """
     me, found = own_member(members), ips_of(address)
     others = (one.host for one in members if me is not None and one != me)

@@ -80,12 +80,13 @@ def locked_out_user(conf: SlurmConf, state: Path) -> int | None:
 def _job_directories(state: Path) -> list[Path]:
     """Return the directories hash.0 to hash.9 of the state, and the first job's directory in each.
 
-    The first job is enough to reveal an interrupted repair, because repair.py changes its owner
-    last.
+    These are a sample for checking that SlurmUser can use the directories of all jobs.
     """
     found = [state / f"hash.{digit}" for digit in range(10)]
     for bucket in found[:]:
         with contextlib.suppress(OSError, StopIteration), os.scandir(bucket) as entries:
+            # The first job is enough to reveal an interrupted change of the owner, because
+            # repair.py changes that directory last.
             if (first := next(entries)).is_dir(follow_symlinks=False):
                 found.append(bucket / first.name)
     return found

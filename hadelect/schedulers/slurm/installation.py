@@ -35,10 +35,11 @@ def usual_confs(program: str) -> list[Path]:
 
 
 def default_conf(program: str) -> Path:
-    """Return the slurm.conf that this slurmctld reads if no option or variable names one.
+    """Return the slurm.conf that the slurmctld at `program` reads if no option or variable names
+    one.
 
-    A slurmctld that was built from source gets its own file first, because a package may have left
-    a stale one in /etc.
+    For a slurmctld that was built from source, the path of that build is preferred to /etc/slurm,
+    where a package may have left a stale file.
     """
     real = os.path.realpath(program)
     if not is_packaged(program) and (built_in := _built_in_conf(real)):

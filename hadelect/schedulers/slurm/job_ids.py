@@ -40,9 +40,10 @@ CLOCKS_APART = 300  # The clocks of two machines differ by at most so many secon
 
 
 def id_range_of(settings: Mapping[str, str]) -> IdRange:
-    """Return the range of job ids for these settings of slurm.conf, and how many ids to skip.
+    """Return the range of job ids that these settings of slurm.conf give.
 
-    The ids run from FirstJobId to below MaxJobId, and then begin again.
+    The ids run from FirstJobId to below MaxJobId, and then begin again. The result's `margin` is
+    how many ids a start skips after a crash or a failover, because lost jobs may have had them.
     """
     first = number_in(settings, "firstjobid", 1)
     size = max(1, number_in(settings, "maxjobid", 0x03FF0000) - first)
@@ -75,10 +76,11 @@ class Planner:
     owner: int | None = None
 
     def plan(self, given: int, *, is_unplanned: bool) -> StartPlan:
-        """Return the repair that the state needs before slurmctld starts, and the lost jobs.
+        """Return how to repair the state before slurmctld starts, and which jobs are lost.
 
-        The pool knows that all ids before `given` were used. `is_unplanned` means that the state
-        may lack the last changes. Raises OSError.
+        If jobs may be lost, the repair raises the next job id, so that no id is given twice.
+        `given` is the next job id that the members have recorded, or 0. `is_unplanned` means that
+        the state may lack the last changes, as after a crash or a failover. Raises OSError.
         """
         unfinished = repair.unfinished_saves(self.state)
         path = unfinished.get(self.state / repair.JOB_STATE, self.state / repair.JOB_STATE)

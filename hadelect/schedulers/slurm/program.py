@@ -1,4 +1,7 @@
-"""Answers questions about slurmctld from its options and from slurm.conf."""
+"""Answers questions about slurmctld from its options and from slurm.conf.
+
+For example, it says where the state is, and which lines of slurm.conf break the pool.
+"""
 
 import contextlib
 import os
@@ -63,9 +66,11 @@ class Slurmctld(Program):
                 yield from advice_on(conf)
 
     def conflicts(self, config: Config) -> list[str]:
-        """Return the mistakes in slurm.conf, and its lines that do not fit the service address.
+        """Return a message for a mistake in slurm.conf, or for each line that does not fit the
+        service address.
 
-        A SlurmctldHost line that lacks this machine is left to `SlurmService.obstacles`.
+        The list is empty if it is not certain which slurm.conf slurmctld reads. It is not checked
+        here whether SlurmctldHost names this machine.
         """
         try:
             conf = self._certain_conf()

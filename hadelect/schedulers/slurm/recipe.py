@@ -66,10 +66,12 @@ class SlurmRecipe(Recipe):
         return list(slurmctld_options(spec.argv)), dict(spec.environment)
 
     def _settings_of_unit(self) -> tuple[list[tuple[str, str]], dict[str, str]]:
-        """Return the options and the variables that `init` should write for slurmctld.
+        """Return the options and the variables for slurmctld that `init` writes into hadelect.conf.
 
-        They follow slurmctld's own unit. If SLURM_CONF in this shell names another cluster's file,
-        that file is used instead, and the unit's options are left out.
+        The options are those of slurmctld's own unit, without -D, -d, -c and -i. The variables are
+        SLURM_CONF and PATH, each only if Slurm is not at its usual paths. If SLURM_CONF in the
+        administrator's shell names another file than the unit does, that file is used, and there
+        are no options.
         """
         asked = os.environ.get("SLURM_CONF")
         if asked and not _is_same(Path(asked), self._unit_conf):
@@ -121,11 +123,12 @@ SLURMCTLD_START_GRACE  = 120
         return steps
 
     def hindrances(self, pool: Pool) -> list[Step]:
-        """Return what must change in slurm.conf, or on this machine, before `activate` goes on.
+        """Return what the administrator must change before `activate` lets hadelect run slurmctld
+        here.
 
-        A MessageTimeout or UnkillableStepTimeout that is too short does not make `activate` refuse.
-        Better values are only printed together with the SlurmctldHost line, so that the
-        administrator edits the file once.
+        Examples are a missing SlurmUser account, an error in slurm.conf, and a SlurmctldHost line
+        without the service address. A short MessageTimeout or UnkillableStepTimeout alone gives no
+        step.
         """
         conf, ip = self._conf, _ip_of(pool)
         steps = list(conflicts.missing_prerequisites(conf, self.environ))
@@ -135,6 +138,8 @@ SLURMCTLD_START_GRACE  = 120
         steps += conflicts.required_edits(conf, ip)
         if not self._names_the_pool(ip):
             steps += self._old_controllers(pool)
+            # Better timeouts are printed with this line, so that the administrator edits the file
+            # only once.
             steps += self._edit(controllers.moving_controller(conf, pool.members, ip))
         return steps
 
@@ -208,10 +213,12 @@ SLURMCTLD_START_GRACE  = 120
         return [Step(text, (str(controllers.own_controller(pool.members)),))]
 
     def _old_controllers(self, pool: Pool) -> Iterator[Step]:
-        """Yield a step that stops each controller in slurm.conf which is not a head node.
+        """Yield an instruction to stop slurmctld on each controller in slurm.conf that is not a
+        head node.
 
-        If the primary controller is one of them, its step also fetches the state for replication.
-        `activate` cannot do this, because it sees only members, and finds no state on a witness.
+        For the primary controller, the instruction also copies its state to a head node, if the
+        pool replicates. The administrator must do this by hand, because `activate` reaches only
+        members, and finds no state on a witness.
         """
         primary = controllers_in(self._conf)[:1]
         for one in controllers.controllers_outside_pool(self._conf, pool.members, _ip_of(pool)):
@@ -290,8 +297,8 @@ SLURMCTLD_START_GRACE  = 120
         """Return whether `conf` lets slurmctld run on this machine without hadelect.
 
         This machine must be the primary controller, and no controller may be at the service
-        address. If the state was replicated, there must be no backup controller, because a backup
-        would start on its own old copy.
+        address. If the pool replicates, `conf` must name no backup controller, because that one
+        would start on its own old copy of the state.
         """
         present, ip = controllers_in(conf), _ip_of(pool)
         return (

@@ -22,12 +22,14 @@ KNOWN_PROTOCOLS = range(38, 44)
 
 
 def unfinished_saves(state: Path) -> dict[Path, Path]:
-    """Return each state file that an interrupted save has left missing, with its `.new` file.
+    """Return the files in `state` that are missing because slurmctld crashed while it saved them.
 
-    slurmctld writes job_state.new, links job_state to job_state.old, deletes job_state, and links
-    the new file in its place. After a crash just before that last step, Slurm 25.05 starts without
-    jobs.
+    The result maps each missing path, such as job_state, to the file that has its content, such as
+    job_state.new.
     """
+    # slurmctld writes job_state.new, links job_state to job_state.old, deletes job_state, and links
+    # the new file in its place. After a crash just before that last step, Slurm 25.05 starts
+    # without jobs.
     found = {new.with_suffix(""): new for new in state.glob("*.new") if new.stat().st_size}
     return {
         file: new
@@ -59,16 +61,19 @@ def give_back(state: Path, uid: int) -> None:
 
 
 def _give(name: str, parent: int | None, uid: int, depth: int) -> None:
-    """Give the entry `name`, and `depth` levels below it, to `uid` with read and write permission.
+    """Make `uid` the owner of the file or directory `name`, with read and write permission.
 
-    No link is followed, because SlurmUser may have made it. The first entry of a directory is
-    changed last, so that a check of that entry alone reveals an interrupted repair.
+    The same is done for `depth` levels below it. `name` is relative to the open directory `parent`,
+    unless that is None. No link is followed, because SlurmUser may have made it. Errors are
+    ignored.
     """
     with contextlib.suppress(OSError), contextlib.ExitStack() as opened:
         fd = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=parent)
         opened.callback(os.close, fd)
         mode = os.fstat(fd).st_mode
         entries = os.listdir(fd) if depth and stat.S_ISDIR(mode) else []  # noqa: PTH208 - pathlib takes no fd.
+        # The first entry of a directory is changed last, so that a check of that entry alone
+        # reveals an interrupted repair.
         for entry in reversed(entries):
             _give(entry, fd, uid, depth - 1)
         os.fchown(fd, uid, -1)
@@ -76,10 +81,11 @@ def _give(name: str, parent: int | None, uid: int, depth: int) -> None:
 
 
 def repair(state: Path, old_id: int, new_id: int) -> None:
-    """Repair the directory `state`, and change its next job id from `old_id` to `new_id`.
+    """Finish slurmctld's interrupted saves in `state`, and change the next job id there.
 
-    If a crash of slurmctld has left a state file only as NAME.new, that file is renamed to NAME.
-    The process exits with an error if the ids differ and job_state does not have `old_id`.
+    If a crash has left a state file only as NAME.new, that file is renamed to NAME. Then the id in
+    job_state is changed from `old_id` to `new_id`, unless both are equal. Raises SystemExit if
+    job_state does not have `old_id`.
     """
     for file, new in unfinished_saves(state).items():
         sys.stdout.write(f"slurmctld was interrupted while it saved {file}: taking {new}\n")

@@ -162,12 +162,19 @@ class SlurmService(Service):
     # --- Could this member serve? ---
 
     def obstacles(self, *, leads: bool, in_doubt: bool) -> list[Obstacle]:
-        """Return what is wrong with slurmctld's unit, state directory, SlurmctldHost line or munge.
+        """Return the faults of this machine that would keep slurmctld from serving users.
 
-        munge is checked only if the scheduler has not just answered this member (`in_doubt`). Two
-        faults do not make a leader hand over. One is a wrong SlurmctldHost line after its slurmctld
-        has served users, because that slurmctld has not read the line. The other is a wrong owner
-        of the state, because the successor would get the same owner.
+        `leads` is True if this member is the leader. `in_doubt` is False if slurmctld has just
+        answered this member. Each of these faults makes a standby not ready:
+
+        - The unit slurmctld.service is enabled. On a witness, nothing else is checked.
+        - SlurmUser cannot write into the state directory.
+        - slurm.conf does not make this machine the primary controller.
+        - The disk of the state is full or read-only. A nearly full disk is only a warning.
+        - munge does not work. This is checked only if `in_doubt` is True.
+
+        A leader hands over because of the disk or munge. It hands over because of slurm.conf only
+        if its slurmctld has never answered.
         """
         found = list(enabled_unit_obstacles("slurmctld"))
         if self._config().witness:
@@ -175,7 +182,9 @@ class SlurmService(Service):
         conf = self._last_conf()
         if conf is not None:
             state, grave = self._state(conf), Severity.NOT_READY if leads else Severity.UNABLE
+            # A leader stays despite a wrong owner, because its successor would get the same owner.
             found += [Obstacle(grave, text) for text in unwritable_state(conf, state)]
+            # A slurmctld that has served users has not read the wrong line, so it may stay.
             role = Severity.UNABLE if in_doubt and not self._has_served else grave
             found += [Obstacle(role, text) for text in not_primary_here(conf)]
             if state.is_dir():
@@ -185,7 +194,10 @@ class SlurmService(Service):
         return [*found, *(self._munge(conf) if in_doubt else ())]
 
     def _munge(self, conf: SlurmConf | None) -> Iterator[Obstacle]:
-        """Yield an obstacle if Slurm uses munge, and munge cannot make a credential here."""
+        """Yield a fault if Slurm uses munge, and munge cannot make a credential here.
+
+        The fault makes a leader hand over, and keeps a planned move away from a standby.
+        """
         values, tool = conf.values if conf else {}, find_tool("munge", self._program.argv[0])
         if tool is None or "munge" not in values.get("authtype", "munge"):
             return
@@ -198,12 +210,14 @@ class SlurmService(Service):
             yield Obstacle(Severity.UNABLE, f"munge does not work ({ran.complaint}); {remedy}")
 
     def facts(self, *, leads: bool) -> Facts:
-        """Return Slurm's release, digests of its configuration, and the files that it needs.
+        """Return (name, value) pairs that describe Slurm here, for the comparison with the leader.
 
-        The leader reports the release that it has started, because an upgrade under a running
-        slurmctld does not change the format that this slurmctld writes.
+        They are Slurm's release, checksums of slurm.conf and its included files, and the paths of
+        other files that slurmctld needs, such as gres.conf. On the leader (`leads`), the release is
+        the one that was started, even if another one has been installed since.
         """
         conf = self._last_conf() if leads else self._conf_or_none()
+        # An upgrade under a running slurmctld does not change the format that it writes.
         if not (leads and self._release[1]):
             self._read_release()
         release = ((RELEASE, self._release[1]),) if self._release[1] else ()
@@ -333,23 +347,23 @@ class SlurmService(Service):
         return planner.plan(given, is_unplanned=is_unplanned)
 
     def clean_up(self, lost_at: float, *, is_first: bool) -> str:
-        """Repair jobs and nodes after a failover or other trouble, with `scontrol update
+        """Correct jobs and nodes that a failover has left wrong, with `scontrol update
         State=UNDRAIN`.
 
-        `lost_at` is when a start last lost the newest changes of the state. Nodes that Slurm
-        drained for a duplicate job id near that time are undrained. If `is_first`, the nodes that
-        run jobs get the command, too.
+        Return a message if a command has failed, or else "". The command goes to two kinds of
+        nodes:
 
-        Return what has failed, or "". The one command repairs two things:
-
-        1. A job that ended in the lost seconds is RUNNING in the state. slurmctld ignores that the
-           job is missing when the nodes register after its start, and asks again only after half an
-           hour. UNDRAIN changes nothing on a node that is not drained, but makes slurmctld ask at
-           once.
-        2. A job that started in the lost seconds is PENDING in the state. Whenever slurmctld starts
-           the job again on the same node, Slurm drains that node, although nothing is wrong with
-           it.
+        1. Nodes that Slurm has drained for a duplicate job id within ten minutes of `lost_at`, the
+           time when a start last lost the newest jobs. Nothing is wrong with these nodes.
+        2. Nodes that run jobs, but only in the first clean-up (`is_first`). This makes slurmctld
+           notice the jobs that have ended, but are shown as running.
         """
+        # A job that started in the lost seconds is PENDING in the state. Whenever slurmctld starts
+        # the job again on the same node, Slurm drains that node.
+        # A job that ended in the lost seconds is RUNNING in the state. slurmctld ignores that the
+        # job is missing when the nodes register after its start, and asks again only after half an
+        # hour. UNDRAIN changes nothing on a node that is not drained, but makes slurmctld ask at
+        # once.
         listed = self._run(
             "sinfo",
             "--noheader",
@@ -378,8 +392,8 @@ def _munge_socket(conf: SlurmConf | None) -> str:
 def _munge_started_at(conf: SlurmConf | None) -> int:
     """Return a number that changes whenever munge restarts: the ctime of its socket, or 0.
 
-    While munge restarts, slurmctld refuses the message that a job has ended, and nobody repeats
-    that message. So a restart calls for a clean-up.
+    A restart matters because slurmctld meanwhile refuses the message that a job has ended. Nobody
+    repeats that message, so the job may still be shown as running.
     """
     try:
         return Path(_munge_socket(conf) or MUNGE_SOCKET).stat().st_ctime_ns
@@ -388,14 +402,15 @@ def _munge_started_at(conf: SlurmConf | None) -> int:
 
 
 def _needs_undrain(lost_at: float, state: str, drained_at: str, reason: str) -> bool:
-    """Return whether `scontrol update State=UNDRAIN` must be run for a node, given its fields in
-    `sinfo`.
+    """Return whether a node should get `scontrol update State=UNDRAIN` after a failover.
 
-    That is true for a node in normal service, where the command only makes slurmctld check the
-    node's jobs. It is also true for a node that Slurm has drained for a duplicate job id within
-    NEAR_LOSS_SECONDS of `lost_at`, when a start last lost jobs. The drain may be older than
-    `lost_at`, if two losses follow each other.
+    `state`, `drained_at` and `reason` are the node's fields in `sinfo`. `lost_at` is when a start
+    last lost the newest jobs. The answer is True in two cases:
+
+    - Slurm has drained the node for a duplicate job id, within ten minutes of `lost_at`.
+    - The node is in normal service. The command then only makes slurmctld check the node's jobs.
     """
+    # The drain may be older than `lost_at`, if two losses follow each other.
     is_near = drained_at.isdecimal() and abs(int(drained_at) - lost_at) < NEAR_LOSS_SECONDS
     is_false_drain = is_near and STARTED_TWICE.fullmatch(reason.strip()) is not None
     return is_false_drain or not LEFT_ALONE.search(state)

@@ -40,7 +40,8 @@ def running_daemons(pids: Iterable[str] | None = None) -> dict[str, str]:
 
 
 def _is_of_root(name: str, pid: str) -> bool:
-    """Return whether the process belongs to root or to the user of this process.
+    """Return whether the process `pid`, whose program is `name`, belongs to root or to hadelect's
+    user.
 
     The answer is always True for Maui and Moab, which may have a user of their own.
     """
@@ -70,11 +71,11 @@ class Daemons:
         return running
 
     def obstacles(self) -> Iterator[Obstacle]:
-        """Yield an obstacle if trqauthd, or the daemon that starts jobs, does not run on this
-        machine.
+        """Yield a fault if trqauthd, or the daemon that starts jobs, does not run on this machine.
 
-        The daemon that starts jobs may be on another host. So it is expected only if it was seen
-        here before, or if its unit is enabled here.
+        The fault makes a leader hand over, and keeps a planned move away from a standby. The daemon
+        that starts jobs, such as pbs_sched, may be on another host. So it is expected only if it
+        was seen here before, or if its unit is enabled here.
         """
         running = self.running()
         enabled = (
@@ -93,9 +94,11 @@ def starter_among(names: Iterable[str]) -> str:
 
 
 def missing_daemon(daemon: str, harm: str, other_daemon: str = "") -> Obstacle:
-    """Return the obstacle which says that `daemon` does not run, and what `harm` that does.
+    """Return the fault that `daemon` does not run, with the advice to restart it.
 
-    Its text advises to restart `daemon`, and also `other_daemon` unless that is "".
+    The fault makes a leader hand over, and keeps a planned move away from a standby. `harm` is the
+    consequence for the message, such as "no job starts". `other_daemon` must be restarted, too,
+    unless it is "".
     """
     units = f"{daemon} {other_daemon}".strip()
     text = f"{daemon} does not run, so {harm} there; run `systemctl restart {units}`"
@@ -112,7 +115,10 @@ def name_of(ip: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """A Destination says where the file server_name leads TORQUE's clients."""
+    """A Destination says whether the hosts in the file server_name lead clients to this machine.
+
+    If they lead to the service address, it also has the host name of that address.
+    """
 
     # `is_here` means that clients would find a pbs_server on this machine. In doubt it is True.
     is_here: bool
@@ -122,9 +128,11 @@ class Destination:
 
 @functools.lru_cache(maxsize=1)
 def destination_of(servers: tuple[str, ...], service_ip: str, _period: int) -> Destination:
-    """Resolve `servers`, the entries of server_name, and return where they lead the clients.
+    """Return whether TORQUE's clients would find a pbs_server on this machine.
 
-    The result is cached. The caller passes a new `_period` to have the names resolved again.
+    `servers` are the entries of the file server_name, where clients look for pbs_server. If one
+    resolves to the service address `service_ip`, the result also has the host name of that address.
+    The result is cached. Pass a new `_period` to have the names resolved again.
     """
     hosts = set(map(host_in, servers))
     found = resolve_within_limit(hosts)

@@ -1,13 +1,15 @@
-"""Keeps TORQUE from giving a job id twice, and finds the jobs that an unplanned end has lost.
+"""Keeps TORQUE from giving a job id twice, and finds the jobs that a failover has lost.
 
 For each `qsub`, pbs_server saves the next id in serverdb, then the script, and then the job. Only
 then does it answer. So a crash of pbs_server loses nothing, but a power cut or a copy that lags may
 lose jobs.
 
 1. Before a start that may lack the last jobs, the next id is raised above all ids that may have
-   been given. TORQUE has no limit from which to derive the distance, so MARGIN is fixed.
-2. A copy may have the serverdb that was saved for a job, and lack that job. So the void ids begin
-   after the last job that the state has, or whose end is in the accounting log.
+   been given. TORQUE has no limit on jobs from which to derive that distance, so it is a fixed
+   10,000 ids (MARGIN).
+2. The ids that lost jobs may have had are reported as "void". A copy may have the serverdb that was
+   saved for a job, and lack that job. So the void ids begin after the last job that the state has,
+   or whose end is in the accounting log.
 3. A job is reported as lost if its file is damaged, or if only its script has arrived.
 """
 
@@ -51,7 +53,7 @@ DIRECTORY = re.compile(r"<init_work_dir\b[^>]*>([^<]+)|PBS_O_WORKDIR=([^<,\n]+)"
 def later(one: int, other: int) -> int:
     """Return the one of two job ids that TORQUE gives later. 0 stands for no id.
 
-    A very low id is later than a very high one, because the ids begin again after IDS.
+    A very low id is later than a very high one, because the ids begin again after 100 million.
     """
     low, high = sorted((one, other))
     has_begun_again = low > 0 and high < IDS and high - low > IDS - IDS // 10
@@ -97,10 +99,11 @@ class Planner:
     copies: Path  # The scripts of lost jobs are copied to this directory.
 
     def plan(self, given: int, *, is_unplanned: bool) -> StartPlan:
-        """Return the repair that the state needs before pbs_server starts, and the lost jobs.
+        """Return how to repair the state before pbs_server starts, and which jobs are lost.
 
-        The pool knows that all ids before `given` were used. `is_unplanned` means that the state
-        may lack the last changes. Raises OSError.
+        If jobs may be lost, the repair raises the next job id, so that no id is given twice.
+        `given` is the next job id that the members have recorded, or 0. `is_unplanned` means that
+        the state may lack the last changes, as after a crash or a failover. Raises OSError.
         """
         deadline, files = time.monotonic() + NAMING_SECONDS, list(repair.job_files(self.state))
         finish = self._command(0, 0) if any(one.name.endswith(COPY) for one in files) else ()
@@ -139,11 +142,12 @@ class Planner:
     def _classify(
         self, files: Iterable[tuple[int, os.DirEntry[str]]], counter: Counter, deadline: float
     ) -> JobFiles:
-        """Group the job ids in `files` by what each has: an intact job file, a damaged one, a
-        recent script.
+        """Sort the jobs in `files` into those with an intact job file, a damaged one, or a recent
+        script.
 
-        A file is recent unless it is more than RECENT_SECONDS older than serverdb's last save in
-        `counter`. Only recent job files are read. After `deadline`, the remaining job files are
+        `files` has a job id with each file of the state. Only a recent job file is read to see
+        whether it is damaged. A file is recent unless it is more than 60 s older than
+        `counter.saved_at`, the last save of serverdb. After `deadline`, the remaining job files are
         taken for intact.
         """
         by_id, mended = JobFiles(), set[Path | None]()
@@ -166,11 +170,12 @@ class Planner:
         return by_id
 
     def _ended(self, whole: set[int], deadline: float) -> set[int] | None:
-        """Return the ids of the jobs that have ended lately, or None if no accounting log can be
-        read.
+        """Return the ids of the jobs whose end is in the newest accounting logs, or None if none
+        can be read.
 
-        Each day has its own log. The search goes back to the last day on which a job was queued
-        that is not lost. `whole` has the ids of the jobs whose files are intact.
+        Each day has its own log, and the newest is read first. The search stops at `deadline`, or
+        after a log in which a job was queued that has ended or is still in the state. `whole` has
+        the ids of the jobs whose files in the state are intact.
         """
         logs = sorted((self.state / "accounting").glob("[0-9]" * 8), reverse=True)
         ended = set[int]()
@@ -226,15 +231,16 @@ class Planner:
 
 
 def _first_void(saved: int, used: int, whole: set[int], ended: set[int] | None) -> int:
-    """Return the first job id that may belong to a lost job: the id after the last known job.
+    """Return the first job id that may belong to a lost job: the id after the newest known job.
 
-    A job is known if its id is before `used`, and its file is intact (`whole`) or the accounting
-    log shows its end (`ended`). `saved` is the next id in serverdb, and is returned if no job is
-    known. `ended` is None if there is no accounting log. The answer is then at least `saved`,
-    because an earlier id may belong to a job that has ended normally.
+    A job is known if its file is intact (`whole`), or if the accounting log shows its end
+    (`ended`). Ids from `used` on are ignored, because they were not given yet. If no job is known,
+    return `saved`, the next id in serverdb. Without an accounting log, `ended` is None, and the
+    result is at least `saved`.
     """
     known = [number for number in whole | (ended or set()) if later(number, used) != number]
     after_last = plus(min(known, key=lambda number: (used - number) % IDS), 1) if known else saved
+    # Without the log, an id before `saved` may belong to a job that has ended normally.
     return later(after_last, saved) if ended is None else after_last
 
 

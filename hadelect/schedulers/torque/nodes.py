@@ -43,10 +43,11 @@ class Nodes:
         self._listed_at = self._accepted_at = -math.inf
 
     def refresh(self, *server: str) -> None:
-        """Ask `pbsnodes` which nodes report. `server` has the options that choose the pbs_server.
+        """Ask `pbsnodes` which compute nodes report to pbs_server, and remember the answer.
 
-        While some nodes report, the question is repeated only every 30 s. Offline nodes are
-        ignored, because they need not report.
+        `server` has the options that choose the pbs_server, such as `-s localhost:15001`. While
+        some nodes report, `pbsnodes` is run only every 30 s. Offline nodes are ignored, because
+        they need not report.
         """
         if self._reporting and time.monotonic() - self._listed_at < AGAIN_SECONDS:
             return
@@ -63,9 +64,9 @@ class Nodes:
             self._silent_since = self._listed_at
 
     def silence_obstacles(self) -> Iterator[Obstacle]:
-        """Yield an obstacle if no compute node has reported to pbs_server for SILENT_SECONDS.
+        """Yield a fault if no compute node has reported to pbs_server for 55 s.
 
-        The leader is not moved for this, because all nodes may be off.
+        The fault degrades the pool. The leader does not hand over, because all nodes may be off.
         """
         since = self._silent_since
         if since is not None and time.monotonic() - since > SILENT_SECONDS:
@@ -73,11 +74,11 @@ class Nodes:
             yield Obstacle(Severity.NOT_READY, text)
 
     def refusal_obstacles(self, *, in_doubt: bool) -> Iterator[Obstacle]:
-        """Yield an obstacle if the compute nodes refuse connections from this standby.
+        """Yield a fault if the compute nodes refuse connections from this standby.
 
-        Up to SAMPLE nodes that report to the leader are asked with `momctl`, and all of them must
-        refuse. After a good result, they are not asked again for AGAIN_SECONDS, unless `in_doubt`
-        is true.
+        The fault makes the standby not ready, and keeps a planned move away from it. Up to three
+        nodes are asked with `momctl`, and all of them must refuse. After a good result, they are
+        not asked again for 30 s. `in_doubt` forces a new check, as before a planned move.
         """
         nodes = self._reporting
         if not nodes or (not in_doubt and time.monotonic() - self._accepted_at < AGAIN_SECONDS):

@@ -105,11 +105,12 @@ PBS_SERVER_START_GRACE  = 120
         ]
 
     def hindrances(self, pool: Pool) -> list[Step]:
-        """Return the steps that correct server_name, and make root at the service address a
-        manager.
+        """Return what the administrator must change before `activate` lets hadelect run pbs_server
+        here.
 
-        The managers are checked only on the machine where pbs_server runs, because the others
-        cannot be asked.
+        The file server_name must say where pbs_server will be. Root at the service address must be
+        among the managers or operators of pbs_server, or no job starts. That second point is
+        checked only on the machine where pbs_server runs.
         """
         steps = self._server_name_of_heads(pool)
         if pool.address and (name := name_of(str(pool.address.interface.ip))):
@@ -167,9 +168,11 @@ PBS_SERVER_START_GRACE  = 120
         return f"echo {','.join(host + self._port for host in hosts)} > {self._quoted(SERVER_NAME)}"
 
     def _server_name_of_heads(self, pool: Pool) -> list[Step]:
-        """Return the step that corrects server_name on the head nodes, or [] if the file is right.
+        """Return the instruction to correct the file server_name on the head nodes, or [] if it is
+        right.
 
-        Another name for the same address is accepted.
+        That file tells TORQUE's programs where pbs_server is. Another name for the right address is
+        accepted.
         """
         wanted, named = self._wanted_servers(pool), list(map(host_in, self._servers))
         found = resolve_within_limit([*wanted, *named])

@@ -72,7 +72,7 @@ def finish_saves(state: Path) -> None:
 def skip_ids(state: Path, old_id: int, new_id: int) -> None:
     """Change the next job id in serverdb from `old_id` to `new_id`.
 
-    The process exits with an error if serverdb does not have `old_id`.
+    Raises SystemExit if serverdb does not have `old_id`.
     """
     path = state / SERVERDB
     content, new = path.read_bytes(), path.with_name(f"{SERVERDB}.new")

@@ -65,7 +65,9 @@ class TorqueService(Service):
         self._begin_run()
 
     def _begin_run(self) -> None:
-        """Forget what was learned from the previous pbs_server on this member."""
+        """Forget what was learned from the last pbs_server here, such as its settings and its
+        nodes.
+        """
         self._has_served = False
         self._settings: dict[str, str] = {}
         self._nodes = Nodes(self._run)
@@ -103,10 +105,11 @@ class TorqueService(Service):
         return f"localhost:{port[1]}" if port else "localhost"
 
     def _run(self, tool: str, *words: str, seconds: float = TOOL_SECONDS) -> ToolResult:
-        """Run one of TORQUE's commands, and return its result with stderr appended to `output`.
+        """Run one of TORQUE's commands for at most `seconds`, and return its result.
 
-        TORQUE's commands often give the cause of a failure before their last line. So `complaint`
-        is the last line that says more than "Unknown error".
+        In the result, `output` has stdout and then stderr. `complaint`, the line for error
+        messages, is the last line that does not say "Unknown error", because TORQUE's commands
+        often print the real cause before that.
         """
         program = self._program
         ran = run_tool((find_tool(tool, program.argv[0]) or tool, *words), seconds, program.environ)
@@ -118,9 +121,12 @@ class TorqueService(Service):
     # --- Are users served? ---
 
     def ask(self, *, leads: bool) -> Answer:
-        """Query pbs_server with `qstat`. The outcome is DONE if it answers and accepts jobs.
+        """Query pbs_server with `qstat`, and return whether it serves users.
 
-        The leader asks its own pbs_server. The other members find the server as users do.
+        The outcome is DONE if pbs_server answers. It is FAILED if pbs_server is silent, or refuses
+        jobs after a SIGTERM. It is UNKNOWN if `qstat` fails for another reason, as when trqauthd is
+        down. The leader (`leads`) asks its own pbs_server. The other members find the server as
+        users do.
         """
         ran = self._stat_of_own_server() if leads else self._stat()
         settings = dict(SETTING.findall(ran.output.replace("\n\t", "")))
@@ -205,7 +211,12 @@ class TorqueService(Service):
         return fitness.destination_of(tuple(self._servers()), ip, period)
 
     def _unknown_to_clients(self, severity: Severity) -> Iterator[Obstacle]:
-        """Yield an obstacle if the file server_name would not lead clients to this machine."""
+        """Yield a fault if the hosts in the file server_name would not lead clients to this
+        machine.
+
+        The fault gets `severity`, which decides, for example, whether a planned move to this
+        machine is refused.
+        """
         if not self._destination().is_here:
             yield Obstacle(
                 severity,
@@ -214,10 +225,11 @@ class TorqueService(Service):
             )
 
     def _refused_starter(self) -> Iterator[Obstacle]:
-        """Yield an obstacle if pbs_server refuses the daemon that starts jobs, such as pbs_sched.
+        """Yield a fault if pbs_server refuses the daemon that starts jobs, such as pbs_sched.
 
-        That happens if root at the service address is neither a manager nor an operator. The leader
-        is not moved for this, because its successor would have the same managers.
+        That happens if root at the service address is neither a manager nor an operator of
+        pbs_server. The fault degrades the pool. The leader does not hand over, because the next
+        leader would have the same managers.
         """
         name = self._destination().address_name if self._settings else ""
         starter = fitness.starter_among(self._daemons.running())
@@ -229,11 +241,13 @@ class TorqueService(Service):
             )
 
     def facts(self, *, leads: bool) -> Facts:
-        """Return TORQUE's release, the content of server_name, and the daemon that starts jobs.
+        """Return (name, value) pairs that describe TORQUE here, for the comparison with the leader.
 
-        The leader reports the release that runs, because an upgrade under a running pbs_server does
-        not change the format that this pbs_server writes.
+        They are TORQUE's release, the hosts in the file server_name, and the name of the daemon
+        that starts jobs. On the leader (`leads`), the release is the one that runs, even if another
+        one has been installed since.
         """
+        # An upgrade under a running pbs_server does not change the format that it writes.
         running = self._settings.get("pbs_version", "") if leads else ""
         found = {
             RELEASE: running or self._installed_release(),
@@ -243,9 +257,10 @@ class TorqueService(Service):
         return tuple([(name, value) for name, value in found.items() if value])
 
     def _installed_release(self) -> str:
-        """Return the installed release of TORQUE, or NOT_INSTALLED, or "" if it is unknown.
+        """Return the installed release of TORQUE, such as "6.1.3", or "" if it is unknown.
 
-        This asks `qstat`, because `pbs_server --version` would look like a second scheduler.
+        Return NOT_INSTALLED if the program pbs_server is missing. This asks `qstat`, because
+        `pbs_server --version` would look like a second scheduler.
         """
         try:
             found = Path(self._program.argv[0]).stat()
