@@ -316,9 +316,11 @@ class Summary:
         return f"  {named:<30} median gap {milliseconds(round(median(gaps)))}"
 
     def _other_gaps(self) -> str:
-        """Return a line about the gaps that no fault of the demo explains.
+        """Return the line of the demo's summary that lists the times without a scheduler that the
+        demo has not caused itself.
 
-        Such a gap means that a scheduler was delayed, or was restarted on the same member.
+        Such a gap means that a scheduler was delayed, or was restarted on the same member. Without
+        such gaps, the line is "other gaps: none".
         """
         explained = {(f.gap.start, f.gap.end) for f in self.failovers if f.gap is not None}
         others = [gap for gap in self.verdict.gaps if (gap.start, gap.end) not in explained]

@@ -155,10 +155,10 @@ class Demonstration:
         self.console.print(Text(f"{seconds:6.2f} s  {text}", style=style))
 
     async def run(self) -> None:
-        """Start the pool, and cause faults until `length` seconds have passed since the first
-        leader was elected.
+        """Start the demo's pool, and make each leader fail in turn, for `self.length` seconds from
+        the first election.
 
-        At least one fault is caused. Raises Failure if the members cannot start.
+        At least one leader is made to fail. Raises Failure if the members cannot start.
         """
         with Live(console=self.console, auto_refresh=False, transient=True) as table:
             drawing = asyncio.create_task(self._draw(table))
@@ -222,10 +222,10 @@ class Demonstration:
         return run
 
     async def _wait_for_all(self) -> None:
-        """Wait until the pool is healthy again, because a fault in a broken pool would show
-        nothing.
+        """Wait until `hadelect status` would call the demo's pool healthy, so that the next leader
+        can be made to fail.
 
-        After RECOVERY_SECONDS, log a warning and return.
+        If the pool is not healthy after RECOVERY_SECONDS, log a warning and return.
         """
         deadline = time.monotonic() + RECOVERY_SECONDS
         while (health := judge_pool(merge_answers(await ask_all(self.config)))).code != Verdict.OK:
@@ -236,7 +236,11 @@ class Demonstration:
             await asyncio.sleep(5 * POLL_SECONDS)
 
     async def _hit(self, blow: Blow) -> None:
-        """Cause one fault on the leader, measure the failover, and bring the old leader back."""
+        """Make the leader fail with the signal that `blow` names, measure the failover, and bring
+        the old leader back.
+
+        The result is logged, and appended to `self.done`.
+        """
         old = self._newest()
         assert old is not None
         member = self.pool.member(old.member)
@@ -271,11 +275,11 @@ class Demonstration:
 
 
 def _print_summary(pool: DemoPool, shown: Demonstration, code: Exit) -> Exit:
-    """Print the result of the demo, and return the exit code. Call this after the last scheduler
-    has ended.
+    """Print the result of the finished demo `shown`, and return the exit code for `hadelect demo`.
 
-    Return `code` if the demo has succeeded, or was interrupted before its first result. Otherwise
-    return Exit.REFUSED, and leave the demo's logs and journal on disk.
+    That is `code`, the exit code so far, if the demo has succeeded or was interrupted before its
+    first failover. Otherwise it is Exit.REFUSED, and the logs of `pool` are left on disk. Call this
+    after the last scheduler has ended.
     """
     summary = Summary(tuple(shown.done), judge(pool.journal.read_text()))
     if shown.as_json:

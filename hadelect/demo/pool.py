@@ -203,7 +203,10 @@ class DemoPool:
 
 
 def _quoted(word: str | Path) -> str:
-    """Quote one argument for a value such as NEGOTIATOR_ARGS, in HTCondor's new syntax."""
+    """Return `word` quoted as one argument for a variable such as NEGOTIATOR_ARGS.
+
+    As in HTCondor, the word is put into single quotes, and each quote within it is doubled.
+    """
     return "'" + str(word).replace("'", "''").replace('"', '""') + "'"
 
 

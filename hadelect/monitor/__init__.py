@@ -1,5 +1,7 @@
-"""This package finds failures of the high availability in the members' histories.
+"""This package finds the failures that `hadelect monitor` reports, such as a time without a
+scheduler or a missing member.
 
-It serves `hadelect monitor`. failures.py finds the failures. memory.py remembers what earlier runs
-have read and announced. The command itself, with its mail, is in cli/monitor.py.
+failures.py finds them in the members' histories and answers. memory.py remembers what earlier runs
+have read, and what they have told the administrator. The command itself, with its mail, is in
+cli/monitor.py.
 """

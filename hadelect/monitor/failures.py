@@ -1,15 +1,13 @@
-"""This module finds failures of the high availability itself, in the histories of all members.
+"""This module finds the failures that `hadelect monitor` reports, such as a time without a
+scheduler, two schedulers at once, or a missing member.
 
-Its input is milestones (runtime/telemetry/milestones.py), and what the members answer now.
+Its input is the milestones from the histories of all members, and what the members answer now.
 
-1. Each run judges all milestones of the time in question again. So a history that can only be read
+1. Each run of the monitor judges all stored milestones again. So a history that can only be read
    later needs no special rule: it simply changes the next result.
 2. Missing information is not a failure. A scheduler is assumed to run until something shows that it
    has stopped.
 3. An operator's command, a clean stop and a restart are not failures either.
-
-To add a failure that lasts until a member records its end, add two marks in milestones.py, a name
-in `What`, a row in `CONDITIONS`, and a row in the manual.
 """
 
 import zlib
@@ -43,7 +41,11 @@ STATE_PATIENCE = 60.0
 
 
 class What(Enum):
-    """A What is the kind of a failure. Its value appears in the JSON output and in monitor.json."""
+    """A What is the kind of a failure that `hadelect monitor` reports, such as NO_SCHEDULER or
+    MEMBER_MISSING.
+
+    Its value appears in the JSON output and in monitor.json.
+    """
 
     NO_ANSWER = "no_answer"  # No member answers at all.
     NO_SCHEDULER = "no_scheduler"
@@ -68,7 +70,11 @@ CRITICAL = (What.NO_ANSWER, What.NO_SCHEDULER, What.TWO_SCHEDULERS, What.STOP_FA
 
 @frozen_struct
 class Failure:
-    """A Failure is one problem that `hadelect monitor` has found, with its begin and its end."""
+    """A Failure is one problem that `hadelect monitor` has found, such as a time without a
+    scheduler.
+
+    It has a kind, a sentence for the administrator, and the times at which it began and ended.
+    """
 
     what: What
     text: str
@@ -84,7 +90,12 @@ class Failure:
 
 @frozen_struct
 class Present:
-    """A Present holds the condition of the pool, as the members have just reported it."""
+    """A Present is what the members have just reported to `hadelect monitor`.
+
+    It says which members answer, where a scheduler runs, and whether the pool is paused. It also
+    has the members' lags, the differences between their clocks, and the problems that `hadelect
+    status` shows.
+    """
 
     now: float
     answered: frozenset[str]  # These members have answered.
@@ -119,10 +130,11 @@ class Limits:
 
 
 def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[Failure]:
-    """Return every failure of the pool, the oldest first.
+    """Return every failure that `hadelect monitor` finds in the pool, the oldest first.
 
     `events` are the milestones from the histories of all members. `present` is what the members
-    have just reported.
+    have just reported. `limits` has the thresholds, for example for how long a member may be
+    missing.
     """
     ordered = in_order(events)
     answers = Answers(present.now, present.answered, present.running, present.last_seen)
@@ -150,12 +162,15 @@ def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[
 def no_scheduler(
     runs: Sequence[Span], events: Sequence[Milestone], present: Present, limits: Limits
 ) -> Iterator[Failure]:
-    """Yield a failure for each time in which no scheduler ran for longer than a failover may take.
+    """Yield a failure for each time in which no scheduler ran for longer than a failover may take
+    (`limits.bound`).
 
-    A scheduler that failed to start does not end such a gap. The time in which the pool was paused
-    is not counted.
+    `runs` are the times in which schedulers ran, and `events` are the milestones of all members. A
+    scheduler that exited right after its start is treated as if it had not run. Time in which the
+    pool was paused, or was stopped by an operator, is no failure.
     """
     lost = [e for e in events if e.kind is Mark.LOST and e.cause not in PROVEN]
+    # The heartbeats of a leader whose scheduler failed to start do not prove that a scheduler ran.
     lost = [event for event in lost if not _led_without_scheduler(event, runs)]
     pauses = list(_pauses(events, present))
     last: Span | None = None
@@ -173,11 +188,11 @@ def no_scheduler(
 
 
 def _led_without_scheduler(lost: Milestone, runs: Sequence[Span]) -> bool:
-    """Return whether a leader that went silent had failed to start its scheduler.
+    """Return whether the scheduler of a leader that fell silent had exited right after its last
+    start.
 
-    `lost` is the milestone in which a candidate reports that it has lost this leader. `runs` are
-    the times in which schedulers ran. The heartbeats of such a leader do not prove that a scheduler
-    ran.
+    `lost` is the milestone in which another member names that leader and says when it fell silent.
+    `runs` are the times in which schedulers ran, sorted by their begin.
     """
     place = bisect_right(runs, lost.at, key=lambda run: run.begin)
     last = runs[place - 1] if place else None
@@ -231,10 +246,13 @@ def _no_scheduler_now(
 def _is_starting(
     last: Span | None, events: Sequence[Milestone], present: Present, limits: Limits
 ) -> bool:
-    """Return whether the pool has started so recently that it may still lack a scheduler.
+    """Return whether the whole pool has started so recently that it is normal to have no scheduler
+    yet.
 
     This applies to the first start of a pool, and to a start after an operator stopped the whole
-    pool. `last` is the last run of a scheduler, or None if none is known.
+    pool. The pool gets the time for a failover (`limits.bound`) and some more seconds, counted from
+    the last start of a HAD in `events`. `last` is the last run of a scheduler, or None if none is
+    known.
     """
     started = max((e.at for e in events if e.kind is Mark.STARTED), default=0.0)
     soon = Span("", 0, present.now, present.now, cold=True)
@@ -243,28 +261,31 @@ def _is_starting(
 
 
 def _last_heard(last: Span | None, lost: Sequence[Milestone], until: float) -> Span | None:
-    """Return the last time span before `until` in which a scheduler is assumed to have run.
+    """Return a span that ends when a scheduler is last assumed to have run before the time `until`.
 
-    That is `last`, the last recorded run of a scheduler, which may be None. But `lost` has the
-    milestones in which a candidate says when it last heard from a leader. If such a time is later
-    than the end of `last`, return an empty span at that time. That time is on the candidate's
-    clock, as is the start of the candidate's own scheduler.
+    `last` is the last recorded run of a scheduler, or None. `lost` has the milestones that say when
+    a leader fell silent. If a leader fell silent after the end of `last`, return a span of zero
+    length at the latest such time. Otherwise return `last`.
     """
     place = bisect_right(lost, until, key=lambda event: event.at)
     if place == 0 or (last is not None and lost[place - 1].at <= last.end):
         return last
+    # This time is on the clock of the member that then stood for election, as is the start of that
+    # member's own scheduler.
     event = lost[place - 1]
     return Span(event.other, 0, event.at, event.at, doubt=event.doubt)
 
 
 def _pool_was_stopped(last: Span, run: Span, events: Sequence[Milestone]) -> bool:
-    """Return whether an operator had stopped the whole pool between two runs of a scheduler.
+    """Return whether an operator had stopped the whole pool between two runs of a scheduler, `last`
+    and the following `run`.
 
     That is so if all of these are true:
 
-    1. The run `last` ended with a clean stop of HAD.
-    2. The member of the next `run` had seen no leader since its HAD started.
-    3. Every member with a milestone between the two runs has also started its HAD in that time.
+    1. `last` ended with a clean stop of HAD.
+    2. The member of `run` had seen no leader since its HAD started.
+    3. Every member that has a milestone in `events` between the two runs also started its HAD in
+       that time.
     """
     if not (last.planned_end and run.cold):
         return False
@@ -286,8 +307,9 @@ def _gap(last: Span, run: Span, seconds: float, limits: Limits) -> Failure:
 def two_schedulers(runs: Sequence[Span], events: Sequence[Milestone]) -> list[Failure]:
     """Return a failure for each time in which two members ran a scheduler at once.
 
-    The members' clocks may be wrong by seconds. So a short overlap is reported only if one of the
-    two leaders has recorded that it met the other.
+    `runs` are the times in which schedulers ran. The members' clocks may be wrong by seconds. So a
+    short overlap is reported only if a milestone in `events` shows that one of the two leaders
+    noticed the other one.
     """
     met = {
         frozenset((event.member, event.other))
@@ -309,9 +331,12 @@ def two_schedulers(runs: Sequence[Span], events: Sequence[Milestone]) -> list[Fa
 
 
 def _is_proven_later(later: Span, earlier: Span, runs: Sequence[Span]) -> bool:
-    """Return whether the scheduler's run `later` provably began after the run `earlier` had ended.
+    """Return whether the scheduler's run `later` began after the run `earlier` had ended, whatever
+    the members' clocks say.
 
-    That is so if each leader from `earlier` on was proven dead before the next leader began.
+    That is so if each change of the leader between the two came with proof that the old scheduler
+    was dead, such as a death notice. The runs between the two are looked up in `runs`, which has
+    all runs of schedulers.
     """
     while later.after:
         before = (run for run in runs if run.member == later.after and run.term < later.term)
@@ -338,7 +363,12 @@ UNPLANNED = frozenset(cause.value for cause in (Cause.SILENCE, Cause.NOTICE, Cau
 
 
 def flapping(events: Sequence[Milestone], present: Present) -> Iterator[Failure]:
-    """Yield a failure whenever the leader changed FLAPS times within an hour without a command."""
+    """Yield a failure for each period in which the leader changed FLAPS (3) or more times within an
+    hour, without an operator's command.
+
+    `events` are the milestones of all members. The failure is reported as still going on until an
+    hour after the last change.
+    """
     changes = list(_unordered_changes(events))
     spans = [
         Failure(What.FLAPPING, "", first.at, last.at)
@@ -423,7 +453,8 @@ def incidents(events: Sequence[Milestone]) -> list[Failure]:
 
 
 # Each row has a kind of failure, the mark that begins it, the marks of the same member that end it,
-# and the seconds for which it must last to be reported.
+# and the seconds for which it must last to be reported. To add such a failure, add two marks in
+# milestones.py, a name in `What`, a row here, and a row in the manual.
 CONDITIONS = (
     (What.STOP_FAILED, Mark.STUCK, (Mark.READY, Mark.RUNS, Mark.ENDED, Mark.LEFT), 0.0),
     (What.PROBE, Mark.PROBE_FAILED, (Mark.PROBE_PASSED, Mark.RUNS, Mark.LEFT, Mark.STARTED), 0.0),
@@ -433,9 +464,12 @@ CONDITIONS = (
 
 
 def conditions(events: Sequence[Milestone], present: Present) -> Iterator[Failure]:
-    """Yield the failures that last until their member records their end, such as a failing disk.
+    """Yield the failures whose begin and end a member records in its own history, given the
+    milestones of all members.
 
-    The table CONDITIONS lists these kinds of failures.
+    These are a scheduler that cannot be killed, a failing probe, a failing disk, and a problem with
+    the member's copy of the state. A failure whose end is not recorded is reported as still going
+    on.
     """
     for what, begins, ends, patience in CONDITIONS:
         since: dict[str, Failure] = {}
@@ -483,11 +517,13 @@ def forgotten_pause(present: Present) -> Iterator[Failure]:
 
 
 def old_copies(present: Present, limits: Limits) -> Iterator[Failure]:
-    """Yield a failure for each member whose lag is above both `limits.lag` and STATE_PATIENCE.
+    """Yield a failure for each member whose copy of the state is more than `limits.lag` seconds
+    behind the leader.
 
-    The member itself reports no problem while it still fetches the state, however long that takes.
-    So the lag is checked here.
+    A lag of up to STATE_PATIENCE (60 s) is never a failure, and neither is an unknown lag.
     """
+    # The lag is checked here because the member itself reports no problem while it still fetches
+    # the state, however long that takes.
     for member, lag in present.lag.items():
         allowed = max(limits.lag, STATE_PATIENCE)
         if allowed < lag < UNKNOWN_LAG_SECONDS:
@@ -496,21 +532,22 @@ def old_copies(present: Present, limits: Limits) -> Iterator[Failure]:
 
 
 def warned_copies(present: Present) -> Iterator[Failure]:
-    """Yield a failure for each warning that a member reports about its copy of the state.
-
-    The failure's `subject` includes a checksum of the warning. So two warnings of one member are
-    not joined into one failure, and both are announced.
+    """Yield one failure for each warning that a member has just reported about its copy of the
+    state.
     """
     for member, warning in present.warnings:
+        # The checksum keeps two warnings of one member from being joined into one failure.
         subject = f"{member} warning {zlib.crc32(warning.encode()):08x}"
         yield Failure(What.REPLICATION, f"{member}: {warning}", present.now, None, subject)
 
 
 def faults(present: Present) -> Iterator[Failure]:
-    """Yield one failure that lists all faults that the members report, if there are any.
+    """Yield one failure that lists all problems for which `hadelect status` calls the pool
+    degraded.
 
-    The faults are joined because several members often report the same problem.
+    Yield nothing if there are no such problems.
     """
+    # The faults are joined because several members often report the same problem.
     if present.faults:
         yield Failure(What.FAULT, "; ".join(present.faults), present.now)
 
@@ -521,8 +558,8 @@ def faults(present: Present) -> Iterator[Failure]:
 def merged(failures: Iterable[Failure], within: float) -> list[Failure]:
     """Return the failures sorted by their begin, with repetitions joined into one failure.
 
-    Two failures are joined if they have the same kind and subject, and at most `within` seconds lie
-    between them.
+    Two failures are joined if they are of the same kind, are about the same thing (such as one
+    member or one hook), and are at most `within` seconds apart.
     """
     found: list[Failure] = []
     # `last` has the index in `found` of the last failure of each kind and subject.
@@ -551,9 +588,11 @@ def length(failure: Failure) -> float:
 
 
 def lasting(failure: Failure, now: float, quiet: float) -> Failure:
-    """Return the failure with its end removed, so that it is reported as still going on.
+    """Return `failure` as still going on (without an end), if it ended at most `quiet` seconds
+    before `now`.
 
-    If it ended more than `quiet` seconds before `now`, return it unchanged.
+    Otherwise return it unchanged. So a failure is over only when it has stayed away for `quiet`
+    seconds.
     """
     over = failure.end is not None and now - failure.end > quiet
     return failure if over else replace(failure, end=None)

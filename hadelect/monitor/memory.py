@@ -1,10 +1,9 @@
-"""This module stores what `hadelect monitor` has read, found and announced, for its next run.
+"""This module stores what `hadelect monitor` needs at its next run: the milestones that it has
+read, the failures that it has found, and which of these it has announced to the administrator.
 
 1. The file is replaced atomically, and only after the announcement. So if a run is killed, a
    failure may be announced twice, but it is never missed.
-2. The file stays small. Milestones are stored for a day. They are stored longer only while some
-   member's history cannot be read, because that history may still add to them. The newest milestone
-   of each member and kind is stored regardless of its age, so that lasting failures stay known.
+2. The file stays small, because old milestones and failures are removed, usually after a day.
 3. A damaged file is renamed, and the user is told its new name. A file that a newer release wrote
    is never overwritten.
 """
@@ -63,13 +62,19 @@ class Known:
 
     @property
     def news(self) -> bool:
-        """Return whether the failure, or its end, has yet to be announced."""
+        """Return whether the administrator has not yet been told that this failure has begun, or
+        that it has ended.
+        """
         return not self.told or (self.failure.end is not None and not self.told_end)
 
 
 @frozen_struct
 class Memory:
-    """A Memory holds everything that `hadelect monitor` stores between two runs."""
+    """A Memory is what `hadelect monitor` stores between two runs.
+
+    It has the position up to which each member's history was read (`members`), the recent
+    milestones (`events`), and the failures found so far (`known`).
+    """
 
     since: float  # Failures that ended before `since` are not reported.
     looked_at: float = 0.0  # This is the time of the last run.
@@ -164,9 +169,12 @@ def save(path: Path, memory: Memory) -> None:
 
 
 def compare(known: Sequence[Known], found: Iterable[Failure], now: float) -> tuple[Known, ...]:
-    """Merge the failures that this run has found into the known ones, and return the new list.
+    """Return the failures `known` from earlier runs of the monitor, updated with the failures that
+    this run has `found`.
 
-    A failure that was still going on, and is not found any more, gets `now` as its end.
+    A found failure updates the known failure of the same kind, about the same member or hook, at
+    about the same time. If there is none, the found failure is added. A known failure that had no
+    end, and is not found again, gets `now` as its end.
     """
     left: dict[tuple[What, str], list[Known]] = defaultdict(list)
     for old in known:
@@ -188,7 +196,10 @@ def compare(known: Sequence[Known], found: Iterable[Failure], now: float) -> tup
 
 
 def _nearly_overlap(old: Failure, new: Failure, now: float) -> bool:
-    """Return whether two failures overlap in time, or are at most SAME seconds apart."""
+    """Return whether two failures overlap in time, or are at most SAME (30 s) apart.
+
+    A failure without an end is taken to last until `now`.
+    """
     old_end = now if old.end is None else old.end
     new_end = now if new.end is None else new.end
     return old.begin - SAME <= new_end and new.begin - SAME <= old_end
@@ -202,7 +213,11 @@ def _updated(old: Known, failure: Failure) -> Known:
 
 
 def mark_announced(known: Iterable[Known], announced: Sequence[Known]) -> tuple[Known, ...]:
-    """Return the known failures, with those in `announced` marked as announced."""
+    """Return all `known` failures, with a note on those in `announced` that the administrator has
+    been told of them.
+
+    If such a failure has ended, its end is noted as told, too.
+    """
     return tuple(
         replace(one, told=True, told_end=one.failure.end is not None) if one in announced else one
         for one in known
@@ -213,16 +228,19 @@ def mark_announced(known: Iterable[Known], announced: Sequence[Known]) -> tuple[
 
 
 def pruned(memory: Memory, listed: Iterable[str], now: float) -> Memory:
-    """Return `memory` without old milestones, old failures, and the members that are not in
-    `listed`.
+    """Return `memory` without the milestones and failures that are too old to be needed.
 
-    `listed` has the members in HAD_LIST. "Old" usually means more than a day before the last time
-    at which the histories of all these members were read. An old failure stays until it is
-    announced. The newest milestone of each listed member and kind stays, too.
+    Usually that means older than a day. A failure stays until the administrator has been told of
+    it. `listed` names the present members of the pool. The reading positions in all other members'
+    histories are dropped.
     """
     readings = {name: memory.members[name] for name in listed if name in memory.members}
     oldest = min((one.read_until for one in readings.values()), default=now)
+    # Milestones stay longer while some member's history cannot be read, because that history may
+    # still add to them.
     since = max(memory.since, min(now, oldest) - DAY, now - LONGEST_DAYS * DAY)
+    # The newest milestone of each member and kind stays regardless of its age, so that lasting
+    # failures stay known.
     newest = {(event.member, event.kind): event for event in memory.events}
     events = [event for event in memory.events if event.at >= since]
     if len(events) > MOST_EVENTS:

@@ -1,11 +1,13 @@
-"""This file lets daemons describe and send the copy that `hadelect state restore NAME` names.
+"""This file lets `hadelect state restore NAME` use a stored version or a saved copy that is on
+another member.
 
-Such a copy is a stored version or a saved copy.
+A replication daemon first asks a peer to describe its copy of that name, and then downloads the
+copy.
 
-1. Only peers are answered, as in transfer.py, and each peer gets only a few calls at a time.
-2. A description has a seal, which is a keyed hash (peers.py). The content that follows must match
-   the digest in the description, or it is thrown away.
-3. Copies are read in short pieces, so that transfers of versions go on meanwhile.
+1. Only members of the pool are answered, and each member gets only a few calls at a time.
+2. A description is authenticated with the pool's key, and has a hash of the copy's content. A
+   download that does not match that hash is thrown away.
+3. Copies are read in short pieces, so that the usual replication goes on meanwhile.
 """
 
 import asyncio
@@ -50,7 +52,11 @@ LATEST_TIME = 1 << 36  # This many seconds after 1970 is a time in the year 4147
 
 @frozen_struct
 class Description:
-    """A Description says what one member's version or saved copy of a given name contains."""
+    """A Description is what one member reports about one of its versions or saved copies.
+
+    It has a hash of the content, the number of files and their size, and when and why the copy was
+    made.
+    """
 
     member: Name
     content: Content
@@ -94,9 +100,11 @@ class CopyExchange:
         return await self._deps.worker.do(look)
 
     async def describe_own(self, source: Version | SavedCopy) -> Description:
-        """Return the digest, size and time of one of this member's versions or saved copies.
+        """Describe one of this member's versions or saved copies: the hash of its content, its
+        size, and when and why it was made.
 
-        A saved copy is read whole for this. Raises StoreError.
+        A saved copy is read whole for this. Raises StoreError if `source` is gone or cannot be
+        read.
         """
         me = self._local.me
         if isinstance(source, SavedCopy):
@@ -110,9 +118,10 @@ class CopyExchange:
         raise GoneError(f"version {source} is not kept here any more")
 
     async def read_through(self, source: Version | SavedCopy) -> Content:
-        """Read all of a version or saved copy, and return its digest, entry count and size.
+        """Read all of a version or saved copy. Return the hash of its content, the number of its
+        files, directories and links, and its size in bytes.
 
-        Raises StoreError.
+        Raises StoreError if it cannot be read.
         """
         tally = Tally()
 
@@ -185,11 +194,11 @@ class CopyExchange:
 
     @contextlib.asynccontextmanager
     async def _admitted(self, request: pb.CopyRequest, context: Any) -> AsyncIterator[None]:
-        """Run the `with` block for a peer's request, unless the peer's credentials are wrong or it
-        has UPLOADS requests running already. Otherwise abort the gRPC call.
+        """Run the `with` block that answers a peer's request for a version or saved copy.
 
-        Also abort the call if the block raises StoreError, or takes longer than
-        MAX_TRANSFER_LIFETIME.
+        Abort the gRPC call instead if the peer's credentials are wrong, or if the peer already has
+        UPLOADS (2) such requests running. Also abort the call if the block raises StoreError, or
+        takes longer than MAX_TRANSFER_LIFETIME.
         """
         try:
             peer = self._local.answerable(request.asker)
@@ -227,8 +236,9 @@ class CopyExchange:
     async def download(self, peer: Name, name: str, wanted: Delivery) -> None:
         """Download the peer's version or saved copy `name`, and store it here as a saved copy.
 
-        `wanted` has the name for the new saved copy, and the digest that the content must match.
-        Raises PeerError and StoreError.
+        `wanted` has the name for the new saved copy, and the hash that the content must match.
+        Raises PeerError if the peer fails or sends invalid data, and StoreError if the copy cannot
+        be stored here.
         """
         loop = asyncio.get_running_loop()
         async with self._calling(peer, name) as (channel, request):
@@ -249,7 +259,12 @@ class CopyExchange:
                 await asyncio.gather(writing, return_exceptions=True)
 
     async def _next(self, call: Any) -> bytes:
-        """Return the next message of a download, or no bytes if it is finished or cancelled."""
+        """Return the next message of the gRPC `call` that downloads a version or saved copy from a
+        peer.
+
+        Return b"" if the download is finished or cancelled. Raises PeerError if the peer sends
+        nothing for IDLE_SECONDS.
+        """
         while True:
             try:
                 async with asyncio.timeout(IDLE_SECONDS):

@@ -1,8 +1,9 @@
-"""This file maintains one authenticated stream to each other replication daemon.
+"""This file maintains one gRPC stream between this replication daemon and each other one.
 
-Each message has a seal, which is a keyed hash. A stream begins with a greeting from each daemon.
-Then the daemons send adverts, which are their status messages. `life` is the random id of one
-daemon process.
+A stream begins with a greeting from each daemon, in which the two compare their settings. Then the
+daemons send adverts: status messages that say, for example, which version of the state the sender
+has. Each message has a seal: a hash that is made with the pool's key, and proves where the message
+comes from.
 """
 
 import asyncio
@@ -64,13 +65,15 @@ class Seal:
         self._pool = pool.encode()
 
     def of_lineage(self, lineage: Lineage) -> bytes:
-        """Return the keyed hash of a version's term, sequence, digest and ancestry, which proves
-        that the version comes from this pool.
+        """Return a hash of `lineage` that is made with the pool's key, and proves that this version
+        comes from this pool.
 
-        Through the digest, the hash also covers the version's content. The ids of the stores that
-        wrote the versions are left out, because peers of earlier releases do not have them.
+        The hash covers the version's number (such as 64.42), the hash of its content, and the
+        numbers of its ancestors.
         """
         version = lineage.version
+        # The ids of the stores that wrote the versions are left out, because peers of earlier
+        # releases do not have them.
         ends = " ".join(f"{end.term}.{end.sequence}" for end in lineage.ends)
         return self._of(b"line", f"{version} {version.digest}".encode(), ends.encode())
 
@@ -90,10 +93,11 @@ class Seal:
         return self._of(b"asker", sender.encode(), life)
 
     def of_copy(self, name: str, facts: str) -> bytes:
-        """Return the keyed hash of `facts`, a member's description of its version or saved copy
-        `name`.
+        """Return a hash that is made with the pool's key, and proves that a description of the
+        version or saved copy `name` comes from this pool.
 
-        `facts` includes the digest of the copy, so the hash also covers the content.
+        `facts` is that description as a string. It includes the hash of the copy's content, the
+        number of its files and their size.
         """
         return self._of(b"copy", name.encode(), facts.encode())
 
@@ -121,7 +125,12 @@ class HandshakeRefused(Exception):
 
 @dataclasses.dataclass
 class LocalMember:
-    """A LocalMember has the identity and the credentials of this replication daemon."""
+    """A LocalMember has what this replication daemon needs to identify itself and to check its
+    peers.
+
+    That is mainly the pool's name, this member's name, the list of members, the pool's key, the TLS
+    certificate, and the random id of this process (`life`).
+    """
 
     pool: str
     me: Name
@@ -255,11 +264,12 @@ class MessageSealer:
     seal: Seal
 
     def word(self, message: bytes, stream: bytes, number: int) -> bytes:
-        """Return the serialized envelope that carries `message` to a peer, with our name and a
-        keyed hash.
+        """Return the bytes to send to a peer for `message`: the message with our name and a keyed
+        hash.
 
-        The hash is valid for only one place in one stream. `stream` has the first messages of both
-        daemons, which identify the stream. `number` is the message's position in the stream.
+        `stream` identifies the stream, by the first messages of both daemons. `number` is the
+        message's position in that stream. The hash covers both, so the message cannot be replayed
+        elsewhere.
         """
         seal = self.seal.of_word(stream, self.me, number, message)
         word = pb.Word(pool=self.pool, sender=self.me, protocol=PROTOCOL, seal=seal, said=message)
@@ -285,10 +295,10 @@ def transcript(greetings: tuple[bytes, bytes]) -> bytes:
 
 
 async def read_word(stream: Any) -> Envelope:
-    """Read the next message from a peer's stream, and return it in its envelope. The caller must
-    still check its keyed hash.
+    """Read the next message from a peer's stream, and return it with its sender and its keyed hash.
+    The caller must still check that hash.
 
-    Raises StreamEnded and ProtocolError.
+    Raises StreamEnded if the stream has ended, and ProtocolError if the message is malformed.
     """
     return wire.open_word(await transport.read(stream))
 
@@ -305,12 +315,12 @@ class SetupCheck(Protocol):
     def heard_accounts(self, peer: Name, accounts: tuple[Account, ...]) -> None: ...
 
     async def compare_files(self, peer: Name, connection: bytes, exchange: Exchange | None) -> None:
-        """Test whether `peer` has its STATE_FILE on a disk that it shares with this member, and
-        tell the replication policy.
+        """Test whether `peer` and this member have their STATE_FILE on one shared disk, and
+        remember the result. A member that shares its files keeps no copy of the state.
 
-        `connection` identifies the stream, and is equal on both sides. `exchange` sends our yes or
-        no for one step of the test, and returns the peer's. It is None if the peer is of an earlier
-        release, which takes no part in this test.
+        `connection` is an id of the stream that both daemons know. `exchange` sends our yes or no
+        for one step of the test, and returns the peer's. It is None if the peer's release is too
+        old for this test.
         """
 
 
@@ -455,7 +465,9 @@ class Unreachable(Exception):
 
 
 class StreamListener(Protocol):
-    """A StreamListener is told of each peer's connections, status messages and refusals."""
+    """A StreamListener is the object that is called when another replication daemon connects,
+    disconnects, sends a status message or is refused. It also gets the lines for the log.
+    """
 
     def peer_up(self, name: Name) -> None: ...
     def peer_down(self, name: Name, because: str) -> None: ...
@@ -466,7 +478,11 @@ class StreamListener(Protocol):
 
 @dataclasses.dataclass
 class Link:
-    """A Link has the open stream to one peer, if there is one, and what is known of that peer."""
+    """A Link is what this daemon knows about one other replication daemon.
+
+    It has the open stream to that peer, or the reason why there is none. It also has the random id
+    of the peer's process, and the peer's last status message.
+    """
 
     name: Name
     log: "RateLimited[str]"
@@ -567,7 +583,11 @@ class Peers:
     # --- Dialling ---
 
     async def run(self) -> None:
-        """Dial each peer that comes before this member in the list, and redial it for ever."""
+        """Dial the replication daemon of each senior member, and dial again whenever its stream
+        ends, until cancelled.
+
+        Junior members are not dialled, because they dial this member.
+        """
         async with self._tasks:
             self._runs = True
             self._dial()
@@ -586,7 +606,11 @@ class Peers:
         return members[: members.index(self._local.me)]
 
     async def _keep_connected(self, link: Link) -> None:
-        """Redial the peer for as long as it comes before this member in the list of members."""
+        """Dial the peer of `link`, and dial again whenever the attempt fails or the stream ends.
+
+        Return when this daemon closes, or when the peer is not a senior member any more. Only
+        senior members are dialled.
+        """
 
         def pause(state: RetryCallState) -> float:
             refused = isinstance(failure_of(state), HandshakeRefused)
@@ -678,9 +702,10 @@ class Peers:
 
     async def _exchange_greetings(self, context: Any) -> tuple[bytes, Envelope]:
         """Read the first message (the greeting) of a daemon that has called us, and send ours.
-        Return our greeting as bytes, and the caller's in its envelope.
+        Return both greetings, ours first.
 
-        Raises StreamEnded and ProtocolError.
+        The caller's greeting is not authenticated yet. Raises ProtocolError if it is malformed, and
+        StreamEnded if the stream ends.
         """
         mine = self._greeting()
         opened = await read_word(context)
@@ -692,11 +717,13 @@ class Peers:
     async def _check_proof(
         self, context: Any, sender: Name, greeting: Greeting, stream: bytes
     ) -> None:
-        """Read the second message of the calling daemon `sender`, and check its keyed hash.
+        """Read the second message of the calling daemon `sender`, which must prove that the caller
+        has the pool's key.
 
-        The hash covers `stream`, the first messages of both daemons. So it proves that the caller
-        has the pool's key, and does not replay an earlier connection. Raises ProtocolError if the
-        hash is wrong, and StreamEnded.
+        The proof is a keyed hash of `stream`, the first messages of both daemons, so it cannot be
+        copied from an earlier connection. Raises ProtocolError if the proof is wrong, and
+        StreamEnded if the stream ends. `greeting` only supplies the caller's release for the error
+        message.
         """
         proof = await read_word(context)
         if proof.sender != sender or not self._sealer.sealed(proof, stream, 0):
@@ -717,11 +744,11 @@ class Peers:
         return wire.put_greeting(greeting)
 
     def _verify_greeting(self, opened: Envelope, where: str) -> Greeting:
-        """Check the protocol version, the settings and the keyed hash of a peer's first message,
-        and return its content.
+        """Check `opened`, the first message of a peer, and return its content.
 
-        `where` is the peer's address, for the error message. Raises HandshakeRefused and
-        ProtocolError.
+        Raises HandshakeRefused if the peer has another protocol version, pool or key, or if its
+        list of members or its STATE_FILE does not fit ours. Raises ProtocolError if the message is
+        malformed. `where` is the peer's address, for the error message.
         """
         check_protocol(opened, where)
         greeting = wire.take_greeting(opened.payload)
@@ -734,11 +761,12 @@ class Peers:
         return greeting
 
     async def _run_stream(self, link: Link, call: Any, greeting: Greeting, stream: bytes) -> float:
-        """Exchange status messages with a peer over the gRPC `call` until it closes. Return for how
-        many seconds the stream ran, or 0 if it ended during the test for a shared disk.
+        """Test whether the peer of `link` shares a disk with us. Then exchange status messages with
+        that peer over the gRPC `call`, until the call ends.
 
-        `greeting` is the peer's first message, which is already checked. `stream` has the first
-        messages of both daemons, which identify the stream.
+        Return for how many seconds status messages were exchanged, or 0 if that never began.
+        `greeting` is the peer's first message, which is already checked. `stream` is the id of the
+        stream, made of the first messages of both daemons.
         """
         peer_stream = PeerStream(call, self._sealer, link.name, stream, self._setup)
         try:
@@ -771,7 +799,11 @@ class Peers:
         self._listener.heard(link.name, advert)
 
     def _report_down(self, link: Link, because: str) -> None:
-        """Log and report that the peer is not connected, but only if the reason has changed."""
+        """Log that the peer of `link` is not connected, with the reason `because`, and tell the
+        rest of the replication daemon.
+
+        Do nothing if the reason is the same as the last time, or if this daemon is closing.
+        """
         if because != link.trouble and not self._closing:
             link.trouble = because
             link.log(f"the replication daemon of {link.name} is not connected: {because}")

@@ -42,13 +42,13 @@ def _prefix(member: Name, connection: bytes | None = None) -> str:
 
 
 def _marker(root: Path, prefix: str) -> Path:
-    """Return the path of the marker file for `root`, which is a path in STATE_FILE. The file lies
-    beside `root`, and its name begins with `prefix`.
+    """Return the path of the empty file with which a daemon tests whether a peer sees the same
+    disk.
 
-    A marker file is an empty file that a daemon creates to test whether a peer sees the same disk.
-    The name includes a digest of the root's name. So two members may use different roots side by
-    side in one shared directory.
+    The file lies beside `root`, which is a path in STATE_FILE. Its name is `prefix`, followed by a
+    hash of the name of `root`.
     """
+    # With the hash, two members may use different roots side by side in one shared directory.
     return root.parent / f"{prefix}{_short(os.fsencode(root.name))}"
 
 

@@ -41,7 +41,9 @@ MAX_BACKLOG = 4 << 20  # If more bytes than this are waiting, small pieces wait 
 
 
 class RateLimit:
-    """A RateLimit delays the messages of one direction, to stay within REPLICATION_RATE_LIMIT."""
+    """A RateLimit delays either what this daemon sends or what it receives, so that the bytes per
+    second stay within REPLICATION_RATE_LIMIT.
+    """
 
     def __init__(self, limit: Callable[[], int]) -> None:
         """Use `limit`, which returns the current limit in bytes per second, or 0 for no limit."""
@@ -105,7 +107,9 @@ class Busy(Exception):
 
 @frozen_struct
 class TransferDeps:
-    """TransferDeps bundles the store, threads, limits and metrics that transfers need."""
+    """TransferDeps bundles what is needed to send and receive versions: the store, the threads that
+    access it, the rate limits, the time limit and the metrics.
+    """
 
     store: Store
     worker: Worker  # `worker` is the store's thread.
@@ -136,6 +140,8 @@ class Uploads:
         directories and links in which the requested version differs from the version that the peer
         has.
         """
+        # The version stays pinned, because the peer's next list of files will be the difference
+        # from this version.
         async with self._admitted(
             request.asker, request.version, context, keep_pin=True
         ) as version:
@@ -182,9 +188,11 @@ class Uploads:
     def _pieces(
         self, version: Version, refs: Sequence[BlockRef], *, packed: bool
     ) -> Iterator[bytes]:
-        """Yield serialized messages with the content of the requested blocks of `version`.
+        """Yield serialized messages with the parts of the files of `version` that a peer has
+        requested in `refs`.
 
-        `packed` allows compression. Raises GoneError and StoreError.
+        `packed` allows compression. Raises GoneError if the store does not have `version`, and
+        StoreError if the store cannot be read.
         """
         source = self._deps.store.read_only.read(version, refs)
         while found := next_batch(source, wire.PART_BYTES, lambda piece: len(piece) + OPEN_COST):
@@ -194,12 +202,12 @@ class Uploads:
     async def _admitted(
         self, asker: pb.Asker, asked: pb.Version, context: Any, *, keep_pin: bool = False
     ) -> AsyncIterator[Version]:
-        """Check the peer's credentials `asker`, and give the `with` block the requested version
-        `asked`, which is protected from deletion meanwhile.
+        """Check the credentials `asker` of a peer that wants to fetch the version `asked`, and give
+        the `with` block that version.
 
-        A refusal, or an error in the `with` block, aborts the gRPC call with a matching status. If
-        `keep_pin` is true, the version stays protected until this peer asks for the list of files
-        of another version, because that list will be the difference from this version.
+        The gRPC call is aborted if the peer is refused, or if the transfer in the block fails. The
+        version is protected from deletion during the block. With `keep_pin`, it stays protected
+        until this peer's next request with `keep_pin`.
         """
         code, why = grpc.StatusCode.OK, ""
         try:
@@ -251,7 +259,11 @@ class Uploads:
 
 
 class PartsAhead:
-    """PartsAhead prepares the next message of an upload while the last one is being sent."""
+    """PartsAhead reads ahead while a version or saved copy is sent to a peer.
+
+    `async with` gives an iterator over the messages to send. Each next message is read from the
+    disk while the previous one is being sent.
+    """
 
     def __init__(self, deps: TransferDeps, source: Iterator[bytes]) -> None:
         self._deps = deps
@@ -273,7 +285,11 @@ class PartsAhead:
         return self._next
 
     async def _make_part(self) -> bytes | None:
-        """Return the next message once the rate limit allows it, or None if there are no more."""
+        """Read the next message for the downloading peer from the disk, and return it once the rate
+        limit allows it to be sent.
+
+        Return None if there are no more messages.
+        """
         part = await self._deps.upload_worker.do(lambda: next(self._source, None))
         self._throttled = True
         if part is not None:
@@ -282,9 +298,11 @@ class PartsAhead:
         return part
 
     async def _parts(self) -> AsyncIterator[bytes]:
-        """Yield the messages of the upload, and empty keepalives while the rate limit delays one.
+        """Yield the messages to send to the downloading peer.
 
-        No keepalives are sent while the disk hangs, so the receiver then times out.
+        While the rate limit delays a message, yield an empty one every KEEPALIVE_SECONDS, so that
+        the peer does not time out. While the disk hangs, yield nothing, so that the peer does time
+        out.
         """
         assert self._next is not None
         while True:
@@ -301,7 +319,8 @@ class PartsAhead:
 
 
 def next_batch(source: Iterator[Item], size: int, weigh: Callable[[Item], int]) -> list[Item]:
-    """Return the next items of `source`, up to about `size` bytes or one second of work.
+    """Take items from `source` until they have `size` bytes together, or until BATCH_SECONDS (1 s)
+    have passed, and return them.
 
     `weigh` returns the size of an item in bytes. The list is empty if `source` is exhausted.
     """
@@ -362,9 +381,11 @@ class Downloads:
         self.changed: Callable[[], None] = lambda: None
 
     async def fetch(self, source: Name, lineage: Lineage) -> None:
-        """Fetch a version from the peer `source`, verify it, and sync it to disk.
+        """Download the version of `lineage` from the peer `source` into the store, verify it, and
+        sync it to disk. The live files do not change.
 
-        The version is not installed. Raises PeerError, GoneError and StoreError.
+        Raises GoneError if the peer does not have the version any more, PeerError if the peer fails
+        or sends invalid data, and StoreError if this member cannot store the version.
         """
         began = asyncio.get_running_loop().time()
         self.progress = Progress(source, lineage.version, began)
@@ -492,12 +513,11 @@ class Downloads:
     async def _blocks(
         self, channel: grpc.aio.Channel, request: pb.BlocksRequest, wanted: "BlockRequests"
     ) -> AsyncGenerator[Blocks, None]:
-        """Request the missing blocks of a version's files from the peer, and yield the blocks of
-        each received message.
+        """Request the parts of a version's files that this member lacks from the peer, and yield
+        the parts in each received message.
 
-        `wanted` lists the missing blocks in batches, and `request` is sent once for each batch. The
-        next batch is listed as soon as the first answer to this one arrives, because afterwards the
-        store's thread is busy writing the received blocks.
+        `wanted` lists the missing parts in batches. `request` names the version, and is sent once
+        for each batch. Raises Refused if the peer's answer is invalid or incomplete.
         """
         following = await self._deps.worker.do(wanted.next)
         while refs := following:
@@ -506,6 +526,8 @@ class Downloads:
             request.wanted.extend(map(wire.put_ref, refs))
             async with aclosing(self._answers(channel, BLOCKS, request)) as answers:
                 async for data in answers:
+                    # List the next batch at the first answer, because afterwards the store's
+                    # thread is busy writing the received blocks.
                     if not is_listed:
                         following, is_listed = await self._deps.worker.do(wanted.next), True
                     found = wire.take_pieces(data, refs)
@@ -570,15 +592,18 @@ async def _next_of(call: Any) -> Any:
 
 
 class BlockRequests:
-    """BlockRequests splits the missing blocks of a version into requests of limited size.
+    """BlockRequests lists the blocks (64 KiB parts of files) that must be downloaded for a version,
+    in batches that each fit into one request.
 
-    Use it only in the store's thread.
+    It accesses the disk, so use it only in the thread that works on the store.
     """
 
     def __init__(self, incoming: IncomingVersion) -> None:
-        """Find out which blocks of the incoming version are missing. Raises Refused and StoreError.
+        """Find out which parts of the files of the version `incoming` must be downloaded.
 
-        This may take long, because the blocks that this disk has are copied first.
+        This may take long, because the parts that this member already has are copied first. Raises
+        Refused if the peer's list of files does not match the version's hash, and StoreError if the
+        disk fails or is full.
         """
         self._refs: Iterator[BlockRef] = incoming.missing()
         self._first = list(itertools.islice(self._refs, 1))

@@ -207,9 +207,11 @@ def take_daemon(message: pb.Daemon) -> Address:
 
 
 def open_word(data: object) -> Envelope:
-    """Decode the envelope of a message from another daemon, without checking its seal.
+    """Split the bytes of a message from another replication daemon into its sender, pool, protocol
+    version, keyed hash and content.
 
-    Raises ProtocolError if the envelope is malformed.
+    The hash is not checked, and the content is not decoded. Raises ProtocolError if the bytes are
+    malformed.
     """
     assert isinstance(data, bytes)
     word = parsed(pb.Word, data)
@@ -311,7 +313,11 @@ def sent_at(advert: pb.Advert) -> Millis | None:
 
 
 def take_advert(message: bytes) -> Advert:
-    """Decode a peer's status message. Raises ProtocolError unless it is a valid advert."""
+    """Decode the status message of another replication daemon, which says, for example, which
+    version of the state that daemon has.
+
+    Raises ProtocolError if the message is invalid or of another kind.
+    """
     spoken = parsed(pb.Spoken, message)
     if spoken.WhichOneof("words") != "advert":
         raise ProtocolError("neither a greeting nor an advert")
@@ -395,7 +401,8 @@ def put_ref(ref: BlockRef) -> pb.BlockRef:
 
 
 def take_ref(message: pb.BlockRef) -> BlockRef:
-    """Decode a request for consecutive blocks of one file.
+    """Decode a peer's request for a part of one file, which is given as consecutive blocks of 64
+    KiB.
 
     Raises Refused unless it asks for 1 to 16 blocks.
     """
@@ -432,10 +439,11 @@ def _varint(number: int) -> bytes:
 
 
 def take_pieces(data: bytes, asked: Sequence[BlockRef]) -> Sequence[bytes | memoryview]:
-    """Decode a BlocksPart message, and return the pieces of file content in it.
+    """Decode a peer's message with file content (a BlocksPart), and return the pieces of content in
+    it.
 
-    The pieces answer the first requests in `asked`, in order. Raises Refused if the message is
-    malformed, is empty, or has more than was requested.
+    `asked` has our requests that are not answered yet. The first piece answers the first request,
+    and so on. Raises Refused if the message is malformed, is empty, or has more than was requested.
     """
     pieces = _plain(data)
     if pieces is None:
@@ -452,9 +460,11 @@ def take_pieces(data: bytes, asked: Sequence[BlockRef]) -> Sequence[bytes | memo
 
 
 def _plain(data: bytes) -> list[bytes | memoryview] | None:
-    """Return the pieces of an uncompressed BlocksPart message, without copying their bytes.
+    """Return the pieces of file content in a peer's serialized message (a BlocksPart), without
+    copying their bytes.
 
-    Return None if the message contains anything else.
+    Return None if the message has anything but uncompressed pieces, so that protobuf must decode
+    it.
     """
     view, at = memoryview(data), 0
     found: list[bytes | memoryview] = []
@@ -466,9 +476,11 @@ def _plain(data: bytes) -> list[bytes | memoryview] | None:
 
 
 def _length(varint: bytes) -> tuple[int, int]:
-    """Decode the protobuf varint at the start of these bytes. Return its value and its length.
+    """Decode the protobuf varint at the start of these bytes. Return its value, and the number of
+    bytes that it takes.
 
-    If the varint does not end within these bytes, return TOO_LONG and 0.
+    If the varint does not end within these bytes, return a value that is larger than any message
+    (TOO_LONG), and 0.
     """
     number = 0
     for used, byte in enumerate(varint):

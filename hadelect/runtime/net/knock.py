@@ -115,18 +115,23 @@ class InForce:
 
 
 def ask_at(target: str, seconds: float) -> InForce | None:
-    """Ask a running member for its settings, without TLS. Return None if it does not answer.
+    """Ask the member at `target` for the settings that it runs with, such as its pool and its mode,
+    without TLS.
 
-    `target` is a gRPC address: a TCP port, or `unix:PATH`.
+    `target` is a gRPC address of a TCP port, or `unix:PATH`. Return None if the member does not
+    answer within `seconds`.
     """
     with grpc.insecure_channel(target, OPTIONS) as channel:
         return _ask(channel, seconds)
 
 
 def ask_with_tls(endpoint: Endpoint, host: str, pair: KeyPair, seconds: float) -> InForce | None:
-    """Ask a running member for its settings, with TLS and the certificate in `pair`.
+    """Ask the member at `endpoint` for the settings that it runs with, such as its pool and its
+    mode.
 
-    Return None if the member does not answer, or if one side rejects the other side's certificate.
+    The call uses TLS with our certificate in `pair`, and the member's certificate must be valid for
+    `host`. Return None if the member does not answer within `seconds`, or if one side rejects the
+    other side's certificate.
     """
     credentials = grpc.ssl_channel_credentials(pair.ca, pair.key, pair.cert)
     with grpc.secure_channel(endpoint.target, credentials, [*OPTIONS, *expecting(host)]) as channel:

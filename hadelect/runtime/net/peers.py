@@ -1,36 +1,8 @@
-"""This module maintains one gRPC stream between this member and each other member.
+"""This module maintains one gRPC stream between this member's HAD and the HAD of each other member.
 
-`Link` has the life of a connection, from top to bottom: dial (or accept, in `Peers.accept`),
-exchange Hello messages, serve the stream, notice silence, and begin again. Each piece of state has
-one owner:
-
-    Peers      knows which members have a link, and which of them are dialled.
-    Link       knows one peer: its present stream, when it last sent, why it is not connected.
-    Session    owns the queue of one stream, and ends that stream (session.py).
-
-A member has the higher priority if it comes earlier in the list of voters.
-
-1. A peer that is down costs only retries. The member with the lower priority retries at least once
-   per heartbeat interval, and the other member once per half lease. Neither pause is longer than
-   LONGEST_PAUSE. A peer that was refused is retried more slowly.
-2. The member with the lower priority dials, and both members accept calls. If no connection comes
-   about, the member with the higher priority dials too, because the first member may be unable to
-   resolve its name.
-3. Of two streams to one peer, the newer stream is used, because it belongs to the newer process or
-   connection. But if both members dialled at the same time, they use the stream that the member
-   with the lower priority dialled.
-4. Each connection begins with a new lookup of the peer's address. When the core sends a Probe to a
-   silent leader, the connection to that leader is replaced.
-5. If the heartbeats on a stream stop, a second connection is tried beside the first one. A firewall
-   may have forgotten the first connection, and TCP waits for a long time after a network outage. A
-   stream that is silent for a lease is closed. Silence is always checked twice, because this member
-   itself may have been frozen.
-6. If two processes use one name at the same time, they run on two machines. The process that is
-   already connected and sends messages stays connected. The other process is refused, and is told
-   so. Once the pool has agreed on one of the two machines, the other machine is always refused
-   (core/membership/twins.py).
-7. No peer can fill the log. A connection that ends soon is retried after longer and longer pauses,
-   and log lines about peers are rate-limited.
+`Peers` has one `Link` for each other member. A Link dials its peer or takes over the peer's call,
+passes the peer's messages to the core, and connects again if the stream ends or falls silent. A
+peer that is down costs only repeated attempts to connect.
 """
 
 import asyncio
@@ -64,6 +36,38 @@ from hadelect.runtime.net.wire import Opened, ProtocolError
 from hadelect.runtime.telemetry.log import RateLimited, and_more
 from hadelect.runtime.threads import in_a_daemon_thread
 from hadelect.schedulers.table import rival_at
+
+# `Link` has the life of a connection, from top to bottom: dial (or accept, in `Peers.accept`),
+# exchange Hello messages, serve the stream, notice silence, and begin again. Each piece of state
+# has one owner:
+#
+#     Peers      knows which members have a link, and which of them are dialled.
+#     Link       knows one peer: its present stream, when it last sent, why it is not connected.
+#     Session    owns the queue of one stream, and ends that stream (session.py).
+#
+# A member has the higher priority if it comes earlier in the list of voters.
+#
+# 1. A peer that is down costs only retries. The member with the lower priority retries at least
+#    once per heartbeat interval, and the other member once per half lease. Neither pause is longer
+#    than LONGEST_PAUSE. A peer that was refused is retried more slowly.
+# 2. The member with the lower priority dials, and both members accept calls. If no connection comes
+#    about, the member with the higher priority dials too, because the first member may be unable to
+#    resolve its name.
+# 3. Of two streams to one peer, the newer stream is used, because it belongs to the newer process
+#    or connection. But if both members dialled at the same time, they use the stream that the
+#    member with the lower priority dialled.
+# 4. Each connection begins with a new lookup of the peer's address. When the core sends a Probe to
+#    a silent leader, the connection to that leader is replaced.
+# 5. If the heartbeats on a stream stop, a second connection is tried beside the first one. A
+#    firewall may have forgotten the first connection, and TCP waits for a long time after a network
+#    outage. A stream that is silent for a lease is closed. Silence is always checked twice, because
+#    this member itself may have been frozen.
+# 6. If two processes use one name at the same time, they run on two machines. The process that is
+#    already connected and sends messages stays connected. The other process is refused, and is told
+#    so. Once the pool has agreed on one of the two machines, the other machine is always refused
+#    (core/membership/twins.py).
+# 7. No peer can fill the log. A connection that ends soon is retried after longer and longer
+#    pauses, and log lines about peers are rate-limited.
 
 CONNECT = "/hadelect.v1.Election/Connect"
 HELLO_SECONDS = 5.0  # A caller must send its Hello within this time.
@@ -117,7 +121,8 @@ class Unreachable(Exception):
 
 
 class ShortLived(Exception):
-    """ShortLived is raised if a new connection ends or falls silent within STEADY_SECONDS.
+    """ShortLived is raised if a new connection to a peer ends or falls silent within STEADY_SECONDS
+    (1 s), so that the next attempt comes only after a pause.
 
     The peer may have refused the connection, or another connection may have replaced it.
     """
@@ -199,11 +204,11 @@ class Link:
         return min(self._local.rules.lease_ms / 2000, LONGEST_PAUSE)
 
     async def _wait_to_dial(self) -> None:
-        """Wait until this member should dial the peer.
+        """Wait until this member should dial the peer, because the stream to that peer is missing
+        or has fallen silent.
 
-        If there is no stream, the member that comes later in the list of voters dials at once, and
-        the other member dials after `_dial_delay`. If there is a stream that has fallen silent,
-        both members dial at once.
+        If the stream is missing and this member is the senior of the two, wait a little longer, so
+        that the peer can dial first.
         """
         await self.wanted.wait()
         while self._has_higher_priority and self.session is None:
@@ -213,7 +218,12 @@ class Link:
             await self.wanted.wait()
 
     def _pause(self) -> Callable[[RetryCallState], float]:
-        """Return a function that gives the seconds to wait after a failed attempt to connect."""
+        """Return a function that gives the seconds to wait after a failed attempt to connect to the
+        peer.
+
+        The pauses grow with each failure, up to a limit. After a refusal, or if this member was
+        removed from the pool, the pause is half a lease, but at most 5 s.
+        """
         delay = self._dial_delay if self._has_higher_priority else 0.0
         growing = backoff(min(self._heartbeat, LONGEST_PAUSE))
 
@@ -227,7 +237,9 @@ class Link:
         return pause
 
     async def sleep(self, seconds: float) -> None:
-        """Wait for `seconds`. Return sooner if `refresh` asks for a new connection at once."""
+        """Wait for `seconds` between two attempts to connect. Return sooner if `Link.refresh` is
+        called to get a new connection at once.
+        """
         try:
             async with asyncio.timeout(seconds):
                 await self._hurry.wait()
@@ -236,11 +248,12 @@ class Link:
         self._hurry.clear()
 
     async def _dial(self, tasks: asyncio.TaskGroup) -> None:
-        """Connect to the peer once, and serve the new stream in a task of `tasks`.
+        """Connect to the peer once, and start a task in `tasks` that exchanges messages on the new
+        stream.
 
         Return when the stream has ended or fallen silent, so that another connection is needed.
-        Raises Unreachable, Unresolvable, HandshakeRefused or ShortLived, after which `keep` tries
-        again.
+        Raises ShortLived if that happens within a second. Raises Unresolvable, Unreachable or
+        HandshakeRefused if no stream comes about.
         """
         local = self._local
         # The peer may have dialled first, or its silent stream may work again.
@@ -290,8 +303,8 @@ class Link:
     # --- 2. exchange Hellos --------------------------------------------------------------------
 
     async def _exchange_hellos(self, call: Any, endpoint: Endpoint) -> Opened:
-        """Send our Hello message on a call that we dialled, then read,
-        check and return the peer's Hello.
+        """Send our first message (Hello) on the gRPC `call` that we have opened to `endpoint`. Then
+        read, check and return the peer's Hello.
 
         Raises Unreachable if the expected peer does not answer. Raises HandshakeRefused if the peer
         must not take part in the pool.
@@ -322,16 +335,15 @@ class Link:
         return opened
 
     async def _knock_after_tls_failure(self, endpoint: Endpoint) -> str:
-        """Find out whether a hadelect with other TLS settings runs at `endpoint`, and if so tell
-        the core.
+        """Find out whether the TLS handshake with `endpoint` failed because a hadelect with other
+        TLS settings runs there.
 
-        Return a sentence about that hadelect for the log, or "" if none was found.
-
-        A member that has never been part of the pool checks after every failed handshake, because
-        the result may keep it from standing for election. Any other member only reports the result,
-        and so reuses it for KNOCK_AGAIN_SECONDS.
+        If so, tell the core, and return a sentence about that hadelect for the log. Otherwise
+        return "". The result of an earlier call may be reused for KNOCK_AGAIN_SECONDS.
         """
         local, now = self._local, asyncio.get_running_loop().time()
+        # A member that has never been part of the pool checks after every failed handshake, because
+        # the result may keep it from standing for election. Other members only report the result.
         if local.hello().config is not None and now < self._last_knock[0]:
             return self._last_knock[1]
         self._last_knock = (now + KNOCK_AGAIN_SECONDS, "")
@@ -365,13 +377,11 @@ class Link:
             raise HandshakeRefused(self.name, f"its certificate is for {shown}")
 
     async def is_double(self, hello: Hello) -> bool:
-        """Return whether `hello` comes from a second process that uses the name
-        of a connected peer.
+        """Return whether a caller's first message `hello` comes from a second process that uses
+        this peer's name, while the first process is still connected.
 
-        The function waits up to OLD_STREAM_SECONDS for the present stream to end, because the peer
-        may just have restarted. If both members dial at once, the stream that we dialled may begin
-        during that wait. That stream then leads to the very process that sent `hello`, and the
-        result is False.
+        This waits up to OLD_STREAM_SECONDS for the first process's stream to end, because the peer
+        may just have restarted.
         """
         if hello.life == self.life:
             return False
@@ -379,6 +389,8 @@ class Link:
             async with asyncio.timeout(OLD_STREAM_SECONDS):
                 await self.wanted.wait()
         except TimeoutError:
+            # If both members dial at once, the stream that we dialled may have begun during the
+            # wait. That stream then leads to the very process that sent `hello`.
             return hello.life != self.life
         return False
 
@@ -403,10 +415,14 @@ class Link:
     # --- 3. serve the stream, dialled or accepted ----------------------------------------------
 
     async def serve(self, stream: Any, hello: Opened, address: str, *, is_dialled: bool) -> None:
-        """Use `stream` as the connection to this peer, and pass its messages on until it ends.
+        """Use `stream` as the connection to this peer, and exchange messages between the peer and
+        the core until the stream ends.
 
-        An older stream is closed. But if both members dialled at the same time and the older stream
-        wins, return at once. `is_dialled` is true if this member opened `stream`.
+        `hello` is the peer's first message, which is already checked. `address` is the peer's IP
+        address. `is_dialled` is true if this member opened `stream`.
+
+        `stream` replaces an older stream to the peer. But if both members dialled at the same time,
+        the stream that the junior member dialled is kept, so this may return at once.
         """
         local = self._local
         if self._loses_simultaneous_dial(is_dialled=is_dialled):
@@ -432,12 +448,11 @@ class Link:
                 self._report_down(Trouble.DOWN, why)
 
     def _loses_simultaneous_dial(self, *, is_dialled: bool) -> bool:
-        """Return whether a new stream must be dropped because both members dialled at the same
-        time.
+        """Return whether a new stream must be dropped, because the two members dialled each other
+        within STEADY_SECONDS.
 
-        That means that the present stream is younger than STEADY_SECONDS, and has the other
-        direction. Both members then use the stream that was dialled by the member that comes later
-        in the list of voters. `is_dialled` is true if this member opened the new stream.
+        Of two such streams, the one that the senior member dialled is dropped. `is_dialled` is true
+        if this member opened the new stream.
         """
         if self.session is None or self.session.is_dialled == is_dialled:
             return False
@@ -469,10 +484,10 @@ class Link:
     # --- 4. notice silence ---------------------------------------------------------------------
 
     def check_silence(self, sent: Message) -> None:
-        """Have the peer dialled again if its heartbeats, or its answers to heartbeats, are overdue.
+        """Arrange for a second connection to the peer if its heartbeats, or its answers to our
+        heartbeats, are overdue. The present stream stays open.
 
-        The silence is first checked once more, a moment later. The present stream stays open
-        meanwhile. Call this after each message that is queued for the peer. `sent` is that message.
+        Call this after each message that is queued for the peer, and pass that message as `sent`.
         """
         loop = asyncio.get_running_loop()
         now, heartbeat = loop.time(), self._heartbeat
@@ -559,10 +574,11 @@ class Peers:
             await asyncio.Event().wait()
 
     def follow(self, rules: Rules, former: Iterable[Name] = ()) -> None:
-        """Adapt the connections to the members in `rules`: dial new members,
-        and disconnect removed ones.
+        """Adapt the connections to the members in `rules`: dial new members, and disconnect removed
+        ones.
 
-        `former` names removed members that are still to be dialled.
+        The removed members in `former` are still dialled. Mode `none` needs that, so that two
+        leaders that have removed each other during a network split find each other again.
         """
         self._local.rules = rules
         wanted = dict.fromkeys((*rules.others, *former))
@@ -615,9 +631,8 @@ class Peers:
         return self._links[name]
 
     def rivals(self) -> dict[Name, str]:
-        """Return a warning for each peer at whose port another failover daemon answers.
-
-        Such a daemon belongs to the scheduler itself, as HTCondor's condor_had does.
+        """Return a warning for each peer at whose port the batch system's own failover daemon, such
+        as HTCondor's condor_had, answers instead of hadelect.
         """
         links = self._links.values()
         return {link.name: link.because for link in links if link.trouble is Trouble.RIVAL}

@@ -61,9 +61,12 @@ class Place:
 
 
 def place_of(me: Address) -> Place:
-    """Return the IP address and the port on which the member with the address `me` listens.
+    """Return the IP address and the port on which this member must listen, given its entry `me` in
+    HAD_LIST.
 
-    The name resolver is asked only if the host is a loopback name, such as localhost.
+    If the entry has an IP address of this host, or a loopback name such as localhost, the result
+    has that one address. Otherwise it has the wildcard address, which stands for every address of
+    this host.
     """
     if is_literal(me.host):
         return Place(me.host if _is_local_address(me.host) else _wildcard_address(), me.port)
@@ -75,7 +78,10 @@ def place_of(me: Address) -> Place:
 
 
 def udp_socket(place: Place) -> socket.socket:
-    """Return a non-blocking UDP socket that is bound to `place`. Raises PortError."""
+    """Return a non-blocking UDP socket that is bound to the IP address and port in `place`.
+
+    Raises PortError if the socket cannot be bound, for example because the port is in use.
+    """
     return _bind_with_retries(place, socket.SOCK_DGRAM)
 
 
@@ -88,8 +94,10 @@ def check_tcp(place: Place) -> None:
 
 
 def add_port(server: grpc.aio.Server, place: Place, tls: Credentials | None) -> None:
-    """Make the gRPC server listen on the TCP port, with TLS unless `tls` is None.
-    Raises PortError.
+    """Make the gRPC server listen on the IP address and TCP port in `place`, with TLS unless `tls`
+    is None.
+
+    Raises PortError if the port cannot be opened.
     """
     try:
         if tls is None:
@@ -125,10 +133,11 @@ def _somebody_listens(path: Path) -> bool:
 
 
 def _bind_with_retries(place: Place, kind: socket.SocketKind) -> socket.socket:
-    """Return a socket that is bound to `place`. While the port is in use, retry for TRY_SECONDS.
+    """Return a socket that is bound to the IP address and port in `place`. While the port is in
+    use, retry for TRY_SECONDS.
 
-    Raises PortError. If no server listens on the port, the problem may pass by itself. Only in that
-    case does the PortError have the OSError as its `__cause__`.
+    Raises PortError if the socket cannot be bound. That error has a `__cause__` only if no server
+    listens on the port, which tells the caller that the problem may pass by itself.
     """
     deadline = time.monotonic() + TRY_SECONDS
     protocol = "UDP" if kind is socket.SOCK_DGRAM else "TCP"
@@ -290,7 +299,11 @@ class Datagrams(asyncio.DatagramProtocol):
 
 
 def event_of(heard: death_notice.Datagram) -> DeathNotice | Received:
-    """Convert a received datagram into the event that the core handles."""
+    """Convert a UDP datagram from another member into an event for the core.
+
+    The datagram is a death notice, a question whether this member still leads (Probe), or the reply
+    to such a question.
+    """
     if heard.kind == "released":
         return DeathNotice(DeathProof(Term(heard.term), Name(heard.leader), heard.secret))
     sender, sent_at = Name(heard.sender), Millis(heard.sent_at)

@@ -44,7 +44,8 @@ class StreamListener(Protocol):
 
 @dataclass(slots=True)
 class LocalMember:
-    """A LocalMember holds what every connection needs to know about this member.
+    """A LocalMember holds what all connections of this member's HAD share, such as the rules, the
+    TLS certificate, the peers' IP addresses and the metrics.
 
     Only the class `Peers` changes its fields.
     """
@@ -133,21 +134,23 @@ class Handshake:
         return hello
 
     def refuse_dialled(self, name: Name, error: HandshakeRefused) -> None:
-        """Report to the core that the peer which we dialled as `name` was refused.
+        """Report to the core that we have refused the peer that we dialled as `name`, for the
+        reason in `error`.
 
-        The peer may call itself by a name that our HAD_LIST lacks: its list may say localhost where
-        ours says 127.0.0.1. If that peer also calls us, it belongs to this pool, is running, and
-        might lead. The refusal is then reported under `name`, so that the core takes the peer into
-        account.
+        The peer may give itself a name that our HAD_LIST lacks, such as localhost for 127.0.0.1.
+        The report uses `name` if that peer has also called us, and otherwise the name that the peer
+        gave.
         """
+        # A peer that also calls us belongs to this pool, is running, and might lead. The core takes
+        # it into account only under the name in our HAD_LIST.
         is_ours = error.sender in self._callers
         self._report(HandshakeRefused(name, error.because, error.hello) if is_ours else error)
 
     def refuse_caller(self, error: HandshakeRefused) -> None:
-        """Report to the core that a peer which called us was refused.
+        """Report to the core that we have refused a peer that called us, for the reason in `error`.
 
-        The call shows that the caller's HAD_LIST names this member. So a caller that our own list
-        lacks is remembered for `refuse_dialled`.
+        If our HAD_LIST lacks the caller's name, remember that name, because the caller may be a
+        member that we list under another name.
         """
         if len(self._callers) >= CALLERS_KEPT:
             self._callers.clear()
@@ -156,8 +159,12 @@ class Handshake:
         self._report(error)
 
     def _objection(self, opened: Opened, hello: Hello, address: str) -> str:
-        """Return why the sender of this Hello message must be refused,
-        or "" if there is no reason.
+        """Return why the sender of the first message `hello` must be refused, or "" if it may
+        connect.
+
+        Reasons are, for example, another protocol version, another mode, or a name that is not in
+        the pool. `opened` is the same message with its envelope. `address` is the sender's address,
+        which the reason may name.
         """
         sender = opened.sender
         if opened.protocol != PROTOCOL:
@@ -309,14 +316,14 @@ class Session:
             self._ended.set_result(because)
 
     async def finish(self) -> None:
-        """Send the queued messages for at most FLUSH_SECONDS, then close the stream.
-
-        The side that dialled waits for the peer to close the stream. If that side just cancelled
-        the call, messages that the peer has not read yet could be lost.
+        """Send the queued messages to the peer, and then close the stream. Close it after
+        FLUSH_SECONDS even if messages are left.
         """
         with contextlib.suppress(TimeoutError, *STREAM_ERRORS):
             async with asyncio.timeout(FLUSH_SECONDS):
                 await self._idle.wait()
+                # Wait for the peer to close the stream. If we just cancelled the call, messages
+                # that the peer has not read yet could be lost.
                 if self.is_dialled:
                     await self._stream.done_writing()
                     await asyncio.shield(self._ended)

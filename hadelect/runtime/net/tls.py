@@ -113,12 +113,10 @@ class Credentials:
         self.renew(pair)
 
     def for_port(self) -> grpc.ServerCredentials:
-        """Return the gRPC credentials for one listening port. They pick up a renewed certificate.
+        """Return the gRPC credentials for one listening port.
 
-        When gRPC gets a new configuration, it frees the old one, even if another thread is about to
-        begin a handshake with the old one. That handshake then fails, or the process aborts (grpcio
-        1.86). So gRPC gets a new configuration only after a renewal, and only after a pause of
-        SWAP_SECONDS, in which those threads can begin.
+        After the certificate has been renewed, new connections to that port get the new
+        certificate.
         """
         in_use = self._pair
 
@@ -128,6 +126,10 @@ class Credentials:
             gRPC calls this before each handshake, and lets no other handshake begin meanwhile.
             """
             nonlocal in_use
+            # When gRPC gets a new configuration, it frees the old one, even if another thread is
+            # about to begin a handshake with the old one. That handshake then fails, or the process
+            # aborts (grpcio 1.86). So gRPC gets a new configuration only after a renewal, and only
+            # after a pause in which those threads can begin.
             if self._pair == in_use:
                 return None
             time.sleep(SWAP_SECONDS)
@@ -159,11 +161,12 @@ def _configuration(pair: KeyPair) -> grpc.ServerCertificateConfiguration:
 
 
 def credentials(tls: TlsSpec | None, host: str, *, alone: bool = False) -> Credentials | None:
-    """Read and check this member's certificate, and return it in the form that gRPC needs.
+    """Read and check this member's certificate, and return it in the form that gRPC needs. Return
+    None if TLS is off (`tls` is None).
 
-    Return None if `tls` is None, which means that TLS is off. The certificate must be valid for
-    `host`, because the other members expect that name. `alone` is true if this member has no peers.
-    Raises TlsError.
+    Raises TlsError if the other members would not accept the certificate for the name `host`.
+    `alone` is true if this member has no peers. A certificate that is valid, but does not work with
+    gRPC, may then give only a warning.
     """
     if tls is None:
         return None
@@ -241,19 +244,23 @@ KEYS = (
 
 
 def read_and_try(tls: TlsSpec, host: str, *, alone: bool = False) -> KeyPair:
-    """Read the TLS files, and return their content if other members would accept it for `host`.
+    """Read this member's certificate, its key and the authority's certificate, check them, and
+    return them.
 
-    Raises TlsError otherwise. `alone` is true if this member has no peers. A key that only gRPC
-    refuses then gives a warning instead of an error, provided that gRPC can open a port with it.
+    Raises TlsError if a file cannot be read, or if other members would not accept the certificate
+    for the name `host`. `alone` is true if this member has no peers. A certificate that is valid,
+    but does not work with gRPC, may then give only a warning in the result.
     """
     return try_pair(read(tls), host, alone=alone)
 
 
 def try_pair(pair: KeyPair, host: str, *, alone: bool = False) -> KeyPair:
-    """Check that other members would accept this certificate and key for `host`.
+    """Check the certificate and key in `pair`, and return `pair` with its expiry time and any
+    warnings filled in.
 
-    Return `pair` with its expiry time and any warnings filled in. Raises TlsError. `alone` is true
-    if this member has no peers, which turns some errors of gRPC into warnings.
+    Raises TlsError if other members would not accept the certificate for the name `host`. `alone`
+    is true if this member has no peers. A certificate that is valid, but does not work with gRPC,
+    may then give only a warning.
     """
     expires_at = _openssl_accepts(pair, host)
     doubt = _grpc_accepts(pair, host, alone=alone)
@@ -274,10 +281,11 @@ class _Failure:
 
 
 def _grpc_accepts(pair: KeyPair, host: str, *, alone: bool) -> str:
-    """Test the certificate with a real gRPC handshake. Return "" if it works, or else a warning.
+    """Test the certificate for `host` with a gRPC call from this process to itself. Return "" if
+    the call works, or a warning if the test could not run.
 
-    Raises TlsError if gRPC refuses the certificate. The result is only a warning if the test itself
-    could not run, or if this member has no peers (`alone`) and can at least open its port.
+    Raises TlsError if gRPC refuses the certificate. But if this member has no peers (`alone`) and
+    gRPC can still open a port with the certificate, return the refusal as a warning.
     """
     try:
         failure = _call_fails(Credentials(pair), host)
@@ -378,11 +386,11 @@ def _openssl_accepts(pair: KeyPair, host: str) -> float:
 
 
 def _expires_at(shown: dict[str, Any], pair: KeyPair, client: ssl.SSLContext) -> float:
-    """Return when members stop accepting the certificate `shown`, in seconds since 1970.
+    """Return when other members will stop accepting this member's certificate `shown`, in seconds
+    since 1970.
 
-    That happens when any certificate of the member's own chain expires, or when the last of the
-    trusted authorities expires. Only the last authority matters, because an old authority may stay
-    in HAD_TLS_CA for a while.
+    That is the earliest of these times: `shown` expires, an intermediate certificate in `pair`
+    expires, or all authorities that `client` trusts have expired.
     """
     chain = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     chain.load_verify_locations(cadata=_ascii(pair.cert))
@@ -391,6 +399,7 @@ def _expires_at(shown: dict[str, Any], pair: KeyPair, client: ssl.SSLContext) ->
         [
             *_expiry_times([shown]),
             *between,
+            # Only the last authority matters, because an old one may stay in HAD_TLS_CA.
             max(_expiry_times(client.get_ca_certs()), default=NEVER),
         ]
     )

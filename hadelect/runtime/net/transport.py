@@ -132,14 +132,17 @@ class AddressBook:
         self._chosen: dict[Name, str] = {}
 
     def know(self, names: Iterable[Name]) -> None:
-        """Add the members that the book lacks. A member's name gives its host and its port."""
+        """Add those of these members that the address book does not have yet. Each name has the
+        form HOST:PORT.
+        """
         for name in names:
             if name not in self._peers:
                 self._peers[name] = values.address(name)
 
     def move(self, peers: Iterable[Address]) -> None:
-        """Add these peers. If a known peer has another host or port,
-        forget its old IP addresses.
+        """Set the host and the port of each of these peers, and add the peers that are new.
+
+        If a peer's host or port changes, forget the IP addresses that were found for that peer.
         """
         for peer in peers:
             name = Name(peer.name)
@@ -171,8 +174,10 @@ class AddressBook:
         ]
 
     def found(self, name: Name, ip: str) -> None:
-        """Use `ip` for a peer that has just called from there,
-        if its host name resolves to `ip`.
+        """Send to the peer `name` at `ip` from now on, because the peer has just called from that
+        address.
+
+        Do nothing unless `ip` is one of the addresses to which the peer's host name was resolved.
         """
         if ip in self._choices.get(name, ()):
             self._chosen[name] = ip
@@ -199,11 +204,10 @@ class AddressBook:
             self._chosen[name] = choices[(choices.index(self._chosen[name]) + 1) % len(choices)]
 
     async def keep(self) -> None:
-        """Look up the addresses of all peers at once, and then every AGAIN_SECONDS,
-        until cancelled.
-
-        This includes the peers that dial us, whose names no dial of ours would look up.
+        """Resolve the host names of all peers now, and again every AGAIN_SECONDS (30 s), until
+        cancelled.
         """
+        # A dial resolves a name, too. But some peers always dial us, and are never dialled.
         await self._refresh_all(list(self._peers))
         while True:
             await asyncio.sleep(AGAIN_SECONDS)

@@ -62,9 +62,11 @@ MAX_BYTES = 64 * 1024
 
 @frozen_struct
 class Opened:
-    """An Opened is a decoded and well-formed message from a peer, with the fields of its envelope.
+    """An Opened is one decoded message from a peer, with what its envelope says: the sender, the
+    pool's name, the protocol version, and hashes of the sender's settings.
 
-    The handshake in session.py checks whether the sender may take part in the pool.
+    The message is well-formed. Whether its sender may take part in the pool is checked elsewhere,
+    in session.py.
     """
 
     pool: str
@@ -91,13 +93,13 @@ def identity_digest(identity: Identity) -> str:
 
 
 class Wire:
-    """A Wire encodes the messages that this member sends, and decodes those that it receives.
-
-    `identity` keeps the lists of members that it had at the start, even if the pool changes them.
-    The reason is that hadelect's first release requires these lists to be equal.
+    """A Wire encodes the messages that this member's HAD sends to other members, and decodes and
+    checks those that it receives.
     """
 
     def __init__(self, me: Name, identity: Identity, config_digest: str) -> None:
+        # `identity` keeps the lists of members that it had at the start, even if the pool changes
+        # them, because hadelect's first release requires these lists to be equal.
         self.identity = identity
         self.digest = identity_digest(identity)
         self._me = me
@@ -115,15 +117,19 @@ class Wire:
         self._peers = frozenset(rules.others)
 
     def reloaded(self, config_digest: str) -> None:
-        """Put the digest of a reloaded configuration into every message that is sent afterwards."""
+        """Send `config_digest`, the hash of this member's reloaded configuration, with every
+        message from now on.
+
+        The peers compare that hash with their own, to find out whether their configurations differ.
+        """
         self._config_digest = config_digest
         self._last = None
 
     def tell_of_file(self, differs: str) -> None:
-        """Add the text `differs` to every message that is sent afterwards.
+        """Send the sentence `differs` with every message from now on.
 
-        The text says how this member's configuration file differs from the lists and the lease that
-        the pool has agreed on.
+        The sentence says how this member's configuration file differs from the members and the
+        lease that the pool has agreed on. It is "" if nothing differs.
         """
         self._file_differs = differs[:MAX_WORDS]
         self._last = None
@@ -150,9 +156,9 @@ class Wire:
 
     def decode(self, data: bytes) -> Opened:
         """Decode and check the bytes of one message from a peer.
-        Raises ProtocolError if they are invalid.
 
-        A sender that is not a member of the pool may send only a Hello.
+        Raises ProtocolError if the bytes are invalid. It is also raised if the sender is not a
+        member of this pool, unless the message is a Hello, which begins a stream.
         """
         if len(data) > MAX_BYTES:
             raise ProtocolError(f"{len(data)} bytes, at most {MAX_BYTES} are allowed")
@@ -215,10 +221,10 @@ def digits(secret: str, what: str) -> str:
 
 
 def text(value: str, what: str, least: int = 1) -> str:
-    """Return a short text from a peer, such as a name, after checking it.
+    """Check a short string from a peer, such as a name, and return it unchanged.
 
-    Raises ProtocolError about the field `what` unless the text has `least` to MAX_TEXT characters,
-    all of them printable.
+    Raises ProtocolError, which names the field `what`, if `value` has fewer than `least`
+    characters, more than MAX_TEXT (255), or an unprintable one.
     """
     if not least <= len(value) <= MAX_TEXT:
         raise ProtocolError(f"{what}: {len(value)} characters, {least} to {MAX_TEXT} are allowed")
@@ -346,10 +352,12 @@ def mark_within(within: pb.Standing | pb.Vote | replication_pb2.Told) -> StateMa
 
 
 def take_state_id(state_id: str) -> str:
-    """Return a peer's id for the scheduler's state, or raise ProtocolError if the id is malformed.
+    """Check the id that a peer has sent for its state, and return it unchanged. A state gets such a
+    random id when it is created, adopted or restored.
 
-    The check is needed because the id becomes part of a file name in mode lock.
+    Raises ProtocolError unless the id is empty or has 16 hexadecimal digits.
     """
+    # The check is needed because the id becomes part of a file name in mode lock.
     if not is_state_id(state_id):
         raise ProtocolError("the id of a state is not 16 hexadecimal digits")
     return state_id
@@ -429,9 +437,8 @@ def put(envelope: pb.Envelope, message: core.Message) -> None:
 def put_short(
     envelope: pb.Envelope, message: core.AskHandover | core.Goodbye | core.Probe | core.ProbeReply
 ) -> None:
-    """Convert `message` to protobuf, and store it in the envelope's field for its type.
-
-    `put` leaves these four small types of messages to this function.
+    """Convert a message of one of these four small types to protobuf, and store it in the field
+    that `envelope` has for its type.
     """
     match message:
         case core.AskHandover(term, because):
@@ -819,9 +826,11 @@ def take_hold(message: Held) -> Hold:
 
 
 def take_config_id(message: pb.ConfigId) -> ConfigId:
-    """Return the term and the number that identify an agreed configuration.
+    """Convert the id of a configuration that the pool has agreed on from protobuf. The id is a term
+    and a number.
 
-    An absent field gives NO_CONFIG.
+    Both are 0 (NO_CONFIG) if the peer has sent no id. Raises ProtocolError if one of them is too
+    large.
     """
     return term(message.term), bounded(message.number, "number of the config", MAX_NUMBER)
 
@@ -898,8 +907,9 @@ WithPeerState = (
 
 
 def take_peer_state(within: WithPeerState) -> core.PeerState:
-    """Return the sender's report about itself from a message.
-    Raises ProtocolError if it has none.
+    """Check and return the peer state that the protobuf message `within` carries.
+
+    Raises ProtocolError if the peer state is missing or invalid.
     """
     if not within.HasField("standing"):
         raise ProtocolError("standing: missing")

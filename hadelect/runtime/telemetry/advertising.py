@@ -60,11 +60,11 @@ class Advertising(Observer):
                     await self._changed.wait()
 
     async def withdraw(self) -> None:
-        """Remove this member from what the scheduler's tools, such as `condor_status`, show.
+        """Remove this member from what the scheduler's tools, such as `condor_status`, show. Wait
+        at most WITHDRAW_SECONDS for that.
 
-        Wait at most WITHDRAW_SECONDS for that.
-
-        Call this at a clean stop of the daemon, after `keep` was cancelled.
+        Call this at a clean stop of the daemon, after the task that regularly sends this member's
+        description to those tools (`keep`) was cancelled.
         """
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(WITHDRAW_SECONDS):

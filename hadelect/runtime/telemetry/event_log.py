@@ -34,13 +34,16 @@ class EventReaders:
 
 
 class EventLog(Observer):
-    """An EventLog passes the core's reports to the log, the history, the metrics and systemd."""
+    """An EventLog writes each change that the core reports, such as a new role or a failed hook, to
+    the log and the history. It also updates the metrics, and the status line that systemd shows.
+    """
 
     def __init__(self, rules: Rules, readers: EventReaders, took_part: Callable[[], None]) -> None:
-        """Prepare to report this member's changes to `readers`.
+        """Prepare to report this member's changes to `readers`: the log, the history, the metrics
+        and systemd.
 
         `took_part` is called once, when the member has finished starting and begins to take part in
-        elections (it leaves the role PRE).
+        elections.
         """
         self.rules = rules
         self._readers = readers

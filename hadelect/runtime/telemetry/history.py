@@ -173,8 +173,10 @@ class _Place:
 
     @classmethod
     def parse(cls, cursor: str) -> "_Place":
-        """Parse a cursor of the form "INODE:OFFSET".
-        An invalid cursor gives the history's beginning.
+        """Return the position in the history that `cursor` names, in the form "INODE:OFFSET": a
+        history file and a byte in it.
+
+        If `cursor` has another form, return the beginning of the history.
         """
         inode, _, offset = cursor.partition(":")
         known = inode.isdecimal() and offset.isdecimal() and len(cursor) < 50

@@ -71,17 +71,19 @@ class Span:
 
     @property
     def failed_start(self) -> bool:
-        """Return whether the scheduler exited within SHORTEST_RUN after its start."""
+        """Return whether this is the run of a scheduler that exited less than SHORTEST_RUN (1 s)
+        after its start.
+        """
         ended = self.exact and self.last is not None and self.last.kind is Mark.ENDED
         return ended and self.end - self.begin < SHORTEST_RUN
 
 
 def in_order(milestones: Iterable[Milestone]) -> list[Milestone]:
-    """Return the milestones sorted by time, without a candidate's repeated reports
-    of a lost leader.
+    """Return the milestones sorted by time, without repeated reports that a member has lost contact
+    with its leader.
 
-    A candidate repeats that report each time that it stands for election again. Only its first
-    report is returned.
+    A member records such a report each time that it stands for election. Only the first report of
+    each such series is returned.
     """
     lost: dict[str, str] = {}  # `lost` maps each candidate to the leader that it has lost.
     found = []
@@ -125,8 +127,9 @@ def leaderships(ordered: Sequence[Milestone], answers: Answers) -> list[Span]:
 def reason_for(span: Span, before: Span | None) -> Milestone | None:
     """Return the milestone that says why the leadership `span` began, or None if that is unknown.
 
-    `before` is the previous leadership. If its leader resigned or handed over, the result is that
-    leader's last milestone. Otherwise it is the new leader's first milestone.
+    `before` is the previous leadership. If its leader resigned or handed over, the result is the
+    milestone in which that leader stopped leading. Otherwise it is the milestone in which the new
+    leader was elected.
     """
     left = before.last if before and before.last and before.last.kind is Mark.LEFT else None
     if span.first is None:  # The new leader's own history has not been read.
@@ -159,10 +162,12 @@ def _spans(
 
 
 def _from_own_history(own: Sequence[Milestone], begins: Mark, ends: set[Mark]) -> Iterator[Span]:
-    """Yield the times in which one member led or ran a scheduler, according to its own milestones.
+    """Yield the times in which one member led or ran a scheduler, according to that member's
+    milestones `own`.
 
-    A span runs from a milestone of the kind `begins` to the next milestone of a kind in `ends`. If
-    its end is not recorded, its field `last` is None.
+    A span begins at a milestone of the kind `begins`, and ends at the next milestone of a kind in
+    `ends`. If the member has recorded no end, the span's closing milestone (`last`) is None, and
+    the caller must fill in its end.
     """
     # A span may have begun before the oldest line. It is yielded only if its end is found.
     span: Span | None = Span(own[0].member, 0, -inf, 0)
@@ -187,11 +192,14 @@ def _from_own_history(own: Sequence[Milestone], begins: Mark, ends: set[Mark]) -
 def _from_followers(
     ordered: Sequence[Milestone], by_member: Mapping[str, Sequence[Milestone]], answers: Answers
 ) -> Iterator[Span]:
-    """Yield the leaderships that only the followers' histories show,
-    as the leader's cannot be read.
+    """Yield the leaderships of members whose own history cannot be read, as far as other members
+    have recorded that they followed them.
 
-    The scheduler of such a leader may have run. For example, if cm2 leads for a minute and is then
-    switched off, that minute is no outage.
+    For example, cm2 leads for a minute and is then switched off. Only the other members' histories
+    then show that minute.
+
+    `ordered` has the milestones of all members, sorted by time, and `by_member` has the same
+    milestones for each member. `answers` says whose histories have just been read.
     """
     last_terms = {name: max(one.term for one in own) for name, own in by_member.items()}
     for place, one in enumerate(ordered):
@@ -234,11 +242,12 @@ def _was_overtaken(span: Span, ordered: Sequence[Milestone]) -> bool:
 
 
 def _with_estimated_end(span: Span, ordered: Sequence[Milestone], answers: Answers) -> Span:
-    """Return a leadership or a scheduler's run with an end filled in, because its member recorded
-    none.
+    """Return `span`, a leadership or a scheduler's run whose member has recorded no end, with an
+    end filled in.
 
-    If the member answers, the span lasts until now. Otherwise it ends when the other members last
-    heard from that member, as far as that is known.
+    If `answers` shows that the member is up, the span lasts until now. Otherwise it ends when the
+    other members last heard from that member, as far as their milestones (`ordered`) and `answers`
+    tell.
     """
     if span.member in answers.answered or span.member in answers.active:
         return replace(span, end=answers.now)
@@ -250,11 +259,11 @@ def _with_estimated_end(span: Span, ordered: Sequence[Milestone], answers: Answe
 
 
 def _heard_until(span: Span, limit: float, ordered: Sequence[Milestone]) -> float | None:
-    """Return when the other members last heard from the leader of `span`,
-    before they stood for election.
+    """Return when the other members last heard from the leader of `span`, according to the
+    milestones in `ordered` up to the time `limit`.
 
-    Only milestones up to the time `limit` are used. Return None if no member reports that it lost
-    this leader. A report is ignored if its member followed the leader again afterwards.
+    Return None if no member has recorded that it lost contact with this leader, or if all that did
+    so followed the leader again afterwards.
     """
     heard: dict[str, float] = {}
     for one in ordered:

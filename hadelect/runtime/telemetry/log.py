@@ -66,8 +66,8 @@ class RateLimited(Generic[T]):
         loop.call_later((1 - self._room) * self._each, self._later)
 
     def _later(self) -> None:
-        """Pass on the newest item that the rate limit has delayed,
-        with the number of skipped items.
+        """Pass the newest log item that the rate limit has delayed to the callback, with the number
+        of older items that were skipped.
         """
         left_out, self._left_out = self._left_out, 0
         self._room, self._filled_at = 0.0, asyncio.get_running_loop().time()
@@ -149,8 +149,11 @@ class Writer(threading.Thread):
         return sink.trouble
 
     def _retry_write(self, record: logging.LogRecord, why: str) -> None:
-        """Retry a failed log line every AGAIN_SECONDS,
-        until it is written or the writer must stop.
+        """Try to write the log line `record` again every AGAIN_SECONDS, until that works or the
+        writer must stop.
+
+        `why` is the error of the first attempt. After a success, report how many lines were lost
+        meanwhile.
         """
         self._dropped_before = self.entrance.dropped
         while why:
@@ -404,7 +407,10 @@ class Log:
         self._logger.warning("%s", text, extra={"fields": fields})
 
     def output(self, source: str, line: str) -> None:
-        """Log one line of the scheduler's output, with the name of its source as a prefix."""
+        """Log one line that the scheduler, a hook, a probe or the supervisor has printed.
+
+        The line gets the prefix `source`, such as "SLURMCTLD stderr" or "supervisor".
+        """
         self._logger.info("%s: %s", source, line, extra={"fields": {"source": source}})
 
     def close(self) -> None:

@@ -48,7 +48,9 @@ FAILOVER_BUCKETS = (0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1, 2, 3, 4, 5, 7.5,
 
 
 class Metrics:
-    """A Metrics object holds all the counters, gauges and histograms that HAD shows at /metrics."""
+    """A Metrics object holds the Prometheus metrics that HAD shows at /metrics, such as this
+    member's role and term, and the numbers of elections and of restarts of the scheduler.
+    """
 
     def __init__(self) -> None:
         disable_created_metrics()  # type: ignore[no-untyped-call]
@@ -289,7 +291,11 @@ NOTHING = Replica()
 
 
 class ReplicaMetrics:
-    """ReplicaMetrics holds HAD's metrics about the copies of the state, here and on the peers."""
+    """ReplicaMetrics holds HAD's metrics about replication.
+
+    Examples are the version of this member's copy of the state, the lag here and on each peer, the
+    number of saved copies, and the bytes transferred.
+    """
 
     def __init__(self, registry: CollectorRegistry) -> None:
         def gauge(name: str, help_: str, *labels: str) -> Gauge:

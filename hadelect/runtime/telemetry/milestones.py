@@ -26,8 +26,10 @@ LONGEST_SILENCE_MS = 10**12
 
 
 class Mark(Enum):
-    """A Mark is the kind of a milestone. The values are stored in monitor.json,
-    so they must stay.
+    """A Mark is the kind of a milestone, such as LEADS (a member became the leader) or ENDED (its
+    scheduler exited).
+
+    The values are stored in monitor.json, so they must not change.
     """
 
     # These marks concern the member and its leadership. `other` is a field of Milestone.
@@ -102,7 +104,10 @@ MARKS: dict[Kind | None, tuple[Mark, str]] = {
 
 @frozen_struct
 class Milestone:
-    """A Milestone is a line of a member's history that marks a start, an end or a failure."""
+    """A Milestone is a line of a member's history that marks a start, an end or a failure.
+
+    Examples are that cm1 became the leader, that its scheduler exited, or that a hook failed.
+    """
 
     at: float
     member: str
@@ -122,7 +127,9 @@ class Milestone:
 
 @frozen_struct
 class Source:
-    """A Source names the member whose history was read, and says how far its clock is ahead."""
+    """A Source names the member whose history was read, and says by how many seconds that member's
+    clock is ahead of this machine's clock.
+    """
 
     member: str
     now: float  # `now` is the time on this machine's clock.
@@ -131,10 +138,10 @@ class Source:
 
 
 def event_of(entry: Mapping[str, Any]) -> tuple[Kind | None, Mapping[str, object]]:
-    """Return the kind and the fields of the event in an entry of the history.
+    """Return the kind and the fields of the event that one line of the history describes.
 
-    `history.entry_of` must have checked the entry. The kind is None if this release does not know
-    it.
+    `entry` is that line, as `history.entry_of` has parsed it. The kind is None if this release does
+    not know it.
     """
     event = entry.get("event")
     if not isinstance(event, dict):
@@ -190,9 +197,9 @@ def _seconds(length_ms: object) -> float:
 
 
 def _text(value: object) -> str:
-    """Return `value` as a text of limited length, or "" if it is not a string.
+    """Return the string `value` cut to LONGEST_TEXT characters, or "" if `value` is not a string.
 
-    Lone surrogates are replaced, because they could be neither stored nor sent.
+    Characters that UTF-8 cannot encode become "?", because they could be neither stored nor sent.
     """
     text = value[:LONGEST_TEXT] if isinstance(value, str) else ""
     return text.encode(errors="replace").decode()

@@ -92,11 +92,12 @@ class Block:
 
 
 class FlightRecorder(Observer):
-    """A FlightRecorder records each event of the core and the core's decision, for `hadelect
-    replay`.
+    """A FlightRecorder writes the flight record: each event of the core and the core's decision,
+    for `hadelect replay`.
 
-    It collects the events in blocks, which a `Ring` writes to files. Each event is recorded before
-    the core handles it. So the flight record includes an event that crashes the core.
+    It collects the events in batches (blocks), which another thread writes to files. Each event is
+    recorded before the core handles it. So the flight record includes an event that crashes the
+    core.
     """
 
     def __init__(self, ring: "Ring") -> None:
@@ -133,8 +134,8 @@ class FlightRecorder(Observer):
 
     @property
     def dropped(self) -> int:
-        """Return the number of blocks of events that were lost because the disk
-        was slow or full.
+        """Return how many batches (blocks) of events are missing from the flight record, because
+        the disk was slow or full.
         """
         return self._ring.dropped
 
@@ -307,7 +308,9 @@ class Flight:
     def lines(self) -> Iterator[tuple[int, RecordLine | Foreign]]:
         """Yield each decoded line of the flight record, with its line number.
 
-        Raises Unreadable if a line cannot be decoded, and OSError if the file cannot be read.
+        A line with a value that this release does not know is yielded as a Foreign. Raises
+        Unreadable if a line is malformed or has a newer format, and OSError if the file cannot be
+        read.
         """
         rest, number = b"", 0
         for piece in self._pieces():
@@ -334,9 +337,11 @@ class Flight:
             yield from self._unpacked(every) if first.startswith(GZIP) else every
 
     def _unpacked(self, chunks: Iterator[bytes]) -> Iterator[bytes]:
-        """Yield the decompressed data of all gzip members in `chunks`.
+        """Yield the decompressed data of a file of concatenated gzip streams, whose bytes `chunks`
+        gives.
 
-        If a member is damaged or incomplete, yield what could be read, set `torn`, and stop.
+        If a stream is damaged or incomplete, yield what could be read, store the reason in
+        `self.torn`, and stop.
         """
         unpacker, inside = zlib.decompressobj(wbits=31), False
         for chunk in chunks:
