@@ -90,6 +90,22 @@ def test_the_copies_of_three_drills_are_kept(source: Member) -> None:
     assert concerns(source) == dict.fromkeys(("drill-1.2", "drill-1.3", "drill-1.4"), "kept")
 
 
+def test_the_copy_of_a_drill_does_not_stand_in_for_the_copy_before_a_restore(
+    source: Member,
+) -> None:
+    """Three more drills would delete the only way back."""
+    write(source, b"old")
+    write(source, b"new")
+    replaced = files_of(source)
+    source.store.save_for_drill("a drill")
+    source.store.restore(source.store.source_named("1.1"), source.lineage_of(2))
+    name = source.store.just_saved[0].name
+    for _ in range(3):
+        source.store.save_for_drill("another drill")
+    assert name in concerns(source)
+    assert saved_files(source, name) == replaced
+
+
 @pytest.mark.parametrize("accident", ["deleted", "overwritten"])
 def test_a_version_is_saved_without_the_live_files(
     source: Member, target: Member, accident: str

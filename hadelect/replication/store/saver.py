@@ -317,7 +317,8 @@ class Saver:
         with an alarm. The copy that is found is added to the list `self.saved`.
         """
         for copy in copies:
-            is_enough = saving.is_enough(copy.concern, how) and copy.series is not Series.PRECAUTION
+            is_pruned_soon = copy.series in {Series.PRECAUTION, Series.DRILL}
+            is_enough = saving.is_enough(copy.concern, how) and not is_pruned_soon
             if is_enough and self._copies.holds(copy, self._parts.reader.rows, number):
                 self._count_as_saved(copy)
                 return True
