@@ -43,7 +43,8 @@ from hadelect.setup.own_scheduler import POLL_SECONDS, OwnScheduler
 
 @dataclass(slots=True)
 class Report:
-    """A Report is the result of `activate` or `deactivate`.
+    """A Report is the result of `activate` or `deactivate`: whether the command has succeeded and
+    changed anything, the message to print, and the steps that are left for the administrator.
 
     Its fields are the keys of the JSON output.
     """
@@ -146,12 +147,13 @@ def deactivate(form: str, **given: object) -> None:
 
 
 def _carry_out(work: Callable[["ThisMachine"], None], form: str, given: dict[str, object]) -> None:
-    """Run `activate` or `deactivate`, which is passed as `work`. Then print its report, and exit.
+    """Carry out `activate` or `deactivate` by calling `work`, print the report, and exit with 0 on
+    success or else with 1.
 
-    `form` is the value of --format, and `given` has the other options. SIGHUP is ignored meanwhile,
-    so that a broken ssh connection does not leave the cluster without a scheduler. SIGTERM acts
-    like Ctrl-C.
+    `form` is the value of --format, and `given` has the other options. While `work` runs, SIGHUP is
+    ignored and SIGTERM acts like Ctrl-C.
     """
+    # A broken ssh connection must not leave the cluster without a scheduler.
     hangup = signal.signal(signal.SIGHUP, signal.SIG_IGN)
     terminate = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
@@ -289,9 +291,11 @@ class ThisMachine:
         self._start_hadelect()
 
     def _take_over(self, survey: Survey, stage: Stage) -> None:
-        """Stop and disable the scheduler's own service on this machine, and store `stage`.
+        """Stop and disable the scheduler's own service on this machine, and record whether this
+        member may lead.
 
-        `stage` says whether this member may lead from then on, or must wait for the cut-over.
+        With the `stage` ACTIVE, the member may lead. With WAITING, it must wait for the cut-over.
+        `survey` says whether the scheduler and hadelect run here at present.
         """
         me, own = survey.me, self._own
         if me.runs_own_scheduler:
@@ -326,9 +330,11 @@ class ThisMachine:
             raise SetupError("\n".join([str(error), *causes])) from error
 
     def _cut_over(self, survey: Survey, wait: float) -> None:
-        """Move the running scheduler from its own service to hadelect, and wait until it answers.
+        """Move the running scheduler from its own service to hadelect, and wait up to `wait`
+        seconds until the scheduler answers.
 
-        If that fails, undo the cut-over and raise SetupError.
+        Afterwards, the other head nodes may lead, too. If the cut-over fails, undo it and raise
+        SetupError. `survey` has each member's condition from before the cut-over.
         """
         try:
             if survey.stored is Stage.CUTTING_OVER and not survey.me.runs_own_scheduler:
@@ -353,9 +359,10 @@ class ThisMachine:
         ]
 
     def _start_on_own_files(self) -> None:
-        """Start hadelect.
+        """Start hadelect's daemons on this machine for the cut-over.
 
-        If the state is replicated, make this machine's files the state of the pool.
+        If the pool uses replication and the scheduler has files here, also adopt these files as the
+        pool's state.
         """
         own, state_dir = self._own, self._config.state_dir
         if not (own.pool.replicates and own.state_changed()):
@@ -421,10 +428,10 @@ class ThisMachine:
         return "\n".join(lines)
 
     def _release(self, survey: Survey | None) -> None:
-        """Allow the other head nodes that still wait for the cut-over to become the leader.
+        """Allow the other head nodes to lead, if they still wait for the cut-over.
 
-        `survey` has the members' answers from the beginning of the command. Do nothing if it is
-        None. If a head node cannot be activated, print a warning.
+        `survey` says which head nodes were waiting when this command began. Do nothing if it is
+        None. Print a warning for each head node that could not be told.
         """
         for one in survey.heads if survey else ():
             if one.stage is Stage.WAITING:
@@ -477,9 +484,10 @@ class ThisMachine:
             self._set(member, wanted)
 
     def _leave(self, survey: Survey) -> None:
-        """Stop hadelect on this member, without starting the scheduler's own service.
+        """Carry out `deactivate` on a member that is not to get the scheduler back: stop hadelect,
+        and leave the scheduler's own service disabled.
 
-        That service stays disabled, because the newest state may be on another machine.
+        The service is not started here, because the newest state may be on another machine.
         """
         self._stop_hadelect()
         voters = (survey.me, *survey.others)
@@ -545,10 +553,10 @@ class ThisMachine:
             raise SetupError(f"{self._config.state_dir}: {error.strerror}") from error
 
     def _set(self, member: str, wanted: Activation) -> None:
-        """Tell the running HAD of `member` to store how far its activation has got, for example
-        that it waits for the cut-over.
+        """Tell the running HAD of `member` to store `wanted`, which says whether that member is
+        active, waits for the cut-over, is making the cut-over, or is deactivated.
 
-        The step is printed as progress. A dry run only prints it.
+        Print a line of progress. A dry run only prints that line.
         """
         self.report.changed = True
         stage = wanted.stage.value.replace("_", " ")

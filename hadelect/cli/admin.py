@@ -70,15 +70,18 @@ dry_run_option = click.option(
 
 
 def may_still_be_done() -> str:
-    """Return the message for a command that was interrupted after it had been sent to the pool."""
+    """Return the message for Ctrl-C after a command was sent: the pool may still carry out the
+    command, and `hadelect status` shows whether it has.
+    """
     return f"the pool may still carry it out; see `{HADELECT} status`"
 
 
 def order(command: Callable[..., Coroutine[Any, Any, CommandReply | OrderReply]]) -> Command:
-    """Turn a coroutine that returns a reply into a command with --format, --config and --set.
+    """Turn a coroutine that sends a request to a daemon and returns the reply into a command with
+    --format, --config and --set.
 
-    The command prints the reply, and exits with 0 if the reply is ok, and otherwise with 1. Unlike
-    `local_order`, this also explains the exit codes in the help text.
+    The command prints the reply, and exits with 0 if the request has succeeded, and otherwise with
+    1. A paragraph about the exit codes is appended to its help text.
     """
     return with_exit_codes(local_order(command))
 
@@ -121,10 +124,11 @@ async def send(pool: PoolView, request: Any, seconds: float = ORDER_SECONDS) -> 
 
 @contextlib.contextmanager
 def if_interrupted(text: str) -> Iterator[None]:
-    """Turn Ctrl-C within this block into a Failure (130) whose message contains `text`.
+    """Turn Ctrl-C within this block into a Failure with the exit code 130 and the message
+    "interrupted: TEXT".
 
-    `text` says what the pool may still do. If such blocks are nested, the text of the outer block
-    is shown.
+    `text` tells the user what may happen all the same, such as "the pool may still carry it out".
+    If such blocks are nested, the text of the outer block is shown.
     """
     try:
         yield
@@ -274,14 +278,16 @@ async def move_then(
 async def _wait_until_moved(
     pool: PoolView, reply: CommandReply, before: MemberStatus, until: float
 ) -> CommandReply:
-    """Wait after a handover until the new leader runs its scheduler, and return the reply to show.
+    """Wait until the scheduler runs on the new leader after a handover, and return the success or
+    failure to show to the user.
 
-    `reply` is the pool's answer to the handover, and `before` is the old leader. The old leader is
-    accepted as the new one only if `reply` names it as the leader. The result is not ok if the
-    scheduler exits again at once, or does not run by the time `until` of CLOCK_BOOTTIME.
+    The result is a failure if the scheduler exits again at once, or does not run by the time
+    `until` (seconds of CLOCK_BOOTTIME). `reply` is the pool's answer to the request for the
+    handover, and `before` is the old leader's status.
     """
     while True:
         now = _leader(await ask(pool))
+        # The old leader is accepted as the new one only if `reply` names it as the leader.
         moved = now is not None and (now.member != before.member or now.member == reply.leader)
         if now and not moved and reply.leader and now.term > before.term:
             return _ended_again(reply.leader, now)
@@ -294,16 +300,16 @@ async def _wait_until_moved(
 
 
 async def _stays_up(pool: PoolView, started: MemberStatus, reply: CommandReply) -> CommandReply:
-    """Check that the scheduler of a new leader still runs after STAYS_SECONDS.
+    """Watch the scheduler that a new leader has just started for STAYS_SECONDS. Return the
+    successful `reply` if it still runs then, and otherwise a failed reply that reports its exit.
 
-    `started` is the first status that has shown this scheduler as running. Return `reply` if the
-    scheduler still runs, and otherwise a reply that reports its exit. Only the last status decides,
-    because the member that is asked may learn of the start late.
+    `started` is the leader's status at the moment when the scheduler was first seen running.
     """
     until, now = boottime() + STAYS_SECONDS, started
     while _same_run(now, started) and boottime() < until:
         await asyncio.sleep(RETRY_SECONDS)
         now = _leader(await ask(pool)) or now
+    # Only the last status decides, because the member that is asked may learn of the start late.
     runs = _same_run(now, started) and now.controllee.state == RUNNING
     return reply if runs else _ended_again(started.member, now)
 

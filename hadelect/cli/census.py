@@ -57,13 +57,19 @@ class Machine:
 
 
 class Census:
-    """A Census knows all machines of one pool, and the certificates that their daemons use."""
+    """A Census lists the machines of one pool that need a TLS certificate: members, future members
+    and clients.
+
+    It also records which certificate each HAD and each replication daemon presents when we connect.
+    """
 
     def __init__(self, pool: PoolView, layout: Layout) -> None:
-        """Read the configuration and the issued certificates, and ask all daemons.
+        """Find the machines that need a certificate, and connect to their daemons to see which
+        certificates they use.
 
-        This takes some seconds if a member is off. Raises SetupError if a stored certificate cannot
-        be read.
+        The machines come from hadelect.conf (`pool`), from the certificates that were issued here
+        (`layout` has their paths), and from the status of the running members. This takes some
+        seconds if a member is off. Raises SetupError if a stored certificate cannot be read.
         """
         self._pool = pool
         self._machines: dict[str, Machine] = {}
@@ -95,8 +101,8 @@ class Census:
         return self._machines.get(plain_name(host))
 
     def in_use(self, machine: Machine) -> dict[Address, Certificate | None]:
-        """Return the certificate that each daemon of this machine has presented, or None if it has
-        not answered.
+        """Return a map from the address of each HAD and replication daemon of `machine` to the TLS
+        certificate that this daemon uses, or to None if the daemon has not answered.
         """
         return {one: self._shown[one] for one in (*self._hads_of(machine), *machine.replication)}
 
@@ -132,10 +138,11 @@ class Census:
                 _add(self._machine(entry.host).replication, daemon)
 
     def _hads_of(self, machine: Machine) -> list[Address]:
-        """Return the addresses at which HAD may listen on this machine.
+        """Return the entries of `machine` in HAD_LIST and HAD_WITNESS_LIST, which are the addresses
+        of its HADs.
 
-        A machine that is in no list of members gets the port of the first head node. A client has
-        no address.
+        For a future member that has no entry yet, return its host with the port of the first head
+        node. For a client, which only asks and runs no HAD, return an empty list.
         """
         if machine.voters or machine.is_client or not self._pool.members:
             return machine.voters
@@ -146,11 +153,10 @@ class Census:
             yield from (*self._hads_of(machine), *machine.replication)
 
     async def _statuses(self, daemons: list[Address]) -> list[object]:
-        """Ask the HADs among these daemons for their status, and return a StatusReply or NoAnswer
-        for each.
+        """Ask for the status at each of the addresses `daemons` at which a HAD has completed a TLS
+        handshake before. Return a StatusReply or NoAnswer for each HAD that was asked.
 
-        A HAD is skipped if it has shown no certificate when we connected to it before. Raises
-        Failure if this machine's own certificate or key cannot be read.
+        Raises Failure if this machine's own certificate or key cannot be read.
         """
         credentials = credentials_of(self._pool.tls)
         hads = {one for machine in self.machines for one in self._hads_of(machine)}

@@ -88,8 +88,8 @@ def certs() -> None:
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """A Site is the pool as this machine's configuration describes it, with the paths of its TLS
-    files.
+    """A Site gives the `hadelect certs` commands the pool's members, and the paths of this
+    machine's certificate, its key, the authority's files and hadelect.conf.
     """
 
     pool: PoolView
@@ -114,8 +114,10 @@ class Site:
             raise SetupError(f"{path}: {error}") from error
 
     def require_key_of_its_own(self, key_file: str | None) -> None:
-        """Raise SetupError if the authority's key is in a file that a renewal of this machine's
-        certificate would replace.
+        """Raise SetupError if the certificate authority's key is stored in the file HAD_TLS_CERT or
+        HAD_TLS_KEY, because a renewal overwrites these files.
+
+        `key_file` is the path of the authority's key from --ca-key, or None for the default path.
         """
         path = Path(key_file) if key_file else self.layout.authority_key
         if path.resolve() in {self.tls.cert.resolve(), self.tls.key.resolve()}:
@@ -133,10 +135,11 @@ class Site:
 
     @property
     def home(self) -> Path:
-        """Return the directory for temporary links while several TLS files are replaced at once.
+        """Return the directory in which `hadelect certs` may create temporary symbolic links. It
+        needs them to replace the certificate and the key in one step.
 
-        That is the directory of hadelect.conf if it is writable, and otherwise the directory of
-        this machine's key.
+        This is the directory of hadelect.conf if that is writable, and otherwise the directory of
+        HAD_TLS_KEY.
         """
         usual = self.layout.conf.parent
         return usual if os.access(usual, os.W_OK) else self.tls.key.parent
@@ -151,9 +154,11 @@ class Site:
 
 @contextlib.contextmanager
 def site_of(source: ConfigSource) -> Iterator[Site]:
-    """Read the configuration, and yield its Site. A SetupError in the block becomes a Failure (1).
+    """Read the configuration, and give the `with` block the pool's members and the paths of this
+    machine's TLS files.
 
-    Raises Failure if the configuration has errors, or has no TLS.
+    Raises Failure if the configuration has errors, or has no TLS. A SetupError in the block becomes
+    a Failure with the exit code 1.
     """
     pool = pool_of(source)
     if pool.tls is None:
@@ -247,14 +252,14 @@ def _rows_in_use(site: Site) -> Iterator[Row]:
 
 
 def _state_of(cert: Certificate, machine: Machine, site: Site) -> str:
-    """Return the word that says whether `cert`, which a daemon of `machine` uses, is up to date.
+    """Return the word with which `certs list` says whether `cert`, the certificate that a daemon of
+    `machine` presents, is up to date.
 
-    - FOREIGN means that no authority that we trust has signed it.
-    - NOT_LOADED means that the daemon runs on this host, but does not use the certificate in this
-      host's file.
-    - NOT_INSTALLED means that it is neither the last certificate that was issued here for
-      `machine`, nor a newer one.
-    - CURRENT means that none of these applies.
+    - "foreign": no authority that this machine trusts has signed it.
+    - "not_loaded": the daemon runs here, but has not loaded the present file HAD_TLS_CERT.
+    - "not_installed": `machine` does not use the last certificate that was issued here for it, nor
+      a newer one.
+    - "current": the certificate is up to date.
     """
     own = certificates_at(site.tls.cert)
     if not is_signed_by(cert, [*certificates_at(site.tls.ca), *own[1:]]):
@@ -382,11 +387,11 @@ def renew(source: ConfigSource, days: int, ca_key: str | None, old_format: bool)
 
 
 def _renewal(site: Site, machine: Machine, identity: Identity) -> CarriedFile:
-    """Return the file that the administrator copies to `machine` to install the renewed certificate
-    and key `identity`.
+    """Return the content of the file that the administrator copies to `machine` after `certs
+    renew`. `identity` is the renewed certificate with its key.
 
-    If `machine` is a future member whose file from `certs issue` still lies here, return that file
-    with only the identity replaced, so that `init` still accepts the file.
+    The file is normally for `certs install`. For a future member whose file from `certs issue` is
+    still on this machine, the result is an updated version of that file, for `init --from`.
     """
     carried = CarriedFile(machine.host, Purpose.MEMBER, site.conf, identity)
     if machine.is_client:

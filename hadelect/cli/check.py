@@ -30,7 +30,9 @@ from hadelect.supervisor.linux import lacks
 
 @dataclass(frozen=True, slots=True)
 class Effect:
-    """An Effect says what the daemons refuse to do because of one error in the configuration."""
+    """An Effect is the consequence of one error in the configuration, such as "hadelect had would
+    not start", as `check config` reports it.
+    """
 
     refuses: str  # This is the name of a Refusal in lower case, such as "had_start".
     text: str
@@ -38,10 +40,11 @@ class Effect:
 
 @dataclass(frozen=True, slots=True)
 class ConfigReport:
-    """A ConfigReport is the result of `check config`. Its fields are the keys of the JSON output.
+    """A ConfigReport is the result of `check config`: the errors, warnings and advice, how many
+    failures the pool survives, and how long a failover takes.
 
-    The fields that describe the loaded configuration, such as `member` and `digest`, are None if an
-    error keeps HAD from starting.
+    Its fields are the keys of the JSON output. The fields from `member` on are None if an error
+    keeps HAD from starting.
     """
 
     status: str
@@ -58,10 +61,10 @@ class ConfigReport:
     variables: dict[str, str] | None = None  # With these values, users can compare two members.
 
     def findings(self) -> list[str]:
-        """Return one line for each error and warning.
+        """Return the lines "error: …" and "warning: …" that `check config` prints.
 
-        Each error has an effect, such as "hadelect had would not start". If the effects differ, a
-        line after each error names its effect.
+        If the errors have different consequences, each error is followed by a line such as "effect:
+        hadelect had would not start".
         """
         found = []
         for text, effect in zip(self.errors, self.effects, strict=True):
@@ -144,10 +147,12 @@ def report_for(
 
 
 def load_for_check(source: ConfigSource, port: int | None) -> Subject:
-    """Load the configuration that is to be checked. Raises ConfigError.
+    """Load the configuration for `check config`, even on a machine that is no member. Raises
+    ConfigError.
 
-    A file may be checked on any machine. If the only error is that no entry belongs to this
-    machine, the file is loaded as for the first head node.
+    On such a machine, the configuration is loaded as the first head node would load it, and gets a
+    warning that says so. `port` is the option -p, which selects a member of this machine by its
+    port. If it is given, that member must exist.
     """
     try:
         return Subject(load(source.path, source.settings, port=port, member=source.member))
@@ -161,7 +166,9 @@ def load_for_check(source: ConfigSource, port: int | None) -> Subject:
 
 
 def checked(subject: Subject, checks: Sequence[Check] = CHECKS) -> ConfigReport:
-    """Run these checks on a loaded configuration, and return the report. Raises OSError."""
+    """Run `checks` on the loaded configuration `subject`, and return the report of `check config`
+    with all errors, warnings and advice. Raises OSError.
+    """
     found = [(str(one.error), one.refusal) for one in findings(subject, checks)]
     errors = [(printable(text), refusal) for text, refusal in found if refusal is not None]
     warnings = (*subject.config.warnings, *(text for text, refusal in found if refusal is None))
@@ -203,10 +210,10 @@ def _members(config: Config) -> str:
 
 
 def with_errors(report: ConfigReport, errors: Sequence[tuple[str, Refusal]]) -> ConfigReport:
-    """Return a copy of this report that has the status "critical" and these errors.
+    """Return a copy of `report` that has the status "critical" and lists `errors`.
 
-    Each error is a text, paired with what the daemons would refuse to do because of it. The summary
-    names the gravest of these refusals.
+    Each error is a message paired with its consequence, such as "hadelect had would not start". The
+    report's summary names the number of errors and the worst consequence.
     """
     refusals = [refusal for _, refusal in errors]
     gravest = min(refusals, key=list(Refusal).index)
@@ -226,11 +233,11 @@ def report_of_error(error: ConfigError) -> ConfigReport:
 
 
 def shared_names(subject: Subject) -> Iterator[str]:
-    """Yield advice for each member whose host name resolves to several addresses, which may be
-    several machines.
+    """Yield advice for each member whose host name resolves to several IPv4 addresses, or to
+    several IPv6 addresses.
 
-    An IPv4 address beside an IPv6 address gives no advice, and neither does a loopback or
-    link-local address, because one machine often has these.
+    Such a name may stand for several machines, as with login nodes, but a member must be one
+    machine. Loopback and link-local addresses are ignored.
     """
     for name in dict.fromkeys(entry.host for entry in subject.config.voters):
         found = ips_of(subject.addresses.get(name, ()))

@@ -30,7 +30,11 @@ NOTABLE_LAG = 1.0  # A lag of this many seconds or more is shown.
 
 @dataclass(frozen=True, slots=True)
 class PoolReport:
-    """A PoolReport is the result of `check pool`. Its fields are the keys of the JSON output."""
+    """A PoolReport is the result of `check pool`: the verdict, the critical faults, the warnings,
+    and a line about each head node's copy of the state.
+
+    Its fields are the keys of the JSON output.
+    """
 
     status: str
     summary: str
@@ -143,8 +147,8 @@ def missing_copies(rows: list[MemberStatus]) -> Iterator[str]:
 
 
 def copy_text(row: MemberStatus) -> str:
-    """Describe a member's copy of the state in words, such as "cm2:51450 holds 7.42, 12 s
-    behind".
+    """Return a line with the version, the lag and any problem of one head node's copy of the state,
+    such as "cm2:51450 holds 7.42, 12 s behind".
     """
     behind = row.replica.lag_seconds if row.replica.version else 0
     late = f", {lag_in_words(behind, age(behind))}" if behind >= NOTABLE_LAG else ""

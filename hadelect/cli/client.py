@@ -89,14 +89,13 @@ def boottime() -> float:
 
 
 async def ask(pool: PoolView) -> Answers:
-    """Return the status of the pool, if possible from the member on this machine alone.
+    """Ask for the status of the pool, and return the members' answers. The result has no replies if
+    no member answers.
 
-    If that member does not answer within LOCAL_SECONDS, all members are asked too, and the first
-    result with a reply is returned. If that member answers but knows no leader, all members are
-    asked, and their answers are returned if one of them knows a leader.
+    Normally only the member on this machine is asked. All members are asked if it does not answer
+    within LOCAL_SECONDS, or knows no leader.
 
-    Raises Failure (78) if this machine's certificate cannot be read, and no member answers by HTTP
-    either.
+    Raises Failure (78) if nobody answers and this machine's certificate cannot be read.
     """
     local = asyncio.create_task(_ask_local(pool))
     await asyncio.wait((local,), timeout=LOCAL_SECONDS)
@@ -117,11 +116,11 @@ async def _ask_local(pool: PoolView) -> Answers:
 
 
 async def _first_answer(pool: PoolView, local: asyncio.Task[Answers]) -> Answers:
-    """Ask all members for their status, while the task `local` still waits for the member on this
-    machine.
+    """Ask all members for their status, in a race with the task `local`, which asks only the member
+    on this machine. Return the first result that contains a reply.
 
-    Return the result of whichever of these two attempts first brings a reply. If this user may not
-    read this machine's certificate, the members are asked by HTTP.
+    If neither does, return the result without replies. If this machine's certificate cannot be
+    read, the members are asked by HTTP, and Failure is raised if nobody answers.
     """
     refusal = None
     try:

@@ -50,7 +50,8 @@ PASSED, FAILED, NOT_TRIED = "passed", "failed", "not tried"
 
 @dataclass(slots=True)
 class Trial:
-    """A Trial is the result of the drill for one head node.
+    """A Trial is the result of the drill for one head node: "passed", "failed" or "not tried", the
+    seconds without a scheduler during the move to it, and the cause of a failure.
 
     Its fields are keys of the JSON output.
     """
@@ -64,7 +65,11 @@ class Trial:
 
 @dataclass(slots=True)
 class Report:
-    """A Report is the result of a whole drill. Its fields are the keys of the JSON output."""
+    """A Report is the result of `hadelect drill`: the overall verdict, whether each head node has
+    passed, and the warnings.
+
+    Its fields are the keys of the JSON output.
+    """
 
     status: str
     summary: str
@@ -179,7 +184,9 @@ def _confirm(view: StatusReply) -> None:
 
 
 class Drill:
-    """A Drill runs one drill: it tells the members each step, and collects the verdicts."""
+    """A Drill carries out one `hadelect drill`: it moves the scheduler to each head node in turn,
+    and records whether the scheduler works there.
+    """
 
     def __init__(self, pool: PoolView, view: StatusReply, stay: float, wait: float) -> None:
         self._pool, self._stay, self._wait = pool, stay, wait
@@ -306,11 +313,12 @@ class Drill:
             leader = trial.member
 
     async def _try(self, trial: Trial, began: float, moved: CommandReply) -> None:
-        """Check that the scheduler starts, passes its probe and keeps running on the head node of
-        `trial`, and store the verdict in `trial`.
+        """After the drill's handover to the head node `trial.member`, check that the scheduler
+        starts there, passes its probe and keeps running. Store the outcome in `trial`.
 
-        `began` is the time at which the handover to that head node began, and `moved` is the reply
-        to the handover.
+        `began` is the time at which the handover began, for measuring the time without a scheduler.
+        `moved` is the pool's reply to the handover, which is quoted if both it and the start have
+        failed.
         """
         name = trial.member
         reply = await self._step(name, DrillRequest.RUNS, self._wait)
@@ -359,12 +367,12 @@ class Drill:
         return False
 
     async def _is_to_blame(self, name: str, reply: CommandReply) -> bool:
-        """Return whether the head node `name` is at fault for the failed step of the drill that
-        `reply` reports.
+        """Return whether the head node `name` has failed the drill by its own fault. `reply` is the
+        failed answer to a check of its scheduler.
 
-        A head node that answers is at fault, unless the outcome of the step is unknown
-        (`reply.late`). A head node that does not answer is at fault, unless no other member answers
-        either, which means that this machine is cut off.
+        Return False if the head node is reachable but the outcome of the check is unknown. Also
+        return False if it is unreachable only because this machine seems to be cut off from all
+        other members.
         """
         if await self._answers(name):
             return not reply.late
@@ -372,18 +380,18 @@ class Drill:
         return name == self._here or any(await asyncio.gather(*map(self._answers, others)))
 
     async def _answers(self, name: str) -> bool:
-        """Return whether the member `name` is reachable, which is tested by sending it a step of
-        the drill.
-
-        A member that has already ended the drill refuses the step JOIN, so LEAVE is tried, too.
+        """Return whether the member `name` is reachable, that is, whether it accepts a request to
+        take part in the drill or to leave it.
         """
+        # A member that has already ended the drill refuses JOIN, so LEAVE is tried, too.
         joined = await self._step(name, DrillRequest.JOIN, LEASE_SECONDS)
         return joined.ok or (await self._step(name, DrillRequest.LEAVE)).ok
 
     async def _hand_over(self, to: str) -> tuple[float, CommandReply]:
-        """Order a handover to this head node, and repeat a refused one for SETTLE_SECONDS.
+        """Ask the pool to hand over to the head node `to`. If the pool refuses, try again for up to
+        SETTLE_SECONDS.
 
-        Return the start time of the last attempt, and its reply.
+        Return when the last attempt began (seconds of CLOCK_BOOTTIME), and the pool's reply to it.
         """
         until = boottime() + SETTLE_SECONDS
         while True:
@@ -395,11 +403,11 @@ class Drill:
             await asyncio.sleep(RETRY_SECONDS)
 
     async def _return(self, to: str) -> None:
-        """Move the scheduler to the head node `to` after a failed trial, and wait until it runs
-        there.
+        """Move the scheduler to the head node `to`, because another head node has not passed the
+        drill, and wait until the scheduler runs there.
 
-        The handover is repeated if necessary, because the failed head node may be handing over by
-        itself.
+        The handover is repeated until it succeeds. After RETURN_SECONDS, or --wait if that is
+        shorter, no further attempt is made and no error is raised.
         """
         _progress(f"the scheduler returns to {to}")
         until = boottime() + min(self._wait, RETURN_SECONDS)
@@ -409,6 +417,8 @@ class Drill:
                 # tries by itself to take the scheduler back.
                 self._voters.remove(self._home)
                 return
+            # This may be refused for a while, because the failed head node may be handing over by
+            # itself.
             request = HandoverRequest(to=to, reason="a drill has failed", wait_seconds=self._wait)
             if not (await self._send(request, self._wait)).ok:
                 await asyncio.sleep(RETRY_SECONDS)

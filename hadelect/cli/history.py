@@ -163,10 +163,10 @@ async def merged_entries(
 
 
 async def _moves(sources: "Sequence[HistorySource]", since: str) -> Iterator[Move]:
-    """Read these histories, and return the changes of the leader that they show.
+    """Read the members' histories `sources` from the time stamp `since` on, and return one record
+    for each change of the leader, for `history --moves`.
 
-    Only the lines about leaders and schedulers stay in memory. Raises Failure (3) if no history can
-    be read.
+    Raises Failure (3) if no history can be read.
     """
 
     async def milestones(source: HistorySource) -> list[Milestone]:
@@ -300,11 +300,12 @@ class HistorySource(ABC):
     async def ask(
         self, asked: Awaitable[HistoryReply | NoAnswer], trouble: str
     ) -> Excerpt | HistoryReply:
-        """Await `asked`, a request for a piece of a member's history, and return the reply.
+        """Await the gRPC call `asked`, which fetches lines of a member's history, and return its
+        reply.
 
-        The first reply also sets `self.ahead`, the seconds by which the member's wall clock is
-        ahead of ours. If the member does not answer, raise HistoryUnreadable with a text that
-        begins with `trouble`.
+        If the member does not answer, raise HistoryUnreadable. Its message is the prefix `trouble`,
+        followed by the reason. The first reply also sets `self.ahead`, the seconds by which the
+        member's clock is ahead of this machine's.
         """
         sent = time.time()
         reply = await asked

@@ -123,10 +123,11 @@ async def disable(
 async def _disable_elsewhere(
     pool: PoolView, status: StatusReply, request: HoldRequest
 ) -> CommandReply:
-    """Disable failovers with the scheduler on another head node than the leader.
+    """Carry out `hadelect disable --on MEMBER` if MEMBER (`request.holder`) is not the leader: hand
+    over to MEMBER, and then switch failover off.
 
-    First check in a dry run that this is possible. Then hand over to that head node, and send the
-    request.
+    Return the pool's reply. A dry run comes first, so that the scheduler does not move if `disable`
+    would be refused.
     """
     to, trial = request.holder, HoldRequest()
     trial.CopyFrom(request)
@@ -204,8 +205,8 @@ async def _status(pool: PoolView) -> StatusReply:
 
 
 def _old_releases(status: StatusReply) -> str:
-    """Return a text that names the reachable members whose release is too old for --dry-run and
-    --lost, or "".
+    """Return the reachable members whose release of hadelect is too old for the options --dry-run
+    and --lost, as "MEMBER runs hadelect VERSION, …". Return "" if there are none.
     """
     old = [row for row in status.members if row.version.startswith(WITHOUT_DRY_RUN)]
     return ", ".join(f"{row.member} runs hadelect {row.version}" for row in old if row.reachable)

@@ -44,7 +44,11 @@ CORRECT_FIRST = Step(
 
 @dataclass(slots=True)
 class Report:
-    """A Report is the result of `init`. Its fields are the keys of the JSON output."""
+    """A Report is the result of `hadelect init`: what it has chosen (such as the mode), the files
+    that it has written, the result of checking them, and the administrator's next steps.
+
+    Its fields are the keys of the JSON output.
+    """
 
     dry_run: bool
     changed: bool = False
@@ -163,9 +167,11 @@ def init(
 
 
 def _conf(request: InitRequest, layout: Layout, report: Report) -> str:
-    """Return the text of the hadelect.conf that `init` is to write. Raises SetupError.
+    """Return the text of the hadelect.conf for the new pool that `request`, the options of `init`,
+    describes. Raises SetupError.
 
-    This also explains in `report.choices` what `init` has chosen, such as the mode, and why.
+    `layout.conf` is the path that the file will have. This also fills `report.choices` with lines
+    that tell the user what `init` has chosen, such as the mode, and why.
     """
     choice = choose(request)
     report.choices = [
@@ -211,10 +217,11 @@ def _require_below(root: Path, plan: Installation) -> None:
 
 
 def _as_written(plan: Installation, layout: Layout) -> ConfigSource:
-    """Return the values of --config and --set with which `init` checks the hadelect.conf that it
-    has just written.
+    """Return the options --config and --set with which `init` runs `check config` on the
+    hadelect.conf that it has just written.
 
-    With --root, they make the check use the TLS files below that directory.
+    Normally that is only the file's path. With `init --root DIR`, the result also sets
+    HAD_TLS_CERT, HAD_TLS_KEY and HAD_TLS_CA to the files below DIR.
     """
     if plan.tls is None or layout.root == Path("/"):
         return ConfigSource(str(layout.conf))
@@ -224,9 +231,11 @@ def _as_written(plan: Installation, layout: Layout) -> ConfigSource:
 
 
 def _install(plan: Installation, layout: Layout, report: Report, *, force: bool) -> None:
-    """Write the files of this plan unless this is a dry run, and list them in `report`.
+    """Write `plan.files`, such as hadelect.conf and the certificates, and record in `report` what
+    has happened to each file. A dry run writes nothing.
 
-    Raises SetupError if writing fails, or if an existing file would be replaced without `force`.
+    Raises SetupError if writing fails, or if the content of an existing file would be lost and
+    `force` is false.
     """
     changes = {file: file.change for file in plan.files}
     lost = [one for one in changes if changes[one] is Change.REPLACED and not one.is_disposable]
@@ -294,10 +303,12 @@ def _request(asked: dict[str, Any], root: Path) -> InitRequest:
 
 
 def _ports(members: str, root: Path) -> tuple[int, int | None]:
-    """Return the port of HAD for members that were typed without a port, and the port for HTTP.
+    """Return the two ports that `init` chooses: the default port for entries of --members that have
+    none, and the HTTP port, or None to leave that at its default.
 
-    `members` is the value of --members, and `root` that of --root. Only a pool with --pool-name
-    gets an HTTP port of its own. Otherwise the second value is None.
+    Without --pool-name, the result is (51450, None). With --pool-name, the ports are chosen so that
+    they avoid the other pools of this machine. `members` is the value of --members, and `root` that
+    of --root.
     """
     if not pool_name.chosen():
         return HAD_PORT, None

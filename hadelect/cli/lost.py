@@ -77,15 +77,17 @@ def losses_in(entries: Iterable[Entry]) -> list[Loss]:
 
 
 def _add_job(losses: list[Loss], member: str, job: dict[str, Any]) -> None:
-    """Add a lost job, which `member` has reported, to the last of the `losses` whose skipped job
-    ids include the job's id.
+    """Add `job`, which `member` has reported as lost, to the matching record in `losses`, unless it
+    is listed there already.
 
-    If there is no such loss, use the last loss of `member`. A job that is already listed is not
-    added again. The old leader may report a job late, and again after each start of its daemon.
+    Each record describes one start of the scheduler that has skipped a range of job ids. The match
+    is the last record whose range includes the job's id, or else the last record from `member`.
+    Without a match, nothing is added.
     """
     own = [loss for loss in losses if loss["member"] == member]
     void = [loss for loss in losses if _is_void(job["id"], loss)]
     for loss in (void or own)[-1:]:
+        # The old leader may report a job late, and again after each start of its daemon.
         if job["id"] not in (known["id"] for known in loss["jobs"]):
             loss["jobs"].append({**job, "member": member})
 
@@ -101,12 +103,11 @@ def _is_void(job: object, loss: Loss) -> bool:
 
 
 def _bring_back(loss: Loss, first_void: object) -> None:
-    """Remove from this record of lost jobs the jobs that a later restore of a saved copy has
-    brought back.
+    """Update `loss`, a range of skipped job ids with the jobs that were lost, after a restore has
+    brought some of these jobs back.
 
-    `first_void` is the first job id that a later start of the scheduler has skipped. If it lies
-    inside the range of lost ids in `loss`, the jobs with lower ids exist again, and the range is
-    shortened.
+    `first_void` is the lowest job id that is still lost after the restore. All lower ids and their
+    jobs are removed from `loss`. Do nothing unless `first_void` is an integer inside the range.
     """
     first, last = loss["first_void_id"], loss["last_void_id"]
     is_known = isinstance(first, int) and isinstance(last, int)

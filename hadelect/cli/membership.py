@@ -106,11 +106,11 @@ def list_members(source: ConfigSource, form: str) -> None:
 
 
 async def _list(pool: PoolView) -> tuple[StatusReply, Replies]:
-    """Collect the data for `member list`.
+    """Return the data for `member list`: one status that shows the pool's present members, and a
+    map from the name of each member that answers to its own status.
 
-    Return the status that has the list of members which the pool has agreed on, and the status from
-    each of these members that answers. The first status comes from this machine, unless this
-    machine is no member.
+    The single status comes from the HAD on this machine. If that HAD is not a member of the pool,
+    it comes from the member with the newest list of members.
     """
     status = await _status(pool)
     await warn_of_hold(pool)
@@ -154,11 +154,11 @@ def _is_other(version: str) -> bool:
 
 
 async def _ask_voters(pool: PoolView, lists: PoolProposal) -> Replies:
-    """Ask all head nodes and witnesses in `lists` for their status, and return the replies by
+    """Ask each head node and witness that `lists` names for its status, and return the replies by
     member name.
 
-    A reply is left out if it has no list of members that the pool has agreed on. Raises Failure if
-    this machine's certificate cannot be read.
+    A member is left out if it does not answer, or does not know yet which members the pool has
+    agreed on. Raises Failure if this machine's certificate cannot be read.
     """
     members, witnesses = (tuple(map(_address, names)) for names in (lists.members, lists.witnesses))
     replies = (await ask_all(changed(pool, members=members, witnesses=witnesses))).replies
@@ -166,9 +166,11 @@ async def _ask_voters(pool: PoolView, lists: PoolProposal) -> Replies:
 
 
 def _row(each: MemberStatus, differences: Mapping[str, str]) -> dict[str, Any]:
-    """Return one member of `member list`, with the keys of the JSON output.
+    """Return the row of `member list` for the member `each`: its name, its priority, whether it
+    votes and is reachable, and how its hadelect.conf differs from the pool's list of members.
 
-    `differences` says for each member that has answered how its file differs from the agreed list.
+    `differences` maps the name of each member that has answered to that difference, or to "" if
+    there is none.
     """
     return {
         "member": each.member,
@@ -212,11 +214,14 @@ def _voters(proposal: PoolProposal) -> list[str]:
 
 
 def change(wanted: Callable[..., PoolProposal], *, takes_file: bool = False) -> Command:
-    """Turn the function `wanted` into a command that changes the members of the pool.
+    """Turn the function `wanted` into a command, such as `member add`, that changes the members of
+    the pool.
 
-    `wanted` receives the lists of head nodes and witnesses that the pool uses now, and the
-    command's arguments. It returns the new lists. With `takes_file`, the command is refused if the
-    lists or the lease in hadelect.conf have changed since the running HAD read that file.
+    `wanted` receives the pool's present head nodes, witnesses and lease, and the command's
+    arguments. It returns the new ones, which the command then sends to the leader.
+
+    `takes_file` is for `member apply`, which takes the new values from hadelect.conf. The command
+    is then refused if these values were edited without a `hadelect reload`.
     """
 
     @dry_run_option
@@ -311,9 +316,10 @@ def add(agreed: Agreement, new: str, before: str, witness: bool) -> PoolProposal
 
 
 def _with_instead(now: PoolProposal, old: str, *new: str) -> PoolProposal:
-    """Return the lists of `now` with the members `new` in the place of `old`.
+    """Return a copy of `now`, the pool's head nodes, witnesses and lease, in which the members
+    `new` replace the member `old`.
 
-    Without `new`, `old` is removed.
+    If `new` is empty, `old` is only removed.
     """
     members, witnesses = (
         [put for name in names for put in (new if name == old else (name,))]
@@ -364,10 +370,11 @@ def apply(agreed: Agreement) -> PoolProposal:
 async def _change(
     pool: PoolView, status: StatusReply, new: PoolProposal, request: ChangeMembersRequest
 ) -> tuple[CommandReply, "Result"]:
-    """Ask the leader to change the pool's head nodes, witnesses and lease to `new`.
+    """Send `request`, which changes the pool's head nodes, witnesses and lease to those in `new`.
+    Return the leader's reply, and a Result that says what is left to do.
 
-    The change is refused beforehand if an added machine is unsuitable, or if no majority of the new
-    members runs. Return the reply, and what the change means for the pool. Raises Failure if a call
+    `status` describes the pool before the change. If a machine to be added is unsuitable, or if no
+    majority of the new members runs, send nothing and return a refusal. Raises Failure if a call
     fails.
     """
     names = [name for name in _voters(new) if name not in _voters(status.agreed.now)]
@@ -389,11 +396,11 @@ async def _change(
 
 
 def _no_majority(status: StatusReply, new: PoolProposal, alive: list[str]) -> str:
-    """Return an error message if the members `alive` are no majority of the head nodes and
-    witnesses in `new`.
+    """Return an error message if the pool would have no majority after its members were changed to
+    `new`, and otherwise "".
 
-    Otherwise return "". The result is also "" if the pool is not in mode majority, or has no
-    leader.
+    `alive` names the members that run. The result is always "" if `status` shows no leader, or
+    another mode than majority.
     """
     silent = [name for name in _voters(new) if name not in alive]
     if status.arbitration != "majority" or not status.leader or 2 * len(silent) < len(_voters(new)):
@@ -404,9 +411,12 @@ def _no_majority(status: StatusReply, new: PoolProposal, alive: list[str]) -> st
 async def _ask_newcomers(
     pool: PoolView, names: list[str], *, waits: bool
 ) -> dict[str, StatusReply | NoAnswer]:
-    """Ask each machine that is to be added for its status. With `waits`, retry for START_SECONDS.
+    """Ask the machines `names`, which are to be added to the pool, for their status. Return the
+    answers by name.
 
-    Return an empty dict if this user may not read the certificate that is needed to ask.
+    With `waits`, a machine that does not answer is asked again for up to START_SECONDS, because its
+    HAD may still be starting. If this user may not read this machine's certificate, print a note
+    and return an empty dict.
     """
     if not names:
         return {}
@@ -474,9 +484,11 @@ async def _send_change(pool: PoolView, request: ChangeMembersRequest) -> Command
 async def _hand_over_and_change(
     pool: PoolView, status: StatusReply, request: ChangeMembersRequest, alive: list[str]
 ) -> CommandReply:
-    """Remove the present leader from the head nodes: first hand over, and then send the change.
+    """Carry out a `request` that removes the leader from the head nodes: first hand over to a head
+    node that stays, and then send the request. Return the pool's reply.
 
-    A dry run comes first, so that the scheduler does not move if the change would be refused.
+    `alive` names the members that run. If no head node can take over, or if a dry run of the change
+    is refused, return a refusal without moving the scheduler.
     """
     leader = status.leader
     successor = _successor(status, request, alive)
@@ -502,12 +514,12 @@ async def _hand_over_and_change(
 
 
 def _successor(status: StatusReply, request: ChangeMembersRequest, alive: list[str]) -> str:
-    """Return the head node to which the leader should hand over before `request` removes the
-    leader, or "".
+    """Return the head node that should take over from a leader which `request` removes from the
+    pool. Return "" if no head node can.
 
-    That is the first head node that stays in the pool, and is reachable, fit and not drained. In
-    mode majority, it must also reach a majority of the new members. `alive` names the members that
-    run.
+    The result is the first head node that stays in the pool, and is reachable, fit and not drained.
+    In mode majority, it must also reach a majority of the new members. `alive` names the members
+    that run.
     """
     new = PoolProposal(members=request.members, witnesses=request.witnesses)
     for row in status.members:
@@ -519,10 +531,10 @@ def _successor(status: StatusReply, request: ChangeMembersRequest, alive: list[s
 
 
 def _new_entry(given: str, now: PoolProposal) -> str:
-    """Return the HOST:PORT of a new member.
+    """Return the entry HOST:PORT for the new member that the user has typed as `given`.
 
-    If `given` has no port, use the port that all members share. Raises Failure if `given` is
-    invalid, or is a member already.
+    The port may be left out if all present members (`now`) have the same port. Raises Failure if
+    `given` is invalid, or is a member already.
     """
     ports = {_address(name).port for name in _voters(now)}
     if ":" not in given and len(ports) == 1:
@@ -554,7 +566,9 @@ def _known(given: str, now: PoolProposal) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """A Result says what a change of the members means for the pool, and what is left to do.
+    """A Result describes the pool after a change of its members: the new head nodes and witnesses,
+    how many failures it survives, and on which machines the administrator must still stop HAD or
+    edit hadelect.conf.
 
     Its fields are keys of the JSON output, which docs/reference/commands.md explains.
     """
@@ -615,10 +629,10 @@ def _survives(members: int, witnesses: int) -> int:
 
 
 async def _corrections(pool: PoolView, new: PoolProposal) -> tuple[list[str], list[str]]:
-    """Return the members whose hadelect.conf must be edited after a change of the members, and the
-    lines to write there.
+    """Return the members whose hadelect.conf must be edited to match the pool's new members and
+    lease (`new`), and the lines to write there, such as `HAD_LIST = …`.
 
-    These are the members whose file differs from `new`, and those that do not answer.
+    Each member is asked what its file says. A member that does not answer is always included.
     """
     try:
         replies = await _ask_voters(pool, new)
@@ -638,10 +652,11 @@ async def _corrections(pool: PoolView, new: PoolProposal) -> tuple[list[str], li
 
 
 def _replication_lines(pool: PoolView, new: PoolProposal, replies: Replies) -> list[str]:
-    """Return the line REPLICATION_LIST for the new head nodes, and a comment if a port is not
-    known.
+    """Return the line `REPLICATION_LIST = …` that hadelect.conf needs for the head nodes in `new`.
 
-    Each address comes from that head node's own reply, or else from this machine's file.
+    The address of each replication daemon comes from its head node's status in `replies`, or else
+    from this machine's hadelect.conf. An unknown port is written as PORT, and a second line with a
+    comment then says where to look it up.
     """
     listed = zip(pool.members, pool.replication, strict=False)
     known = {member.name: daemon.name for member, daemon in listed}
@@ -654,7 +669,9 @@ def _replication_lines(pool: PoolView, new: PoolProposal, replies: Replies) -> l
 
 
 def _end(reply: CommandReply, result: Result, form: str) -> NoReturn:
-    """Print the reply to a change of the members and what is left to do, and exit."""
+    """Finish a command that changes the members: print the pool's `reply`, and the steps in
+    `result` that are left for the administrator. Exit with 0 on success, and otherwise with 1.
+    """
     code = print_reply(reply, form, **asdict(result))
     if form == "json":
         sys.exit(code)

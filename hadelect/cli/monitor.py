@@ -61,7 +61,8 @@ HOUR = 3600.0
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """A Report is the result of one run of `monitor`.
+    """A Report is the result of one run of `hadelect monitor`: the verdict, the pool's failures,
+    and the members whose history could not be read.
 
     Its fields, except `lines`, are the keys of the JSON output.
     """
@@ -182,8 +183,10 @@ def _run_alone(pool: PoolView, spec: MonitorSpec) -> Report:
 
 
 class Reader(RemoteHistory):
-    """A Reader reads a member's history from where the last run has stopped, for at most
-    READ_SECONDS.
+    """A Reader fetches the lines that one member has added to its history since the last run of
+    `hadelect monitor`.
+
+    It stops after READ_SECONDS, and leaves the rest to the next run.
     """
 
     def __init__(self, pool: PoolView, name: str, memory: Memory) -> None:
@@ -197,22 +200,27 @@ class Reader(RemoteHistory):
         return await super().piece(cursor, since)
 
     def events(self, lines: list[str], now: float) -> Iterator[Milestone]:
-        """Yield the events in these lines of a member's history that matter for finding failures.
+        """Parse these lines of a member's history, and yield its milestones, such as a new leader
+        or a start of the scheduler, with times on this machine's clock.
 
-        Events that are more than an hour older than the last complete read of this history are
-        skipped. They were read before, and have come back because the history file was restored.
+        `now` is the present time. Milestones that an earlier run of `monitor` must have read
+        already are skipped: those from more than an hour before the history was last read to its
+        end.
         """
         ahead = self.ahead or 0.0
         doubt = abs(ahead - self.last.ahead) if self.last.ahead is not None else 0.0
         source = Source(self.name, now, ahead, doubt if doubt >= NOTABLE_DOUBT else 0.0)
         for entry in map(entry_of, lines):
             event = milestone_of(entry, source) if entry else None
+            # Old events come back if somebody restores the history file from a backup.
             if event is not None and event.at >= self.last.read_until - HOUR - doubt:
                 yield event
 
     def reading(self, present: Present) -> Reading:
-        """Return what the next run must know about this member's history, such as the position to
-        read on from.
+        """Return what `hadelect monitor` stores about this member for its next run: how far the
+        member's history was read, when the member was last up, and how far its clock is ahead.
+
+        `present` is the pool's condition as this run has found it.
         """
         whole = self.was_read and not self.trouble
         return Reading(
@@ -225,11 +233,11 @@ class Reader(RemoteHistory):
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """An Outcome holds what one run of `monitor` has found.
+    """An Outcome is what one run of `hadelect monitor` has found out from the members.
 
-    `memory` is what to store for the next run, including all known failures. `present` is the
-    condition of the pool now. `notes` are warnings for the report, for example about damaged lines
-    of a history.
+    `memory` is the new content of the file HAD_MONITOR_STATE, with all known failures. `present`
+    says which members answer now, and where a scheduler runs. `notes` are warnings, for example
+    about damaged lines of a history.
     """
 
     memory: Memory
@@ -239,10 +247,10 @@ class Outcome:
 
 async def _read_and_judge(pool: PoolView, spec: MonitorSpec, memory: Memory) -> Outcome:
     """Read the new lines of all members' histories and the present status, and work out which
-    failures have happened.
+    failures the pool has had.
 
-    `memory` has the events and failures that earlier runs of `monitor` have stored. The result
-    contains an updated copy.
+    `memory` is what earlier runs of `monitor` have stored in HAD_MONITOR_STATE. The result contains
+    a copy of it to which the new events and failures are added.
     """
     readers = [Reader(pool, entry.name, memory) for entry in pool.members + pool.witnesses]
     since = stamp_at(memory.since)
@@ -318,8 +326,11 @@ def _present(answers: Answers, readers: list[Reader], now: float) -> Present:
 
 
 def _last_seen(reader: Reader, row: MemberStatus, now: float) -> float:
-    """Return when this machine or another member last had an answer from this member, or `now` if
-    none ever had.
+    """Return when the member of `row` was last known to be up, in seconds since 1970.
+
+    The result is `now` if the member is reachable, or was never seen. Otherwise it is the later of
+    two times: the last message that another member had from it, and the time that the last run of
+    `monitor` has stored (in `reader`).
     """
     if row.reachable:
         return now

@@ -21,13 +21,13 @@ Move = dict[str, Any]
 
 
 def moves_in(ordered: Sequence[Milestone], answers: Answers) -> Iterator[Move]:
-    """Yield one record for each change of the leader, with the keys of the JSON output. An unknown
-    value is None.
+    """Yield one dict for each change of the leader: its time, the old and the new leader, the term,
+    the cause, and the seconds without a scheduler. An unknown value is None.
 
-    `ordered` has the events of the members' histories in the order of time, and `answers` says
-    whose histories were read. The time without a scheduler includes starts after which the
-    scheduler has exited at once.
+    `ordered` has the milestones of the members' histories in the order of time, and `answers` says
+    whose histories were read. The keys are those of the JSON output of `history --moves`.
     """
+    # A start after which the scheduler has exited at once does not end the time without one.
     runs = [run for run in scheduler_runs(ordered, answers) if not run.failed_start]
     for before, span in pairwise([None, *leaderships(ordered, answers)]):
         if span is None or span.begin == -inf:
@@ -50,13 +50,12 @@ def moves_in(ordered: Sequence[Milestone], answers: Answers) -> Iterator[Move]:
 def _gaps(
     before: Span | None, span: Span, runs: Sequence[Span], ordered: Sequence[Milestone]
 ) -> tuple[float | None, float | None]:
-    """Return the seconds without a scheduler, and the seconds without an answer to users, around
-    one change of the leader.
+    """Return how long one change of the leader has interrupted the service: the seconds from the
+    end of the last scheduler until the new one started, and until the new one answered users.
 
-    `before` and `span` are the periods in which the old and the new leader led. `runs` are the
-    periods in which a scheduler ran, and `ordered` has the events of the histories. Both results
-    are measured from the end of the last scheduler before `span`. A result that is not known is
-    None.
+    Each value is None if the histories do not show it. `before` and `span` are the periods in which
+    the old and the new leader led. `runs` are all periods in which a scheduler ran, and `ordered`
+    has all milestones in the order of time.
     """
     own = (run for run in runs if run.member == span.member and span.begin <= run.begin <= span.end)
     first = next(own, None)

@@ -200,11 +200,13 @@ CommandTable = Mapping[str, tuple[str, str, str]]
 
 
 class LazyGroup(click.Group):
-    """A LazyGroup is a group of commands that imports a command's module only when it is used.
+    """A LazyGroup is a group of commands that imports a command's module only when the command is
+    used.
 
-    `table` gives each command's module, attribute and line for `--help`. `sections` groups the
-    commands under titles in `--help`. `others_words` maps the command names of other products to
-    ours, for the hint after a wrong name.
+    `table` maps each command's name to its module, its name in that module, and its line in
+    `--help`. `sections` maps the titles in `--help` to the commands below them. `others_words` maps
+    names that users know from other products to our commands, such as "switchover" to "handover",
+    for the hint "did you mean …?".
     """
 
     def __init__(

@@ -1,5 +1,5 @@
-"""A command answers with an exit code and lines of text. This file has what all commands use for
-that.
+"""The exit codes of all commands, the exception Failure, and the functions that print lines of
+text.
 
 1. Members, files and daemons may send any text. Such text must not move the cursor of a terminal,
    or reverse the direction of writing, so these characters are printed as escapes. JSON has its own
@@ -20,10 +20,11 @@ import click
 
 
 class Exit(IntEnum):
-    """An Exit is an exit code of a command.
+    """An Exit is an exit code of a `hadelect` command.
 
-    The codes 0 to 3 are answers, as with monitoring plug-ins. Errors have other codes, so that no
-    script mistakes an error for an answer.
+    The codes 0 to 3 report on the pool, such as 1 for "degraded" and 2 for "no leader". If the
+    command itself cannot run, for example after a usage error, the code is 64 or higher, so that a
+    script can tell the two apart.
     """
 
     OK = 0
@@ -44,9 +45,9 @@ class Exit(IntEnum):
 
 
 class Failure(click.ClickException):
-    """A Failure says why a command could not do what was asked, and carries the exit code.
+    """A Failure is the exception that ends a command with an error message and an exit code.
 
-    Each line of the message goes to stderr. With `--format json`, the message also goes to stdout.
+    The message goes to stderr. With `--format json`, it is also printed on stdout as JSON.
     """
 
     def __init__(self, message: str, code: Exit) -> None:
@@ -76,9 +77,11 @@ class PluginStatus(IntEnum):
 
 
 def end_as_plugin(report: Mapping[str, object], lines: Iterable[str], form: str) -> NoReturn:
-    """Print a report as a monitoring plug-in does, and exit with the code of its "status".
+    """Print `report` in the form of a Nagios plug-in, and exit with 0, 1, 2 or 3 if
+    `report["status"]` is "ok", "warning", "critical" or "unknown".
 
-    The text has one line with "status" and "summary", and then `lines`. JSON has the whole report.
+    The output is a line such as "WARNING: SUMMARY", followed by `lines`. If `form` is "json", the
+    output is the whole report as JSON instead.
     """
     status = str(report["status"]).upper()
     if form == "json":

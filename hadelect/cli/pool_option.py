@@ -43,8 +43,8 @@ def after_pool_option(args: list[str]) -> int:
 
 
 def follow_config(config: str | None) -> None:
-    """Make the command use the pool to which the configuration file belongs, if that file is at the
-    standard path of a pool.
+    """Select the pool that the path of the configuration file implies, as if the user had given
+    --pool-name. Do nothing unless the file is at the standard path of a pool.
 
     `config` is the value of --config. If it is None and the user has named no pool, the path in
     $HADELECT_CONFIG is used. Raises UsageError if --pool-name names another pool than the path
@@ -63,11 +63,11 @@ def follow_config(config: str | None) -> None:
 
 
 def follow_file(path: str, name: str) -> None:
-    """Make the command use the pool `name`, which is named in a file that the user has copied from
-    another member.
+    """Select the pool `name`, as if the user had given --pool-name, because the file `path` is
+    meant for that pool.
 
-    `path` is that file, which `init` or `certs` has written. Raises Failure (1) if the user has
-    named another pool.
+    That file was written by `init` or `certs` on another member, and copied here. Raises Failure
+    (1) if the user has named another pool.
     """
     from hadelect.core.texts.pool_name import in_words  # noqa: PLC0415 - See rule 3.
 

@@ -1,9 +1,10 @@
-"""`hadelect replay` passes the events from a member's flight recorder through the election again.
+"""`hadelect replay` feeds the events in a member's flight record to the core again, and compares
+the core's decisions with the recorded ones.
 
-1. The installed core computes each decision. The first decision that differs from the recorded one
-   is shown, and the command exits with 1.
-2. A decision that another release has recorded may differ. From there on, the recorded decisions
-   are shown.
+1. If this release of hadelect wrote the record, the first difference is shown, and the command
+   exits with 1.
+2. If another release wrote the record, a difference is normally no error. The rest is then shown as
+   it was recorded.
 """
 
 import json
@@ -204,9 +205,11 @@ class ReplayPrinter:
             print_line(f"DIFFERENT: {text}")
 
     def note_other_release(self, path: Path, number: int, played: Played) -> None:
-        """Print a note that this release decides differently from the release that wrote the file.
+        """Print a note that this release of hadelect decides differently from the release that
+        wrote the flight record `path`, so the rest is shown as it was recorded.
 
-        Print it only once.
+        `number` is the line with the first difference, and `played` describes that difference.
+        Later calls print nothing.
         """
         if not self._as_recorded:
             self._as_recorded = True

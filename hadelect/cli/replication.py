@@ -151,10 +151,12 @@ async def restore(  # noqa: PLR0913, PLR0917 - One parameter per option.
 
 
 async def _ask_leader(pool: PoolView, request: RestoreStateRequest) -> CommandReply:
-    """Send a restore to the leader, through the member on this machine, and return the reply.
+    """Ask the leader, through the member on this machine, to restore a saved copy or an older
+    version. Return the reply.
 
-    The reply lacks the field `needs_consent` if no leader has taken the request. Raises Failure if
-    the call fails.
+    Only a leader sets the optional field `needs_consent` of the reply. If that field is absent, no
+    leader has answered, for example because HAD does not run here. Raises Failure if the call
+    itself fails.
     """
     if problem := check_socket(pool.control_socket):
         return CommandReply(text=f"{problem.text}; {problem.remedy}")
@@ -167,9 +169,9 @@ async def _ask_leader(pool: PoolView, request: RestoreStateRequest) -> CommandRe
 
 
 def _confirm(what: str) -> None:
-    """Show `what`, and ask whether to go on.
+    """Print `what`, a description of what the command is about to do, and ask the user "Go on?".
 
-    Raises Failure if the user says no, or there is no terminal.
+    Raises Failure if the user says no, or if there is no terminal.
     """
     if sys.stdin is None or not sys.stdin.isatty():
         raise Failure(f"refused: {what}; without a terminal, add --yes", Exit.REFUSED)
@@ -410,9 +412,11 @@ _NUMBERS = ("term", "sequence", "lag_ms", "entries", "bytes", "of_bytes", "size"
 
 
 def _numbers(value: Any, name: str = "") -> Any:
-    """Return this JSON value with its 64-bit numbers as integers.
+    """Return a copy of this JSON value in which the 64-bit numbers, which protobuf writes as
+    strings, are integers.
 
-    Protobuf writes them as strings.
+    `name` is the key under which `value` stands. Only strings under the keys in _NUMBERS are
+    converted.
     """
     if isinstance(value, dict):
         return {key: _numbers(inner, key) for key, inner in value.items()}
@@ -456,11 +460,9 @@ def state_table(reply: pb.StateReply) -> RenderableType:
 
 
 def _headline(reply: pb.StateReply) -> str:
-    """Return the first line of `state list`: this member's version, its lag, and the leader.
-
-    The line does not show the daemon's flag `Replica.ready`, because that flag is false even on a
-    healthy standby while a newer version is on its way.
-    """
+    """Return the first line of `state list`: this member's version, its lag, and the leader."""
+    # The flag `Replica.ready` is not shown, because it is false even on a healthy standby while a
+    # newer version is on its way.
     has_copy = reply.replica.HasField("version")
     text = f"{reply.member} has no copy"
     if has_copy:

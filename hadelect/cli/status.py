@@ -1,6 +1,7 @@
 """`hadelect status` and `hadelect explain` show what the members say about the pool.
 
-This file also has the console and the safe text that all commands with tables use.
+All commands that print tables also use two helpers from this file: `console`, which prints on
+stdout, and `Text`, which escapes control characters.
 """
 
 import asyncio
@@ -113,7 +114,11 @@ def watch_pool(pool: PoolView, form: str) -> None:
 
 
 async def _print_changes(pool: PoolView, screen: Console, *, as_json: bool) -> None:
-    """Print the status whenever it has changed in more than the times of the last messages."""
+    """Print the pool's status, and print it again after each change, for `status --watch`. Run for
+    ever.
+
+    A change only in the column HEARD, the time since each member's last message, is ignored.
+    """
     shown = StatusReply()
     async for answers in subscribe(pool):
         view = merge_answers(answers)
@@ -196,19 +201,19 @@ def explain(source: ConfigSource, member: str, form: str) -> None:
 async def _explain(pool: PoolView, member: str) -> ExplainReply:
     """Return what `hadelect explain` shows for `member`: why it is or is not the leader.
 
-    At the same time, ask whether the pool is paused or disabled, and warn on stderr if it is. So a
-    member that hangs costs only one time limit.
+    Also warn on stderr if the pool is paused or disabled.
     """
+    # Both questions are asked at once, so that a member that hangs costs only one time limit.
     reasons = _ask_for_reasons(pool, member)
     reply, _ = await asyncio.gather(reasons, warn_of_hold(pool))
     return reply
 
 
 async def _ask_for_reasons(pool: PoolView, member: str) -> ExplainReply:
-    """Ask `member` why it is or is not the leader, and return the reply. "" means the member on
-    this machine.
+    """Ask `member` why it is or is not the leader, and return the reply. If `member` is "", ask the
+    member on this machine.
 
-    If that member does not answer, return what another member knows about it. Raises Failure (3) if
+    If the member does not answer, return what another member knows about it. Raises Failure (3) if
     no member answers.
     """
     member = await entry_of(pool, member)
@@ -240,8 +245,8 @@ async def _ask_for_reasons(pool: PoolView, member: str) -> ExplainReply:
 
 
 def _seconds_since_heard(reply: ExplainReply) -> float:
-    """Return how long ago the author of this reply had a message from the member that it
-    explains.
+    """In `reply`, one member explains why another member is not the leader. Return how many seconds
+    ago the first member last had a message from the other one, or infinity if that is unknown.
     """
     facts = {fact.name: fact.number for fact in reply.lines[0].facts} if reply.lines else {}
     return facts.get("silence_seconds", float("inf"))
@@ -299,9 +304,10 @@ class Output(Console):
     """An Output is a console of rich that leaves the handling of a broken pipe to the command."""
 
     def on_broken_pipe(self) -> None:
-        """Raise BrokenPipeError.
+        """Raise BrokenPipeError when the reader of stdout has gone, as in `hadelect status | head`.
 
-        Rich itself would exit with 1, which scripts read as "degraded".
+        This overrides the library rich, which would exit with 1. Scripts would read that code as
+        "degraded".
         """
         raise BrokenPipeError
 
@@ -315,10 +321,12 @@ def console() -> Console:
 
 
 def pool_table(view: StatusReply, health: Health, *, local: bool = True) -> RenderableType:
-    """Return all that `hadelect status` prints: the headlines, the table of members, and the
-    problems.
+    """Return all that `hadelect status` prints: the lines about the leader, the table of members,
+    and the problems.
 
-    `local` says that the member on this machine has answered. Its row then shows "self".
+    `view` is the pool's status, and `health` has the verdict on it and the faults. `local` says
+    that `view` comes from the member on this machine, whose row then shows "self" in the column
+    HEARD.
     """
     colour = _COLOURS[health.code]
     parts: list[RenderableType] = [Text(line, style=colour) for line in _headlines(view, health)]
@@ -402,8 +410,10 @@ def _common_ending(names: list[str]) -> str:
 
 
 def _members(view: StatusReply, me: str, hidden: str, without: Sequence[str]) -> Table:
-    """Return the table of members, without the columns `without`, and without the ending `hidden`
-    of each name.
+    """Return the table of `hadelect status`, with one row for each member in `view`.
+
+    The member `me` has "self" in the column HEARD. To fit a narrow terminal, the ending `hidden`
+    (such as ".example.org:51450") is cut from the names, and the columns `without` are left out.
     """
     versions = {row.version for row in view.members if row.version}
     rows = [_cells(row, view, me, hidden) for row in view.members]

@@ -1,4 +1,6 @@
-"""This file asks all members what `activate` and `deactivate` must know before they act."""
+"""Asks each member whether it is activated, runs a scheduler, and has the scheduler's files.
+`hadelect activate` and `deactivate` decide from these answers what to do.
+"""
 
 import asyncio
 from collections.abc import Sequence
@@ -24,8 +26,9 @@ def take_survey(pool: PoolView, config: Config, own: OwnScheduler, lost: Sequenc
     """Ask all members whether they are activated, run a scheduler and have a state, and return the
     answers.
 
-    `lost` names the members that the user has declared to be off. Raises Failure if such a name is
-    unknown, or if HAD runs here but cannot be asked.
+    `own` is the scheduler's own service on this machine, which is inspected directly. `lost` has
+    the values of --lost: the members that the user declares to be off. Raises Failure if such a
+    name is unknown, or if HAD runs here but cannot be asked.
     """
     here, entries, answers = asyncio.run(_ask_all(pool, config.me))
     stored = activation.read(config.state_dir)
@@ -53,11 +56,14 @@ def take_survey(pool: PoolView, config: Config, own: OwnScheduler, lost: Sequenc
 async def _ask_all(
     pool: PoolView, me: Address
 ) -> tuple[StatusReply | NoAnswer, dict[Address, bool], list[StatusReply | NoAnswer]]:
-    """Ask all members for their status.
+    """Ask all members for their status, and return three values:
 
-    Return the answer of this member, whether each other member is a witness, and the answers of
-    these other members. If this member answers, its list of members is used instead of the list in
-    the file.
+    1. The answer of `me`, the member on this machine.
+    2. A map from the entry of each other member to whether it is a witness. The entries come from
+       the answer of `me`, or from hadelect.conf if HAD does not run here.
+    3. The answers of these other members, in the same order.
+
+    Raises Failure if HAD runs here but cannot be asked.
     """
     here = await ask_here(pool, StatusRequest(), ANSWER_SECONDS)
     problem = check_socket(pool.control_socket)

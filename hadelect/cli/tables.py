@@ -24,7 +24,11 @@ _RIGHT_ALIGNED = ("PRIO", "TERM", "HEARD", "SIZE", "ENTRIES", "BEHIND", "UID", "
 
 
 class Table:
-    """A Table shows rows that all have the same keys. Rich's console can print it."""
+    """A Table is a table for the terminal, which a console of the library rich can print.
+
+    Each row is a mapping from the names of the columns to the cells. Columns that do not fit the
+    terminal are printed below each row.
+    """
 
     def __init__(self, rows: Sequence[Row]) -> None:
         self._columns = [

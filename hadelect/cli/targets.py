@@ -58,10 +58,11 @@ def pool_to_change(source: ConfigSource) -> PoolView:
 
 
 def pool_to_ask(source: ConfigSource) -> PoolView:
-    """Read the configuration for a command that only asks, and return the members.
+    """Read the configuration for a command that changes nothing, such as `status`, and return the
+    members and how to reach them.
 
-    If the configuration has errors but a member runs on this machine, print a warning and go on.
-    Otherwise, errors raise Failure (78).
+    Errors in the configuration raise Failure with the exit code 78. But if a member runs on this
+    machine, they only give a warning, because that member can still answer.
     """
     try:
         return pool_of(source)
@@ -197,7 +198,9 @@ def require_same_pool(pool: PoolView, name: str, members: Iterable[str]) -> None
 
 @dataclass(frozen=True, slots=True)
 class SocketProblem:
-    """A SocketProblem says why a Unix socket cannot be used, and what the user can do."""
+    """A SocketProblem says why a command cannot connect to the Unix socket of a daemon on this
+    machine. It has the message, the remedy and the exit code for the user.
+    """
 
     text: str
     remedy: str

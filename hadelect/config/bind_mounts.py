@@ -1,9 +1,10 @@
-"""Finds bind mounts through which a process reaches STATE_FILE under another path.
+"""Finds bind mounts of STATE_FILE, or of anything in it, because such mounts do not work with
+replication.
 
-Each entry of STATE_FILE has a hidden second copy beside it. To update a standby, the replication
-daemon exchanges the entry with that second copy. A bind mount of the entry, or of anything in it,
-follows the files in this exchange. So after every second update, the bind mount shows the hidden
-copy instead of the live one. A bind mount of the directory above the entry is safe.
+To update a standby, the replication daemon swaps each entry of STATE_FILE with its shadow, a hidden
+second copy beside it. A bind mount stays attached to the files that were swapped away. So after
+every second update, it shows the shadow instead of the live files. A bind mount of the directory
+above the entry is safe.
 """
 
 import contextlib
@@ -24,8 +25,10 @@ def second_copy_of(root: Path) -> Path:
 
 @frozen_struct
 class Alias:
-    """An Alias is a pair of paths to the same file or directory: another mount shows at `theirs`
-    what we find at `ours`.
+    """An Alias is a pair of paths to the same file or directory.
+
+    `ours` is the path by which this process knows it. `theirs` is its path through another mount,
+    such as a bind mount in a container.
     """
 
     theirs: Path
@@ -51,8 +54,11 @@ class StatePaths:
                 self._parents.append((parent, holder.device, inner))
 
     def aliases(self, mount: Mount) -> Iterator[Alias]:
-        """Yield an Alias for each parent directory of a STATE_FILE entry that this mount shows, as
-        a whole or in part.
+        """Yield an Alias, a pair of the path through `mount` and our own path, for each place where
+        `mount` shows the directory that contains an entry of STATE_FILE, or something below that
+        directory.
+
+        Yield nothing if `mount` shows only other files.
         """
         for parent, device, inner in self._parents:
             if mount.device != device:

@@ -184,11 +184,11 @@ def _check_security(settings: Settings, config: Config) -> None:
 
 
 def trusts_hosts(settings: Settings) -> bool:
-    """Return whether HTCondor's ALLOW_* or HOSTALLOW_* variables are set, while HAD_ALLOW_INSECURE
-    is not set.
+    """Return whether the configuration relies on HTCondor's lists of trusted hosts: a variable such
+    as ALLOW_DAEMON or HOSTALLOW_NEGOTIATOR is set, and HAD_ALLOW_INSECURE is not set.
 
-    In that case, a pool without TLS gets only a warning instead of an error. HTCondor's sample
-    configuration sets HOSTALLOW_*, and should work unchanged (see docs/reference/htcondor.md).
+    If so, the lack of TLS is only a warning instead of an error, so that HTCondor's sample
+    configuration works unchanged (see docs/reference/htcondor.md).
     """
     if settings.is_set("HAD_ALLOW_INSECURE"):
         return False
@@ -231,8 +231,9 @@ def _check_fence(settings: Settings, config: Config) -> None:
     """Add an error for HAD_FENCE_TREE = subreaper in the modes majority and lock, unless
     HAD_ALLOW_UNFENCED is true.
 
-    A subreaper cannot be sure to kill all processes of the scheduler, so the supervisor would
-    refuse that setting at its start.
+    HAD_FENCE_TREE selects how the scheduler's processes are killed. With "subreaper", they are
+    searched for in /proc, and some may escape. The supervisor would refuse to start with that
+    setting.
     """
     sure = config.fence_tree != "subreaper" or config.allow_unfenced
     if config.arbitration != "none" and not sure:

@@ -29,10 +29,12 @@ def scheduler_argv(settings: Settings) -> tuple[str, ...]:
 
 
 def actions_of(settings: Settings, *, leads: bool) -> tuple[tuple[str, ActionSpec], ...]:
-    """Return the configured hooks, probe and fence command that this member may run.
+    """Return the configured hooks, probe and fence command that this member may run, as pairs of a
+    key and the command.
 
-    Each is paired with its value of core.vocabulary.ActionKind. `leads` is false on a witness,
-    which runs only HAD_ON_LEADER_CHANGE.
+    The key is the variable's name, such as "HAD_PRE_START", or "CHECK" for the probe. `leads` says
+    whether this member is a head node. If it is false, the member is a witness, and gets only
+    HAD_ON_LEADER_CHANGE.
     """
     probe = f"{settings.controllee}_CHECK"
     hooks = settings.seconds("HAD_HOOK_TIMEOUT")
@@ -47,7 +49,9 @@ def actions_of(settings: Settings, *, leads: bool) -> tuple[tuple[str, ActionSpe
 
 
 def check_of(settings: Settings) -> CheckSpec:
-    """Return the interval and the limits of the scheduler's health probe."""
+    """Return the settings of the scheduler's probe: how often it runs, after how many failures in a
+    row the scheduler is restarted, and the time limit of HAD_SCHEDULER's built-in probe.
+    """
     probe = f"{settings.controllee}_CHECK"
     interval, timeout, failures = names = [probe + suffix for suffix in PROBE_SUFFIXES]
     if settings.text(probe) or not settings.text("HAD_SCHEDULER"):
@@ -157,8 +161,10 @@ def command(settings: Settings, suffix: str) -> tuple[str, ...]:
 
 
 def external_of(settings: Settings) -> ExternalSpec | None:
-    """Return the settings for a scheduler that another manager runs, or None if hadelect runs the
-    scheduler itself.
+    """Return the commands and time limits with which hadelect starts, stops, checks and kills a
+    scheduler that another manager, such as systemd, runs.
+
+    Return None if hadelect runs the scheduler itself.
     """
     name = settings.controllee
     if not is_external(settings):
@@ -218,11 +224,11 @@ def _check_program(settings: Settings, name: str, words: tuple[str, ...]) -> Non
 
 
 def _check_can_be_killed(settings: Settings, config: Config) -> None:
-    """Add an error if a scheduler that another manager, such as systemd, runs cannot be killed in
-    time.
+    """Check that hadelect can kill a scheduler which another manager, such as systemd, runs, before
+    the lease ends.
 
-    This needs <X>_UNIT or <X>_KILL, and a <X>_KILL_TIMEOUT below the margin. In mode none, the lack
-    of both variables gives only a warning.
+    Add an error if neither <X>_UNIT nor <X>_KILL is set. In mode none, that is only a warning. Also
+    add an error if <X>_KILL_TIMEOUT is not less than the margin.
     """
     name, external = settings.controllee, config.controllee.external
     assert external is not None

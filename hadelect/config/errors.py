@@ -55,7 +55,11 @@ def in_full(line: str) -> str:
 
 @frozen_struct
 class Finding:
-    """A Finding is one error or warning about the configuration, with its place and its remedy."""
+    """A Finding is one error or warning about the configuration.
+
+    It says where the value is set (such as a file and a line), what is wrong with it, and how to
+    correct it.
+    """
 
     place: Place
     text: str  # `text` quotes the written value, and says what is allowed.
@@ -100,10 +104,12 @@ class ConfigError(Exception):
     It normally leads to exit code 78.
 
     Three flags mark special cases:
-    - `unreadable` means that a file could not be read, so its content is unknown.
-    - `passing` means that the problem may be temporary, so a later attempt may succeed. The exit
-      code is then 75.
-    - `whose` means that the only problem is that we cannot tell which member this host is.
+
+    - `unreadable`: a configuration file could not be read.
+    - `passing`: the problem may go away by itself, such as a host name that does not resolve yet.
+      The exit code is then 75.
+    - `whose`: the only problem is that it is unknown which entry of HAD_LIST or HAD_WITNESS_LIST
+      belongs to this host.
     """
 
     def __init__(
@@ -158,9 +164,9 @@ CHANGED = "(changed)"  # This is shown instead of the old and the new value of a
 
 
 def from_to(old: str, new: str) -> str:
-    """Return the change of a variable's value as "old -> new".
+    """Return the change of a variable's value as "old -> new". An empty value is shown as "unset".
 
-    For a value that may contain a password, the caller passes the constant CHANGED as `new`. The
-    result is then only "(changed)".
+    If `new` is the placeholder "(changed)", which stands for a value that may contain a password,
+    return only that placeholder.
     """
     return CHANGED if new == CHANGED else f"{old or 'unset'} -> {new or 'unset'}"

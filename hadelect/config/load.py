@@ -161,8 +161,10 @@ def load_lease(path: Path | None, sets: Sequence[str]) -> float:
 
 
 def load_scheduler(path: Path | None, sets: Sequence[str]) -> ControlleeSpec:
-    """Read the configuration files again, and return only the settings with which the scheduler is
-    run. Raises ConfigError.
+    """Read the configuration, and return only how the scheduler is run: its program, arguments,
+    environment, user and stop signal. Raises ConfigError.
+
+    `path` is the value of --config, and `sets` has the NAME=VALUE of each --set.
     """
     return _read(path, sets, lambda settings: controllee_of(settings, leads=True))
 
@@ -219,7 +221,11 @@ def _uses_lock(settings: Settings) -> bool:
 
 
 def load_monitor(path: Path | None, sets: Sequence[str]) -> MonitorSpec:
-    """Read the settings of `hadelect monitor`. Raises ConfigError."""
+    """Read the configuration, and return the settings of `hadelect monitor`, such as the address
+    for its mails. Raises ConfigError.
+
+    `path` is the value of --config, and `sets` has the NAME=VALUE of each --set.
+    """
     return _read(path, sets, _monitor)
 
 
@@ -241,7 +247,12 @@ def _failover_seconds(settings: Settings) -> float:
 
 
 def _start_delay(settings: Settings) -> float:
-    """Return by how many seconds HAD_PRE_START and <X>_START may delay a start of the scheduler."""
+    """Return the longest time, in seconds, that the commands before a start of the scheduler may
+    take.
+
+    This is HAD_HOOK_TIMEOUT if the hook HAD_PRE_START is set, plus <X>_START_GRACE if another
+    manager, such as systemd, starts the scheduler.
+    """
     hook = settings.seconds("HAD_HOOK_TIMEOUT") if settings.text("HAD_PRE_START") else 0.0
     grace = settings.seconds(f"{settings.controllee}_START_GRACE")
     return hook + (grace if commands.is_external(settings) else 0.0)
@@ -259,12 +270,11 @@ def load_timing(path: Path) -> tuple[str, ...]:
 
 
 def load_for_reload(path: Path | None, sets: Sequence[str]) -> PoolView:
-    """Read what `hadelect reload` needs to reach the member, and ignore all mistakes in the
-    configuration.
+    """Read what `hadelect reload` needs to reach the HAD on this machine, such as its control
+    socket. Raises ConfigError only if the file cannot be read.
 
-    The member itself reports the mistakes, including a changed HAD_POOL. So the result also accepts
-    a member that runs with another HAD_POOL than the file has. Raises ConfigError if the file
-    cannot be read.
+    Invalid values are ignored, because HAD itself reports them in its reply. For the same reason,
+    the result switches off the usual check that HAD runs with the HAD_POOL that the file has.
     """
     return replace(_view(_settings(path, sets, None, own_entry.this_host())), is_named=False)
 
@@ -286,10 +296,11 @@ def _settings(
 def _own_entry(
     settings: Settings, port: int | None, member: str | None, host: own_entry.Host
 ) -> Address | None:
-    """Return this member's entry in HAD_LIST or HAD_WITNESS_LIST.
+    """Return this member's entry in HAD_LIST or HAD_WITNESS_LIST. If it cannot be found, return
+    None, and leave the error in `settings`.
 
-    --member or HAD_MEMBER selects the entry. Without them, the port and this host's addresses
-    select it. Return None if that fails, in which case an error is reported through `settings`.
+    The entry is the one that `member` (the option --member) or HAD_MEMBER names. Without these, it
+    is the one that has an address of `host`, and the port `port` (the option -p) if that is given.
     """
     before = len(settings.errors)
     listed = settings.members("HAD_LIST") + settings.members("HAD_WITNESS_LIST")
@@ -416,8 +427,11 @@ def _tls(settings: Settings) -> TlsSpec | None:
 
 
 def _digest(settings: Settings) -> str:
-    """Return a hash of all values that should be equal on all members, as twelve hexadecimal
-    digits. Paths are not included.
+    """Return a hash, as twelve hexadecimal digits, of the configuration variables that should be
+    equal on all members.
+
+    If two members have different hashes, their configurations differ. Variables that contain paths
+    are not included.
     """
     lines = [
         f"{row.name}={settings.value(name, row)!r}" for name, row in settings.variables if row.equal
@@ -436,10 +450,11 @@ def _max_flight(settings: Settings) -> int:
 
 def _lock_variables(macros: Macros, controllee: str) -> dict[str, tuple[str, Place]]:
     """Translate HTCondor's HA_LOCK_URL, HA_LOCK_HOLD_TIME and HA_POLL_PERIOD into defaults for
-    hadelect's own variables in mode lock.
+    HAD_LOCK_FILE, HAD_LEASE_DURATION and HAD_HEARTBEAT_INTERVAL.
 
-    The result maps the name of hadelect's variable to its value and the place of that value. As in
-    HTCondor, a variable HA_<X>_… wins over the general one.
+    The result maps each of hadelect's names to its value, and to where HTCondor's variable is set
+    (such as a file and a line). `controllee` is the scheduler's name. As in HTCondor, a variable
+    such as HA_SCHEDD_LOCK_URL wins over HA_LOCK_URL.
     """
     found = {}
     for ours, end in (

@@ -63,8 +63,8 @@ class ExternalSpec:
 
 @frozen_struct
 class ControlleeSpec:
-    """A ControlleeSpec contains everything that the supervisor needs to start and stop the
-    scheduler.
+    """A ControlleeSpec tells the supervisor how to start and stop the scheduler: its program and
+    arguments, its environment and user, the stop signal, and the time limits.
     """
 
     name: str  # This is HAD_CONTROLLEE, for example NEGOTIATOR.
@@ -128,8 +128,10 @@ class TlsSpec:
 
 @frozen_struct
 class ReplicationSpec:
-    """A ReplicationSpec contains the settings of this head node's replication daemon. HAD uses some
-    of them, too.
+    """A ReplicationSpec contains the settings of this head node's replication daemon, such as
+    REPLICATION_LIST, STATE_FILE, the greatest allowed lag, and how many versions are stored.
+
+    HAD uses some of these settings, too.
     """
 
     daemons: tuple[Address, ...]  # This is REPLICATION_LIST, in the order of HAD_LIST.
@@ -276,7 +278,10 @@ class PoolView:
 
 @frozen_struct
 class MonitorSpec:
-    """A MonitorSpec contains the settings of `hadelect monitor`."""
+    """A MonitorSpec contains the settings of `hadelect monitor`: the file in which it remembers
+    failures, the limits beyond which it reports a failure, and the mail address or command that
+    gets its messages.
+    """
 
     state: Path
     missing: float  # This is HAD_MONITOR_MISSING, in seconds.
@@ -309,18 +314,20 @@ def survives(config: Config) -> int:
 
 def failover_bound(config: Config) -> float:
     """Return the longest time, in seconds, from the last message of a failed leader to the start of
-    the next scheduler. This assumes idle machines.
+    the next scheduler.
 
-    The time is the lease, plus 1 % of the lease for the voters (at least 20 ms), plus one election
-    round. Mode lock adds a third of the lease, because the standbys read the lock only three times
-    in a lease. If the old leader can send a death notice, a failover takes only milliseconds.
+    This is a little more than the lease, and assumes idle machines.
     """
     return bound_of_lease(config.lease, config.arbitration)
 
 
 def bound_of_lease(lease: float, arbitration: str) -> float:
-    """Return the longest time, in seconds, that a failover takes with this lease and this mode.
-    `failover_bound` explains the sum.
+    """Return the longest time, in seconds, that a failover takes with a lease of `lease` seconds in
+    the mode `arbitration`.
+
+    This is the lease, plus 1 % of the lease that the voters wait longer (at least 20 ms), plus one
+    round of the election. Mode lock adds a third of the lease, because the standbys read the lock
+    only three times in a lease.
     """
     look = lease / 3 if arbitration == "lock" else 0.0
     return lease + max(0.02, lease / 100) + min(ROUND_SECONDS, lease / 2) + look

@@ -123,11 +123,12 @@ def same_member(
 def _no_entry_error(
     asked: list[Address], port: int | None, host: Host, silent: set[str]
 ) -> Refused:
-    """Return the error which says that none of the list entries `asked` belongs to this host.
+    """Return the error which says that none of the entries `asked`, from a list such as HAD_LIST,
+    has an address of this host.
 
-    `silent` contains the names that could not be resolved. The error is an Unresolved, which means
-    that a later attempt may succeed, if there are such names, if this host has no address yet, or
-    if an entry has this host's name.
+    `port` is the port that the entry had to have, if any. `silent` has the host names that could
+    not be resolved. The error is of the subclass Unresolved if a later attempt may succeed, for
+    example because `silent` is not empty or this host has no address yet.
     """
     with_port = f" with port {port}" if port is not None else ""
     own = ", ".join(sorted(host.addresses)) or host.name

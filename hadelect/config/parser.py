@@ -1,8 +1,9 @@
-"""Parses HTCondor's configuration language, and reads all sources of configuration into named
-macros.
+"""Parses HTCondor's configuration language, in which hadelect.conf is written, into variables and
+their values. HTCondor calls these variables macros.
 
-The file has three parts. `Macros` stores names and their values. `Language` parses the lines of a
-file. `read` goes through the files, the environment and --set in their order.
+The file has three parts. `Macros` stores the variables. `Language` parses the lines of a file.
+`read` goes through the files, the environment and --set in their order.
+
 tests/config/test_htcondor.py compares the results with HTCondor's own parser.
 """
 
@@ -378,13 +379,14 @@ class Language:
             self._follow(path)
 
     def _is_main_file(self, path: Path) -> bool:
-        """Return whether this file is HTCondor's main configuration file.
+        """Return whether `path` is HTCondor's main configuration file, after which the files in
+        LOCAL_CONFIG_DIR and LOCAL_CONFIG_FILE must be read.
 
-        That is a file that is called condor_config, or that itself sets LOCAL_CONFIG_DIR or
-        LOCAL_CONFIG_FILE. A file that only includes the main file does not qualify, because its
-        later lines must override the files that these two variables list.
+        That is so if the file is called condor_config, or itself sets one of these two variables.
         """
         found = [self.macros.find(name) for name in ("LOCAL_CONFIG_DIR", "LOCAL_CONFIG_FILE")]
+        # A file that only includes the main file does not qualify, because its later lines must
+        # override the files that these two variables list.
         defines = any(one is not None and one.place.source == str(path) for one in found)
         return defines or path.name == "condor_config"
 
@@ -479,9 +481,11 @@ class Language:
         return True
 
     def _use(self, category: str, templates: str, place: Place) -> None:
-        """Carry out the line `use CATEGORY : TEMPLATES`.
+        """Carry out HTCondor's line `use CATEGORY : TEMPLATES`, which defines a ready-made group of
+        variables. `place` says where the line stands.
 
-        Of the variables that HTCondor's templates set, only those that HAD reads are defined.
+        Only those variables of a template that hadelect reads are defined. Raises Refused for an
+        unknown category.
         """
         if category.lower() not in schema.CATEGORIES:
             wanted = f"{category}:{templates}"
@@ -614,15 +618,17 @@ class Language:
             self._not_read(path, name, error)
 
     def _not_read(self, path: Path, name: str, error: Exception) -> None:
-        """Report that one of HTCondor's local configuration files cannot be read.
+        """Report that `path` cannot be read because of `error`. `name` is HTCondor's variable that
+        lists `path`: LOCAL_CONFIG_FILE or LOCAL_CONFIG_DIR.
 
-        This is normally an error, because the file may contain settings of HAD. It is only a
-        warning if the file does not exist. It is also only a warning if an ordinary user may not
-        read the file, so that such a user can still ask for the status.
+        This adds an error, because the file may contain settings of HAD. It adds only a warning if
+        the file does not exist, or if a user other than root may not read it. A missing file is
+        ignored if REQUIRE_LOCAL_CONFIG_FILE is false.
         """
         needed = self._value("REQUIRE_LOCAL_CONFIG_FILE").lower()[:1] not in {"f", "0"}
         if isinstance(error, FileNotFoundError) and not needed:
             return
+        # An ordinary user must still be able to ask for the status.
         secret = isinstance(error, PermissionError) and os.geteuid() != 0
         found = self.macros.find(name)
         finding = Finding(
@@ -760,13 +766,11 @@ def _joined_lines(lines: list[str]) -> Iterator[tuple[int, str]]:
 
 
 def _continued(line: str, lines: list[str], at: int) -> tuple[str, int]:
-    """Join a line that ends with a backslash with its continuation lines. Return the joined line,
-    and the index of the next line.
+    """Return `line` joined with its continuation lines, and the index in `lines` of the first line
+    that was not used.
 
-    Comment lines between the parts are skipped. If such a comment has no backslash at its end, and
-    an empty line, a definition or a statement follows, the value ends at the comment. So the last
-    item of a list can be commented out. HTCondor always ends the value at such a comment, although
-    its manual says that the value goes on.
+    A line that ends with a backslash is continued. `at` is the index of the line after `line`.
+    Comment lines between the parts are skipped.
     """
     parts = [line]
     while parts[-1].endswith("\\"):
@@ -776,6 +780,9 @@ def _continued(line: str, lines: list[str], at: int) -> tuple[str, int]:
             ends = ends or not lines[at].rstrip().endswith("\\")
             at += 1
         following = lines[at].strip() if at < len(lines) else ""
+        # The value ends at a comment without a backslash if an empty line, a definition or a
+        # statement follows. So the last item of a list can be commented out. HTCondor always ends
+        # the value at such a comment, although its manual says that the value goes on.
         if ends and (not following or _OWN_LINE.match(following)):
             break
         parts.append(following)
@@ -788,10 +795,11 @@ def _short(line: str) -> str:
 
 
 def _public(line: str) -> str:
-    """Return the beginning of an error message about this line, without anything that may be a
-    password.
+    """Return the prefix with which an error message may quote this line of a configuration file
+    without revealing a password.
 
-    Of an assignment, only the variable's name is shown.
+    The prefix is "NAME: " for `NAME = value`, the shortened line for a statement such as `include`,
+    and "" for any other line.
     """
     if _STATEMENT.match(line):
         return f"{_short(line)}: "
@@ -827,11 +835,12 @@ _LINES = re.IGNORECASE | re.MULTILINE
 def read(
     path: Path | None, sets: Sequence[str], environ: Mapping[str, str], builtin: dict[str, str]
 ) -> Language:
-    """Read the configuration files, the environment and the options --set, without checking the
-    values.
+    """Read the configuration files, the variables in `environ` and the options --set (`sets`),
+    without checking the values.
 
-    `builtin` has the default values. The result contains all definitions, and the errors and
-    warnings about their lines. Raises ConfigError if a file cannot be read.
+    The result has the variables in its attribute `macros`, and lists the errors and warnings about
+    the syntax. `path` is the value of --config, and `builtin` has the default values. Raises
+    ConfigError if a file cannot be read.
     """
     main, beside = _files(path, environ, nothing_else=not (sets or _has_prefix(environ)))
     language = _read_files(main, beside, environ, builtin)
@@ -892,8 +901,11 @@ def _files(
 ) -> tuple[Path | None, list[Path]]:
     """Return the main configuration file, and the files in the directory config.d beside it.
 
-    The main file is None if the default file does not exist. `nothing_else` says that neither --set
-    nor the environment sets a variable. In that case, having no file at all raises ConfigError.
+    The main file is `path` (--config), or else $HADELECT_CONFIG, or else the pool's default file.
+    It is None if that default file does not exist.
+
+    `nothing_else` says that neither --set nor the environment sets a variable. If there is no file
+    either, the configuration would be empty, and ConfigError is raised.
     """
     named = path or (Path(environ["HADELECT_CONFIG"]) if environ.get("HADELECT_CONFIG") else None)
     main = named or places.conf_of(pool_name.chosen())

@@ -29,10 +29,11 @@ def daemons_of(settings: Settings) -> tuple[Address, ...]:
 
 
 def spec(settings: Settings, me: Address | None, log: LogSpec) -> ReplicationSpec | None:
-    """Return the settings of the replication daemon of the member `me`.
+    """Return the settings of the replication daemon, such as STATE_FILE and REPLICATION_LIST, for
+    the member whose entry in HAD_LIST is `me`.
 
-    Return None on a witness, and in a pool without replication. `log` contains HAD's log settings,
-    some of which apply to this daemon, too.
+    Return None on a witness, and in a pool without replication. `log` has HAD's log settings, from
+    which the daemon takes over the format and the update interval.
     """
     members = settings.members("HAD_LIST")
     daemons = settings.members(LIST)
@@ -66,11 +67,11 @@ def spec(settings: Settings, me: Address | None, log: LogSpec) -> ReplicationSpe
 
 
 def member_of(settings: Settings, port: int | None, host: own_entry.Host) -> str | None:
-    """Return the HAD_LIST entry of the head node whose replication daemon listens on `port` on this
-    host.
+    """Return the name in HAD_LIST of the head node whose entry in REPLICATION_LIST has an address
+    of `host` and the port `port`.
 
-    If `port` is None, the port in REPLICATION_ARGS is used. Return None if no port is given at all,
-    or if the entry cannot be found. The second case is reported as an error through `settings`.
+    If `port` is None, the port from -p in REPLICATION_ARGS is used. Return None if there is no such
+    port either. If no entry matches, add an error to `settings` and return None.
     """
     daemons, members = settings.members(LIST), settings.members("HAD_LIST")
     try:

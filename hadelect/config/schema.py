@@ -1,6 +1,7 @@
 """The table of all configuration variables, followed by the names that HTCondor predefines.
 
-The parsing, the checks, the reload, the digest and the manual all use this table.
+A row gives a variable's type, its default, whether a change needs a reload or a restart, and
+whether it should be equal on all members. The parser, the checks and the manual all use this table.
 
 `<X>` in a name stands for the name of the scheduler (HAD_CONTROLLEE). A default may refer to other
 variables. The default "" means that there is none. Times are in seconds, and sizes are in bytes.

@@ -77,8 +77,9 @@ def place_warnings(config: Config) -> Iterator[str]:
 
 
 def place_advice(config: Config) -> Iterator[str]:
-    """Yield advice about the file system of HAD_LOCK_FILE, for limits that do not justify a
-    warning.
+    """In mode lock, yield advice for `check config` about the file system of HAD_LOCK_FILE.
+
+    For example, on NFSv4 a restart of the file server stops the scheduler for up to 90 s.
     """
     if config.arbitration != "lock" or config.lock_file is None:
         return

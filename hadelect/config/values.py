@@ -188,10 +188,11 @@ def address(entry: str) -> Address:
 
 
 def shared_port(name: str, listed: Iterable[str]) -> Refused:
-    """Return the error for a list `name` that uses HTCondor's shared port.
+    """Return the error for a list whose entries `listed` use the port of HTCondor's
+    condor_shared_port, which hadelect does not support.
 
-    HTCondor's own HAD can listen behind condor_shared_port, but hadelect cannot. The remedy in the
-    error is the corrected line.
+    `name` is the list's variable, such as HAD_LIST. The error's remedy shows the list with a port
+    that only the daemon uses.
     """
     port, argument = (41450, "REPLICATION") if name == "REPLICATION_LIST" else (51450, "HAD")
     hosts = [entry.strip("<>").partition("?")[0].rpartition(":")[0] for entry in listed]
@@ -404,10 +405,11 @@ class Settings:
         return tuple(self._rows.items())
 
     def set_htcondor_defaults(self, defaults: dict[str, tuple[str, Place]]) -> None:
-        """Store defaults that are derived from HTCondor's variables, such as HA_LOCK_URL.
+        """Replace the defaults of some of hadelect's variables by values derived from HTCondor's
+        variables, such as HAD_LOCK_FILE from HA_LOCK_URL.
 
-        `defaults` maps a variable of hadelect to its value and the place of that value. Each
-        default applies only if nobody has set that variable.
+        `defaults` maps the name of hadelect's variable to its value, and to where HTCondor's
+        variable is set, for error messages. A value that the administrator has set still wins.
         """
         self._htcondors = defaults
 
@@ -531,11 +533,11 @@ class Settings:
         self._note(self.errors, name, allowed, remedy)
 
     def absence_error(self, name: str, allowed: str, remedy: str) -> None:
-        """Add an error about a missing file or user that the variable `name` names, and mark the
-        error as possibly temporary.
+        """Add an error which says that the file or user in the variable `name` does not exist, and
+        note that this may be temporary.
 
-        `allowed` is the text that says what is wrong. The file may appear with a later mount, and
-        the user may appear when a directory service answers.
+        A later mount may bring the file, or a directory service the user. `allowed` is the message
+        that says what is wrong, and `remedy` says what to do.
         """
         before = len(self.errors)
         self.error(name, allowed, remedy)
@@ -600,16 +602,20 @@ class Settings:
     # --- All variables at once ---
 
     def in_force(self) -> tuple[tuple[str, str], ...]:
-        """Return the name and the expanded text of every variable. Each value that cannot be parsed
-        adds an error.
+        """Return a pair of name and value for each of hadelect's variables. The value is the
+        configured or default text, with all $(NAME) expanded.
+
+        This also checks all values, and adds an error to `self.errors` for each invalid one.
         """
         for name, row in self._rows.items():
             self.value(name, row)
         return tuple((name, self.text(name)) for name in self._rows)
 
     def value(self, name: str, row: Variable) -> object:
-        """Return the value of a variable, parsed as its schema row says. Return None if the
-        variable is empty.
+        """Return the value of the variable `name`, or None if it is empty.
+
+        `row` is the variable's description in schema.py. It decides the type of the result, such as
+        a bool, a number of seconds or a Path.
         """
         if not self.text(name):
             return None
@@ -660,11 +666,11 @@ class Settings:
     # --- Internal ---
 
     def _scheduler_prefix(self) -> str:
-        """Return the prefix of the scheduler's variables in which an unknown name is probably a
-        mistake, such as SLURMCTLD_.
+        """Return the prefix, such as "SLURMCTLD_", that marks a variable as one of hadelect's own
+        for this scheduler. An unknown name with this prefix is probably misspelt.
 
-        For HTCondor's daemons the prefix is only <X>_CHECK, because HTCondor has many NEGOTIATOR_*
-        variables of its own.
+        For an HTCondor daemon, the prefix is narrower, such as "NEGOTIATOR_CHECK", because HTCondor
+        has many NEGOTIATOR_* variables of its own.
         """
         name = self.controllee.upper()
         return f"{name}_CHECK" if name in HTCONDOR_DAEMONS else f"{name}_"
@@ -782,11 +788,11 @@ class Timing:
 
 
 def timing_written(settings: Settings) -> Timing:
-    """Return the heartbeat interval, lease and margin as they are configured, even if they are
-    unsafe.
+    """Return the heartbeat interval, lease and margin as they are configured, without correcting
+    unsafe values that the administrator has set.
 
-    If the heartbeat interval is only a default and is too long for the lease, it is shortened to a
-    sixth of the lease.
+    If HAD_HEARTBEAT_INTERVAL is not set and its default is too long for the lease, the interval is
+    a sixth of the lease.
     """
     heartbeat = settings.seconds("HAD_HEARTBEAT_INTERVAL")
     lease, its_margin = settings.seconds("HAD_LEASE_DURATION"), margin(settings)

@@ -291,9 +291,11 @@ def start_by_fork(argv: list[str], environment: Environment, output: int) -> int
 
 
 def start_tied(argv: list[str], environment: Environment, output: int) -> int:
-    """Start a program that the kernel kills when this process ends, and return its pid.
+    """Start the program `argv` as a child that the kernel kills when this process ends, and return
+    its pid.
 
-    This does not wait for the exec.
+    Its stdout and stderr go to the descriptor `output`. This returns right after the fork, without
+    waiting for the exec.
     """
     pid = os.fork()
     if pid == 0:
@@ -337,13 +339,14 @@ class ChildReaper:
         self.expected.update(children_of(os.getpid())[os.getpid()])
 
     def exclude_foreign_orphans(self, init: int) -> None:
-        """Mark the present children of this process as not being part of the scheduler's process
-        tree, provided that the process with the pidfd `init` is still alive.
+        """Record that the present children of this process do not belong to the scheduler, so that
+        killing the scheduler spares them.
 
-        That process is a subreaper, so it adopts all orphans of the scheduler while it lives. An
-        orphan that came to us in that time has another origin. For example, `docker exec` may have
-        left it behind if we are PID 1.
+        `init` is a pidfd of the init process. Nothing is recorded if the init has ended, because
+        the scheduler's orphans may then be among our children.
         """
+        # While the init lives, it adopts all orphans of the scheduler. So an orphan that we have
+        # adopted has another origin, for example `docker exec` if we are PID 1.
         try:
             here = children_of(os.getpid())[os.getpid()]
         except OSError:  # Without a free descriptor, we cannot read /proc.

@@ -50,8 +50,10 @@ _SLACK_MS = 1000
 
 
 class _RunningCommand:
-    """A _RunningCommand is the supervisor's record of one running hook, probe or fence command, and
-    of the monitor process above that command.
+    """A _RunningCommand is the supervisor's handle on one running hook, probe or fence command.
+
+    It has the pid of the command's monitor, which is the parent process that enforces the time
+    limit, and the socket on which the monitor reports the result.
     """
 
     __slots__ = ("channel", "id", "is_orphan", "is_reported", "kill_loop", "name", "pid", "pidfd")
@@ -181,11 +183,12 @@ class CommandRunner:
             self._loop.unwatch(running.channel.fileno())
 
     def _on_ended(self, running: _RunningCommand) -> None:
-        """Forget a hook, probe or fence command whose monitor process has exited, and close its
-        descriptors.
+        """Clean up after a hook, probe or fence command, once its monitor (the parent process that
+        watches the command) has exited.
 
-        If the monitor has sent no result, tell the daemon that the monitor was killed. If this was
-        the last command of a dead daemon, send the death notices that have waited for it.
+        If the monitor has sent no result, tell the daemon that the monitor was killed. A death
+        notice is delayed while commands of a crashed daemon still run, so it is sent now if this
+        was the last of them.
         """
         if running not in self._running or not has_ended(running.pidfd):
             return
@@ -420,7 +423,8 @@ class CommandMonitor:
 
 
 def _run_child(command: CommandSpec, out: int, error_pipe: int) -> NoReturn:
-    """Exec the command in the forked child, with stdout and stderr going to `out`.
+    """In a forked child, exec the hook, probe or fence command `command`, with stdout and stderr
+    going to the descriptor `out`.
 
     If that fails, write the errno to `error_pipe` and exit.
     """

@@ -1,17 +1,16 @@
-"""Decides whether the scheduler may run on this host, in which term, and until when.
+"""The part of the supervisor that starts, stops and kills the scheduler when the daemon asks for
+it. It is this host's share in making sure that two schedulers never run at once.
 
-This module does this host's part of the promise that two schedulers never run at once.
-
-1. There is at most one process tree of the scheduler. The scheduler starts only when the daemon
-   asks for it, only before its deadline, and only in a term that has not been released. A command
-   for another term is refused with the reason.
+1. There is at most one process tree of the scheduler. The daemon gives each start a term and a
+   deadline, at which the scheduler is killed unless the daemon extends it. A start after the
+   deadline, or a command for another term, is refused with the reason.
 2. Each leadership has a secret, which proves to the other members that its scheduler is dead. The
    secret leaves this process only after the process tree is verified to be dead. The term is then
-   released: it never starts here again.
+   called released, and no scheduler starts in it here again.
 3. When the daemon is gone, the process tree is killed and verified to be dead. Only then is the
    death notice sent, which contains the secret.
-4. A process tree that cannot be killed is reported with `stop_failed` or `leftover`, and never as
-   dead. SIGKILL is repeated until the process tree is dead.
+4. A process tree that cannot be killed is reported to the daemon in a packet `stop_failed` or
+   `leftover`, and never as dead. SIGKILL is repeated until the process tree is dead.
 """
 
 from __future__ import annotations
@@ -246,10 +245,11 @@ class ControlleeManager:
             self._loop.after(_RETRY_MS, self._on_retry)
 
     def _on_retry(self) -> None:
-        """Try again to start the init process that waits for the next start of the scheduler.
+        """Try again to fork the init process for the next start of the scheduler, after an earlier
+        attempt was not possible.
 
-        If old processes that cannot be killed still prevent this, tell the daemon. This repeats
-        every second until it succeeds.
+        If the cause is that processes of an earlier scheduler have not died yet, also report this
+        to the daemon. A timer calls this every second until an init is ready.
         """
         self._retry_is_due = False
         if self._announced_init < 0 and (obstacle := self._pending_kill()):
@@ -304,14 +304,16 @@ class ControlleeManager:
         self._loop.at(tree.deadline + _GUARD_MS, check)
 
     def _extend(self, term: int, deadline: int) -> None:
-        """Move the deadline at which the scheduler of `term` is killed.
+        """Set the time at which the scheduler of `term` is killed to `deadline` (milliseconds of
+        CLOCK_BOOTTIME).
 
-        The init process acknowledges the new deadline. If no scheduler runs, the supervisor
-        acknowledges it instead.
+        The daemon gets the answer `extended`. It gets a refusal instead if `term` is not this
+        host's present term, or if the scheduler is being killed already.
         """
         tree = self._tree
         if term != self._terms.term:
             self._refuse("extend", term, f"the term in force here is {self._terms.term or 'none'}")
+        # Normally the init acknowledges the deadline. If no scheduler runs, the supervisor does.
         elif tree is None or not tree.term:
             self.report("extended", term=term, deadline=deadline)
         # The supervisor or the init is killing the process tree.
@@ -541,11 +543,10 @@ class Terms:
         return ""
 
     def bind(self, term: int) -> None:
-        """Record that the scheduler starts in `term`, so that revealing the present secret will
-        prove that the scheduler of `term` is dead.
+        """Record that the scheduler starts in `term` on this host. The present secret, once
+        revealed, then proves the death of the scheduler of `term`.
 
-        If the secret belonged to an earlier term until now, no scheduler may start in that term
-        again, and no secret is revealed for it.
+        If another term was recorded before, no scheduler may start in that term again.
         """
         if self.term and term != self.term:
             self.released = self.term
@@ -553,11 +554,11 @@ class Terms:
         self.term = term
 
     def change_term(self, term: int, to: int) -> str:
-        """Replace `term`, in which this host leads, by the higher term `to`, without ending the
-        leadership.
+        """Record that this host's leadership goes on in the higher term `to` instead of `term`. The
+        scheduler keeps running, and the secret for the death notice stays the same.
 
-        The secret that will prove the scheduler's death is not renewed. Return "" on success, or
-        else the reason for the refusal.
+        Return "" on success. Return an error message if `term` is not the present term, or if `to`
+        is not higher.
         """
         if not self.term or term != self.term:
             return f"term {term} is not the one in force here ({self.term or 'none'})"

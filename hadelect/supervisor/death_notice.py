@@ -1,8 +1,9 @@
-"""The UDP datagrams between members: the death notice, the probe, and the reply to a probe.
+"""Encodes and decodes the three UDP datagrams between members, and sends death notices.
 
-A death notice tells the other members that the leader's daemon has died and that its scheduler is
-dead, so they need not wait for the end of the lease. A probe asks a silent leader whether it is
-alive.
+A death notice (kind "released") tells the other members that the leader's daemon has died and that
+its scheduler is dead, so they need not wait for the end of the lease. The kind "probe" asks a
+silent leader whether it is alive, and "probe_reply" is the answer. These two have nothing to do
+with the probe that checks the scheduler.
 
 1. A datagram is one JSON object of at most 1024 bytes. Anything else is refused with the reason.
    The sender's address proves nothing. A death notice is proved by its secret, whose hash the
@@ -81,10 +82,11 @@ def probe(pool: str, sender: str, term: int, sent_at: int) -> bytes:
 
 
 def probe_reply(pool: str, sender: str, sent_at: int, leads: int) -> bytes:
-    """Encode the datagram with which a member answers the question whether it is alive.
+    """Encode the UDP datagram with which the member `sender` answers another member that has asked
+    whether it is still alive.
 
-    `leads` is the term in which this member is the leader, or 0 if it is not the leader. `sent_at`
-    is copied from the question.
+    `sent_at` is the time stamp of that question, and is sent back unchanged. `leads` is the term in
+    which `sender` is the leader, or 0 if it is not the leader.
     """
     return _encode("probe_reply", pool, sender, {"sent_at": sent_at, "leads": leads})
 

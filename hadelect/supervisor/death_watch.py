@@ -72,11 +72,11 @@ class LifeMutex:
         os.close(fd)
 
     def _hold(self) -> bool:
-        """Initialise and lock the mutex that the kernel will mark when the daemon dies. Return
-        whether the supervisor can see that mark.
+        """Initialise and lock the robust mutex in shared memory through which the supervisor
+        notices the daemon's death.
 
-        The supervisor can do so only if this libc stores the futex word at the beginning of a
-        mutex.
+        Return False if this libc lays out a mutex in a way that the supervisor cannot watch, and
+        otherwise True.
         """
         attributes = ctypes.create_string_buffer(_ATTRIBUTES)
         mutex = ctypes.byref(self._word)
@@ -85,6 +85,7 @@ class LifeMutex:
         _libc.pthread_mutexattr_setrobust(attributes, _ROBUST)
         _libc.pthread_mutex_init(mutex, attributes)
         _libc.pthread_mutex_lock(mutex)
+        # The supervisor expects the futex word at the beginning of the mutex.
         if self._word.value & _OWNER != _thread.get_native_id():
             return False
         self._word.value |= _WAITERS  # Without this bit, the kernel would wake no waiter.
@@ -101,9 +102,9 @@ class DeathWatch:
         """Start a thread that waits for the daemon's death, and then makes the event loop call
         `on_dying`.
 
-        `packet` comes from the daemon. It carries the descriptor of shared memory with a mutex,
-        which the kernel marks when the daemon dies. Raises JunkError if that descriptor is missing,
-        if the memory could shrink, or if no thread can be started.
+        `packet` comes from the daemon, and carries a descriptor of shared memory. The daemon has
+        locked a robust mutex there, so the kernel wakes the thread when the daemon dies. Raises
+        JunkError if that descriptor is missing or unusable, or if no thread can be started.
         """
         self._number = _futex_number()
         self._page = _page(packet)
@@ -123,12 +124,12 @@ class DeathWatch:
         loop.watch(self._read_end, self._on_wait_ended)
 
     def end(self) -> None:
-        """Make the thread that waits for the daemon's death exit. Call this after the daemon's
-        process has ended.
+        """Wake the thread that waits for the daemon's death, so that the thread exits.
 
-        The thread waits until the kernel marks a mutex of the daemon. It might wait for ever,
-        because the kernel does not mark a mutex that the daemon has unmapped.
+        Call this after the daemon's process has ended, because the kernel does not always wake the
+        thread.
         """
+        # The kernel does not mark a mutex that the daemon has unmapped, so we mark it ourselves.
         self._word.value |= _OWNER_DIED
         _libc.syscall(self._number, ctypes.byref(self._word), _FUTEX_WAKE, 1)
 

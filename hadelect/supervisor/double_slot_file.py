@@ -40,10 +40,10 @@ class Slot:
 
 
 class Read:
-    """A Read is the result of reading a file with two slots.
+    """A Read is the result of reading a file whose two halves, called slots, are written in turn.
 
-    `newest` is the newest valid slot, or None if no slot is valid. `torn` says whether a slot is
-    damaged, for example by an interrupted write.
+    `newest` is the valid slot that was written last, or None if neither is valid. `torn` says
+    whether a slot is damaged, for example by an interrupted write.
     """
 
     __slots__ = ("newest", "torn")
@@ -60,14 +60,12 @@ class NewerError(Exception):
 
 
 def format_of(body: dict[str, object], known: int) -> int:
-    """Return the number of the format in which to read the JSON object `body`.
+    """Return the format number in which this release should read `body`, the JSON object from a
+    file that any release of hadelect may have written.
 
-    `known` is the newest format that this release knows, and the result is never higher. An object
-    without the key `format` has format 1. The optional key `readable_by` names the oldest format
-    whose readers can still read the object.
-
-    Raises NewerError if this release cannot read the object, and ValueError if either key has an
-    invalid value.
+    The result is `body["format"]` (by default 1), but at most `known`, the newest format that this
+    release knows. A newer format is accepted only if `body["readable_by"]` is at most `known`.
+    Otherwise NewerError is raised. Raises ValueError if either key has an invalid value.
     """
     found = body.get("format", 1)
     oldest = body.get("readable_by", found)
@@ -109,15 +107,12 @@ def create(path: str, content: bytes) -> None:
 
 
 def in_place(path: str, fd: int) -> tuple[int, str]:
-    """Make sure that writes to the file need no new disk space, even on btrfs.
+    """Make sure that overwriting the file `path`, which is open as `fd`, needs no new disk space.
+    Return the descriptor to use from now on, and an error message or "".
 
-    `fd` must be the open file at `path`. Return the descriptor to use from now on, and an error
-    text:
-    - If the file is overwritten in place already, return `fd` and "".
-    - If the file uses copy-on-write, replace it by a file that does not, and return the new
-      descriptor and "". The new file has the same content and owner, and is locked with flock
-      before it gets the name.
-    - If the new file cannot be made, for example on a full disk, return `fd` and the reason.
+    A file that uses copy-on-write, as on btrfs, is replaced by a copy that does not. The copy has
+    the same owner and is locked with flock, and the caller must close `fd`. If no copy is needed or
+    none can be made, the descriptor is `fd` itself.
 
     Raises OSError if the directory cannot be flushed.
     """

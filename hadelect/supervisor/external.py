@@ -1,24 +1,26 @@
 """Starts, watches and kills a scheduler that another manager, such as systemd, runs.
 
-START, STOP, KILL and STATUS are the administrator's commands <X>_START, <X>_STOP, <X>_KILL and
-<X>_STATUS. ExternalInit is the init process that runs these commands. ExternalFence kills the
-scheduler and verifies that it is dead, either through the cgroup of its unit, or with KILL and
-STATUS.
+START, STOP, KILL and STATUS stand for the administrator's commands <X>_START, <X>_STOP, <X>_KILL
+and <X>_STATUS. STATUS exits with 0 if the scheduler runs, and with 3 if it is stopped. ExternalInit
+is the init process that runs these commands. ExternalFence kills the scheduler and verifies that it
+is dead, either through the cgroup of its systemd unit, or with KILL and STATUS.
 
-1. The fence kills the unit, and also our init with its commands. Otherwise a START that still runs
-   could start the scheduler again.
-2. An empty cgroup is a proof only if the fence knows that the scheduler has run in that cgroup.
-   Otherwise the unit's name may be wrong, or the manager may be about to start the scheduler.
-   Processes that were seen in the cgroup may have been only the unit's ExecStartPre.
-3. An answer of STATUS is a proof only if STATUS began after START and KILL (or STOP) had ended.
+1. ExternalFence also kills our init with its commands. Otherwise a START that still runs could
+   start the scheduler again.
+2. An empty cgroup proves the scheduler's death only if the scheduler is known to have run in that
+   cgroup. Otherwise the unit's name may be wrong, or the manager may be about to start the
+   scheduler. It is not enough to have seen processes there, because they may have been only the
+   unit's ExecStartPre.
+3. An answer of STATUS proves the death only if STATUS began after START and KILL (or STOP) had
+   ended.
 
-| what is known | when the scheduler is verified to be dead |
-|---|---|
-| a cgroup in which it has run | The cgroup is empty. |
-| another cgroup | The cgroup is empty, KILL or STOP has ended, and STATUS then exits with 3 (*). |
-| no cgroup | KILL or STOP has ended, and STATUS then exits with 3. |
+So the scheduler is verified to be dead in these cases:
 
-(*) If that KILL or STOP has exited with 0, any result of STATUS except 0 is enough.
+- It has run in the unit's cgroup, and that cgroup is empty.
+- It is not known to have run in the unit's cgroup. That cgroup is empty, KILL or STOP has ended,
+  and STATUS then exits with 3. If KILL or STOP has exited with 0, any result of STATUS except 0 is
+  enough.
+- No unit is configured. KILL or STOP has ended, and STATUS then exits with 3.
 
 There is one exception. If hadelect has just started, or the scheduler has exited by itself, the
 scheduler should be stopped already. STATUS then runs first, and its exit code 3 is enough without
@@ -64,19 +66,21 @@ class ExternalFence:
     """An ExternalFence kills a scheduler that another manager, such as systemd, runs, and verifies
     that the scheduler is dead.
 
-    The proof is that the scheduler's cgroup is empty, or that <X>_STATUS says "stopped". The
-    module's docstring has the exact rules. `kill` and `is_gone` never block.
+    The scheduler is taken as dead when the cgroup in which it has run is empty, or when the command
+    <X>_STATUS says "stopped" after the kill. The methods `kill` and `is_gone` never block, so the
+    caller repeats them until `is_gone` returns True.
     """
 
     def __init__(
         self, external: External, inner: Fence | None, reaper: Reaper, start: Starter | None = None
     ) -> None:
-        """Prepare to kill a scheduler that another manager runs. Nothing happens until `kill` or
-        `is_gone` is called.
+        """Prepare to kill a scheduler that another manager, such as systemd, runs. Nothing happens
+        until `kill` or `is_gone` is called.
 
-        `external` has the manager's commands. `inner` kills hadelect's init process and the
-        commands below it. It is None if the caller is that init, or if no init is left. `start` is
-        the function with which this process starts a command, such as `start_by_spawn`.
+        `external` has the commands <X>_KILL, <X>_STOP and <X>_STATUS. They are started with the
+        function `start` (by default with a fork), and `reaper` collects their exit statuses.
+        `inner` is an object that kills hadelect's init process, too, or None if there is no init to
+        kill.
         """
         self._external = external
         self._inner = inner
@@ -104,13 +108,14 @@ class ExternalFence:
         self.because = ""  # This says why the last check could not confirm the scheduler's death.
 
     def kill(self) -> None:
-        """Kill the scheduler's cgroup, start <X>_KILL (or else <X>_STOP), and kill our own init
-        process.
+        """Make one attempt, without blocking, to kill a scheduler that another manager, such as
+        systemd, runs.
 
-        The command is left out if the scheduler is known to have run in the cgroup, or if an
-        earlier attempt is still under way or has only just failed. The cgroup comes first, because
-        a command may hang.
+        This kills the cgroup of the scheduler's unit, starts <X>_KILL (or else <X>_STOP), and kills
+        hadelect's init process. The command is not started if the scheduler is known to have run in
+        that cgroup, or if an earlier command is still running or has only just failed.
         """
+        # The cgroup comes first, because a command may hang.
         try:
             if self._cgroup_fence:
                 self._cgroup_fence.kill()
@@ -209,17 +214,19 @@ class ExternalFence:
 
 
 def was_found(fence: Fence) -> bool:
-    """Return whether `fence`, while making sure that no scheduler runs here, has seen a running one
-    under another manager, such as systemd.
+    """Return whether `fence`, an object that makes sure that no scheduler is left on this host, has
+    found one running under another manager, such as systemd.
+
+    The result is always False if hadelect runs the scheduler itself.
     """
     return isinstance(fence, ExternalFence) and fence.was_found
 
 
 def why_not_gone(fence: Fence) -> str:
-    """Return why this fence cannot confirm that the scheduler is dead, as a text to append to a
-    message.
+    """Return why `fence`, the object that is killing the scheduler, cannot confirm that the
+    scheduler is dead. The result has the form ": REASON", for the end of a message.
 
-    The text begins with ": ". It is empty if the reason is unknown.
+    Return "" if no reason is known, which is always so if hadelect runs the scheduler itself.
     """
     known = isinstance(fence, ExternalFence) and fence.because
     return f": {known}" if known else ""
@@ -229,11 +236,12 @@ def why_not_gone(fence: Fence) -> str:
 
 
 def add_external_fence(external: External | None, fence: Fence) -> Fence:
-    """Extend `fence`, which kills hadelect's own process tree, so that it also kills a scheduler
-    that another manager runs.
+    """Return an object that kills a scheduler under another manager, such as systemd, and also
+    hadelect's own process tree.
 
-    Return `fence` itself if `external` is None. The result is for the daemon, which must not fork,
-    so it starts its commands with posix_spawn.
+    `external` has the commands that control that scheduler, and `fence` kills the process tree. If
+    `external` is None, return `fence` itself. The result starts its commands without a fork, so the
+    daemon can use it.
     """
     if external is None:
         return fence
@@ -241,10 +249,11 @@ def add_external_fence(external: External | None, fence: Fence) -> Fence:
 
 
 def note_running(fence: Fence | None, term: int) -> None:
-    """Record in `fence` that a scheduler under another manager has started in `term`.
+    """Tell `fence`, the object that will later kill the scheduler, that another manager, such as
+    systemd, has started the scheduler in `term`.
 
-    When the fence later kills that scheduler, it then accepts an empty cgroup as proof of death. Do
-    nothing unless `fence` is an ExternalFence.
+    From then on, `fence` accepts an empty cgroup of the scheduler's unit as proof of its death. Do
+    nothing if hadelect runs the scheduler itself.
     """
     if isinstance(fence, ExternalFence):
         fence.was_running, fence.term = True, term
@@ -350,9 +359,11 @@ class ExternalInit(Init):
         self._wait_for(self._action, on_end)
 
     def _wait_for(self, command: Command, on_end: Callable[[Command], None]) -> None:
-        """Poll the command, and call `on_end` when it has exited or was killed at its time limit.
+        """Make the event loop call `on_end` when `command`, such as <X>_START or <X>_STATUS, has
+        exited or was killed at its time limit.
 
-        `on_end` is not called if this init has abandoned the command in the meantime.
+        `on_end` is not called if the command has been cancelled or replaced by another one in the
+        meantime.
         """
         if command not in (self._action, self._status_command):
             return
@@ -410,10 +421,11 @@ class ExternalInit(Init):
         self._next_check = self._loop.after(gap, self._check_cgroup)
 
     def _ask_status(self) -> None:
-        """Run <X>_STATUS, unless it is running already. Its result schedules the next run.
+        """Start the command <X>_STATUS, which says whether the scheduler runs. The event loop
+        handles the answer later.
 
-        Before the scheduler is started here, STATUS is not run if the cgroup can be checked
-        instead.
+        Do nothing if that command is still running. Also do nothing if no start of the scheduler
+        was ordered yet and its unit has a cgroup, because the cgroup is then watched instead.
         """
         if self._next_status:
             self._next_status.cancel()
@@ -441,11 +453,12 @@ class ExternalInit(Init):
         self._next_status = self._loop.after(gap, self._ask_status)
 
     def _on_status_answer(self, *, runs: bool) -> None:
-        """Advance this init's phase after <X>_STATUS has said whether the scheduler `runs`.
+        """React to the answer of the command <X>_STATUS. `runs` is true if it has said that the
+        scheduler runs.
 
-        A start that has succeeded is reported to the supervisor. The init exits if the scheduler
-        has stopped, or runs without having been started here. A running scheduler is treated as
-        stopped only after two answers "stopped" in a row.
+        After <X>_START, the answer "runs" is reported to the supervisor as a successful start. This
+        init process exits if the scheduler has stopped, or runs although we have not started it. A
+        scheduler that was running is taken as stopped only after two such answers in a row.
         """
         self._stopped_answers = 0 if runs else self._stopped_answers + 1
         if self._phase != RUNNING or runs or self._stopped_answers > 1:
@@ -492,8 +505,10 @@ class ExternalInit(Init):
     # --- Warnings ---
 
     def _compare_status(self) -> None:
-        """Warn if <X>_STATUS says "stopped" while the cgroup of the running scheduler contains a
-        process. In that case we trust the cgroup.
+        """Warn if the command <X>_STATUS has last said "stopped", although the scheduler should be
+        running and the cgroup of its unit contains a process.
+
+        The scheduler is then still taken as running.
         """
         if (
             self._phase == RUNNING
@@ -523,11 +538,12 @@ class ExternalInit(Init):
         self._children.reap()
 
     def _end_stopped(self, because: str, *, manager_knows: bool) -> NoReturn:
-        """Tell the supervisor that the scheduler seems to have stopped, and exit. The supervisor
-        then verifies this.
+        """Tell the supervisor that the scheduler seems to have stopped for the reason `because`,
+        and exit this init process. The supervisor then verifies the stop.
 
-        `manager_knows` says that the other manager knows about the stop. If it is false, the
-        supervisor runs <X>_KILL first, so that the manager does not restart the scheduler.
+        `manager_knows` is true if the scheduler's manager, such as systemd, also regards the
+        scheduler as stopped. If it is false, the manager might restart the scheduler, so the
+        supervisor first runs <X>_KILL.
         """
         body: packets.Body = {"do": "ended", "because": because, **packets.NO_FAULTS}
         packets.send(self._channel, {**body, "stopped": manager_knows})

@@ -96,15 +96,15 @@ class CgroupFence:
 
 
 class SubreaperFence:
-    """A SubreaperFence kills the descendants of a subreaper process one by one, and then the
-    subreaper itself.
+    """A SubreaperFence kills a process tree without a PID namespace or a cgroup: it finds the
+    descendants of the init process `pid` in /proc, and sends SIGKILL to each.
 
-    The subreaper (`pid`) is killed last. While it lives, it adopts all orphans, so we can find them
-    in /proc.
+    The init is killed last. It is a subreaper, so orphans remain its descendants as long as it
+    lives.
 
-    The supervisor passes its own pid as `reaper`, and other callers pass 0. The supervisor adopts
-    the orphans if the subreaper is killed too early. So the fence also kills the supervisor's
-    children, except those in `spared` and those that a hook has left in the background.
+    If the init dies too early, the supervisor adopts the orphans. To kill those as well, pass the
+    supervisor's pid as `reaper`. The supervisor's children are then killed, too, except the pids in
+    `spared` and the processes that hooks have started.
     """
 
     __slots__ = ("_pid", "_pidfd", "_reaper", "spared")
@@ -171,11 +171,12 @@ def kill_below() -> bool:
 
 
 def make_fence(kind: str, pid: int, pidfd: int, cgroup: str) -> Fence:
-    """Return an object that can kill the process tree below the init process `pid`, and verify its
-    death.
+    """Return an object that can kill the process tree below the init process `pid` (with the pidfd
+    `pidfd`), and verify its death.
 
-    This function is for callers that do not adopt the orphans of that process tree, such as the
-    daemon. If `cgroup` is given, the cgroup is used whatever `kind` says.
+    If `cgroup` is not empty, the object kills the cgroup at that path. Otherwise `kind` decides:
+    "subreaper" kills each descendant of the init, and anything else kills the init's PID namespace.
+    Orphans that the caller has adopted are not killed.
     """
     if cgroup:
         return CgroupFence(cgroup)

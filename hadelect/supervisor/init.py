@@ -1,4 +1,5 @@
-"""The init process, which is the parent of the scheduler and kills it when its deadline passes.
+"""The init process, which is the parent of the scheduler. It kills the scheduler at a deadline,
+unless the daemon extends that deadline in time.
 
 1. One init serves one run of the scheduler. When the scheduler's process tree ends, for whatever
    reason, the init exits, too. In a PID namespace, the end of the init proves that the whole
@@ -6,15 +7,15 @@
 2. The init sends SIGKILL to all processes below it when the deadline passes, when the supervisor is
    gone, or when a graceful stop takes too long. It never gives up root's credentials, and it never
    waits for another process before it kills.
-3. The scheduler is running while its process tree has a process. If its first process exits with 0
-   within <X>_START_GRACE and leaves other processes, the scheduler has daemonised. Any other exit
-   of the first process ends the whole process tree.
-4. A daemonised process may again leave a successor and exit with 0. If it crashes, its helper
-   processes are killed. If several daemonised processes run side by side, none of them is the main
-   one, and the scheduler is running until the last one has exited.
-5. A start may include a prelude. That is a command which runs below the init before the scheduler,
-   under the same deadline. The scheduler starts when the prelude has ended, whether the prelude has
-   succeeded or not.
+3. The scheduler may daemonise: its first process exits with 0 within <X>_START_GRACE, and leaves
+   other processes, which are then the scheduler. After any other exit of the first process, the
+   whole process tree is killed.
+4. If one daemonised process is left, it is the scheduler's main process. It may again exit with 0
+   and leave a successor. If it crashes, its children are killed. If several daemonised processes
+   are left, the scheduler is running until the last one has exited.
+5. The order to start may include a command to run first, called the prelude. It runs below the
+   init, under the same deadline. The scheduler starts when the prelude has ended, even if the
+   prelude has failed.
 """
 
 from __future__ import annotations
@@ -134,11 +135,12 @@ class Init:
                 self._adjust(packet.body)
 
     def _prepare(self, cgroup: str) -> None:
-        """Set up the init so that no process of the scheduler can escape it, and fork the process
-        that will become the scheduler.
+        """Get ready for a quick start: set up this init process so that the scheduler's processes
+        stay below it, and fork the process that will later exec the scheduler.
 
-        The supervisor asks for this once it is the init's parent and has moved the init into
-        `cgroup`, if there is one. The init answers with `prepared` or `unable`.
+        `cgroup` is the path of the cgroup into which the supervisor has moved the init, or "". On
+        success, send the packet `prepared` to the supervisor. Otherwise send `unable` with the
+        reason, and exit.
         """
         self._cgroup = cgroup
         try:
@@ -155,8 +157,11 @@ class Init:
         packets.send(self._channel, {"do": "prepared"})
 
     def _adjust(self, body: packets.Body) -> None:
-        """Apply reloaded settings. A new program or environment takes effect only if the scheduler
-        has not been started yet.
+        """Apply the settings that the packet `body` brings after a reload, such as the scheduler's
+        stop signal or command line.
+
+        A new command line or environment is used only if this init has not started the scheduler
+        yet.
         """
         self._spec.adjust(body)
         if "argv" in body and not self._term:
@@ -197,8 +202,11 @@ class Init:
             _signal(self._prelude_pid, signal.SIGKILL)
 
     def _launch(self) -> None:
-        """Start the scheduler. The caller has made sure that the replication daemon is not
-        replacing the scheduler's files.
+        """Make the process that was forked in advance exec the scheduler, and watch whether the
+        exec succeeds.
+
+        The caller must have locked state.lock, which keeps the replication daemon from replacing
+        the scheduler's files.
         """
         assert self._deadline
         self._main_pid, self._exec_pipe = self._program.start(self._term, self._deadline.due)
@@ -444,8 +452,10 @@ class PreforkedProgram:
         self._fork()
 
     def renew(self) -> None:
-        """Replace the process that waits to exec the scheduler, because a reload has changed the
-        scheduler's program, environment or user.
+        """Discard the process that was forked in advance to exec the scheduler, and fork a new one
+        with the present settings.
+
+        Call this after a reload has changed the scheduler's program, environment or user.
         """
         self._discard_process()
         if self._spec.user and os.geteuid() == 0:
@@ -454,10 +464,12 @@ class PreforkedProgram:
         self._fork()
 
     def start(self, term: int, deadline: int) -> tuple[int, int]:
-        """Tell the waiting process to exec the scheduler, and return its pid and a pipe.
+        """Tell the process that was forked in advance to exec the scheduler in `term`. Return that
+        process's pid, and the read end of a pipe.
 
-        If the exec succeeds, the pipe closes without data. If the exec fails, the pipe contains the
-        errno.
+        If the exec succeeds, the pipe closes without data. Otherwise the pipe contains the errno.
+        `deadline` is the time at which the scheduler is due to be killed, in milliseconds of
+        CLOCK_BOOTTIME.
         """
         message = f"{term} {deadline}".encode()
         try:

@@ -134,8 +134,8 @@ def alarm_fd() -> int:
 
 
 def set_alarm(fd: int, at_ms: int) -> None:
-    """Make the timer descriptor `fd` readable at the instant `at_ms`, or at once if that instant
-    has passed.
+    """Make the timer descriptor `fd` readable at the time `at_ms` (milliseconds of CLOCK_BOOTTIME),
+    or at once if that time has passed.
     """
     at_ms = max(at_ms, 1)  # 0 would switch the alarm off.
     spec = _TimerSpec(0, 0, at_ms // 1000, at_ms % 1000 * 1_000_000)
@@ -262,16 +262,18 @@ def start_time(pid: int) -> int:
 
 
 def children_of(root: int) -> dict[int, list[int]]:
-    """Return a map from each pid on this machine to the pids of its living children.
+    """Return a map from the pid of each parent process on this machine to the pids of its living
+    children.
 
-    Only the list for `root` is sure to be complete. With the mount option hidepid, /proc hides a
-    process from ordinary users while it runs a setuid program or is in an exec. So the children of
-    `root` are also read from the kernel's own list.
+    The pid `root` is always a key, and its list is complete. The other lists may lack processes
+    that the mount option hidepid of /proc hides.
     """
     children: dict[int, list[int]] = {root: []}
     for name in os.listdir("/proc"):
         if name.isdecimal() and _is_alive(fields := _stat(int(name))):
             children.setdefault(int(fields[1]), []).append(int(name))
+    # With hidepid, /proc hides a process from ordinary users while it runs a setuid program or is
+    # in an exec. So the children of `root` are also read from the kernel's own list.
     seen = set(children[root])
     children[root] += [
         pid for pid in _listed_children(root) if pid not in seen and _is_running(pid)

@@ -1,8 +1,8 @@
-"""The messages between daemon, supervisor and init. Each is one JSON object in a SOCK_SEQPACKET
-packet.
+"""Sends and receives the messages between the daemon, the supervisor and the init. Each message is
+one JSON object in one packet of a Unix socket (SOCK_SEQPACKET).
 
-1. Every object has the key `do`, which names the command or event. The daemon's commands about a
-   run of the scheduler also have the key `term`.
+1. Every object has the key `do`, which names the command or event, such as "start". The daemon's
+   commands about a run of the scheduler also have the key `term`.
 2. Nothing here blocks. An invalid packet raises JunkError with the reason.
 3. File descriptors may be sent with the object. The receiver must close them.
 """
@@ -168,10 +168,11 @@ def text(body: Body, name: str) -> str:
 
 
 def prose(body: Body, name: str) -> str:
-    """Return the field `name` as a text for people, with invalid characters replaced.
+    """Return the string under the key `name` in `body`, a packet's JSON object. NUL and characters
+    that UTF-8 cannot encode are replaced instead of refused.
 
-    This is meant for texts such as the output of a hook. Raises JunkError if the field is not a
-    string.
+    Use this for texts that only people read, such as the output of a hook. Raises JunkError if the
+    value is missing or is not a string.
     """
     value = body.get(name)
     if not isinstance(value, str):

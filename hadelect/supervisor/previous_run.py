@@ -1,11 +1,11 @@
-"""Locks HAD_STATE_DIR, and records the init process on disk, so that the next supervisor can kill a
-scheduler that this one has left behind.
+"""Lets a new supervisor find and kill a scheduler that an earlier supervisor has left behind. Also
+locks HAD_STATE_DIR against a second HAD.
 
-1. The init is recorded before it may start anything. The record has two slots
-   (double_slot_file.py), and the older one is overwritten in place. So a full disk does not prevent
-   a restart of the scheduler.
+1. Before an init process may start the scheduler, its identity is written to the file tree.json in
+   HAD_STATE_DIR. That file is overwritten in place (double_slot_file.py), so a full disk does not
+   prevent a restart of the scheduler.
 2. No process is killed because of its pid alone. The boot id, the pid and the start time must all
-   match the record.
+   match tree.json.
 """
 
 from __future__ import annotations
@@ -89,12 +89,12 @@ def _write_pid(fd: int) -> None:
 
 
 def record(state_dir: str, kind: str, pid: int, cgroup: str, external: External | None) -> None:
-    """Write the identity of the init process `pid` to tree.json, so that a later supervisor can
-    find and kill it.
+    """Write the identity of the init process `pid` to the file tree.json in `state_dir`, so that a
+    later supervisor can find and kill its process tree. Raises OSError.
 
-    `kind` says how its process tree is killed, for example "namespace". Only the creation of the
-    file is flushed to disk, because its content is of no use after a reboot. The file is opened
-    anew each time, and is created again if somebody has removed it.
+    `kind` says how that process tree is killed, such as "namespace" or "cgroup". `cgroup` is the
+    path of its cgroup, or "". `external` has the commands for a scheduler that another manager,
+    such as systemd, runs.
     """
     body = {
         "format": FORMAT,
@@ -110,15 +110,18 @@ def record(state_dir: str, kind: str, pid: int, cgroup: str, external: External 
         raise OSError(
             errno.EFBIG, f"the record takes {len(content)} of {double_slot_file.ROOM} bytes", path
         )
+    # Only the creation of the file is flushed to disk, because its content is of no use after a
+    # reboot. The file is opened anew each time, and is created again if somebody has removed it.
     if not _overwrite(path, content):
         double_slot_file.create(path, content)
 
 
 def _overwrite(path: str, content: bytes) -> bool:
-    """Store `content` in tree.json at `path`, in the place of the older of the two entries that
-    this file has room for.
+    """Make `content` the newest entry of the existing file tree.json at `path`, without needing new
+    disk space, and return True.
 
-    Return False if the file does not exist or has no valid entry.
+    The file has room for two entries, and the older one is overwritten. Return False and store
+    nothing if the file does not exist or has no valid entry.
     """
     try:
         fd = os.open(path, os.O_RDWR | os.O_CLOEXEC)
@@ -139,7 +142,8 @@ def _overwrite(path: str, content: bytes) -> bool:
 
 
 def read(path: str) -> packets.Body:
-    """Return the newest record in tree.json, which identifies the last init process.
+    """Return the newest entry of the file tree.json at `path`: the pid, start time, boot id and
+    cgroup of the last init process that a supervisor has started.
 
     Raises OSError if the file cannot be read, ValueError if it is damaged, and NewerError if a
     newer release has written it in another format.
@@ -162,11 +166,12 @@ def read(path: str) -> packets.Body:
 
 
 def find_leftover(spec: Spec, reaper: Reaper) -> Fence | None:
-    """Return an object that kills all processes of an earlier scheduler on this host, or None if
-    there are none.
+    """Look for a scheduler that an earlier supervisor has left running on this host. Return an
+    object that kills its processes, or None if there are none.
 
-    If another manager, such as systemd, runs the scheduler, the result is never None, because only
-    that manager knows whether the scheduler runs.
+    If another manager, such as systemd, runs the scheduler, the result is never None. The object
+    then first asks that manager whether the scheduler runs, and `reaper` collects the exit statuses
+    of these commands.
     """
     left = recorded_leftover(spec.state_dir, reaper)
     if spec.external is None:
@@ -177,11 +182,13 @@ def find_leftover(spec: Spec, reaper: Reaper) -> Fence | None:
 
 
 def recorded_leftover(state_dir: str, reaper: Reaper) -> Fence | None:
-    """Return an object that kills the process tree which an earlier supervisor has recorded in
-    tree.json. Return None if there is no such file, or if that process tree is known to be dead.
+    """Return an object that kills the scheduler of an earlier supervisor, as the file tree.json in
+    `state_dir` identifies it. Return None if there is no such file, or if that scheduler is known
+    to be dead.
 
-    Raises ConfigurationError if the file cannot be understood, and OSError if a later attempt may
-    succeed.
+    `reaper` collects the exit status of any command that the object runs, such as <X>_KILL. Raises
+    ConfigurationError if the file is damaged or unreadable, and OSError for a temporary shortage,
+    such as too many open files.
     """
     path = f"{state_dir}/{FILE}"
     try:

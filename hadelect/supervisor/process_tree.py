@@ -42,7 +42,8 @@ if TYPE_CHECKING:
 class Tree:
     """A Tree is the supervisor's handle on one init process and the scheduler's processes below it.
 
-    It contains the socket to the init, and the fence that kills all these processes.
+    Through it, the supervisor tells the init to start or stop the scheduler. Its attribute `fence`
+    is an object that kills all these processes, and verifies that they are dead.
     """
 
     __slots__ = (
@@ -89,8 +90,8 @@ class Tree:
     def full_fence(self, children: ChildReaper) -> Fence:
         """Return the object that kills this process tree and verifies its death.
 
-        A SubreaperFence also kills children of the supervisor. So it is first told which of the
-        `children` do not belong to the scheduler, and must be spared.
+        Without a PID namespace or a cgroup, that object also kills the orphans that the supervisor
+        has adopted. `children` tracks the supervisor's other child processes, which are spared.
         """
         if isinstance(self.fence, fence.SubreaperFence):
             children.exclude_foreign_orphans(self.pidfd)
@@ -100,18 +101,19 @@ class Tree:
     # --- A scheduler that another manager runs ---
 
     def add_external_fence(self, spec: Spec, reaper: Reaper) -> None:
-        """If another manager, such as systemd, runs the scheduler, make a kill of this process tree
-        also kill that scheduler.
+        """If `spec` says that another manager, such as systemd, runs the scheduler, make every
+        later kill of this process tree also kill that scheduler, for example with <X>_KILL.
+
+        `reaper` collects the exit statuses of such commands.
         """
         if spec.external:
             self.fence = ExternalFence(spec.external, self.fence, reaper)
 
     def start(self, term: int, deadline: int, prelude: list[str]) -> bool:
-        """Tell the init process to start the scheduler in `term`, and to kill it at the instant
-        `deadline`.
+        """Tell the init process to start the scheduler in `term`, and to kill it at the time
+        `deadline` (milliseconds of CLOCK_BOOTTIME). Return whether that message was sent.
 
-        `prelude` is a command to run before the scheduler, or is empty. Return False if the message
-        cannot be sent.
+        `prelude` is a command line that the init runs before the scheduler, or is empty.
         """
         self.term, self.deadline = term, deadline
         if isinstance(self.fence, ExternalFence):
@@ -168,10 +170,11 @@ class Tree:
         return -1
 
     def why_ended(self, status: int | None) -> str:
-        """Return a text that says why the process tree has ended.
+        """Return why the scheduler's process tree has ended, for a message to the administrator.
 
-        If no reason was recorded, the text describes `status`, which is the init's wait status or
-        None.
+        This is the reason that the init process or the supervisor has stored in `end_reason`. If
+        there is none, the text says how the init has ended. `status` is the init's wait status, or
+        None if that is unknown.
         """
         ended = (
             f"the supervisor's child process was ended by {describe_exit(status)}"
@@ -224,16 +227,20 @@ _PREPARE_LIMIT_S = 2.0  # An init must be prepared within this time.
 
 
 class NoFenceError(Exception):
-    """A NoFenceError says that no init process could be started in a way that lets us kill all
-    processes of the scheduler. Its text gives the reason.
+    """A NoFenceError says that the scheduler cannot be started, because the supervisor cannot set
+    up a way to kill all its processes later, such as a PID namespace or a cgroup.
+
+    Its text gives the reason.
     """
 
 
 class UnrecordedError(NoFenceError):
-    """An UnrecordedError says that the scheduler may not start, because tree.json or state.lock in
-    HAD_STATE_DIR cannot be written.
+    """An UnrecordedError says that the scheduler may not start, because the supervisor cannot write
+    one of two files in HAD_STATE_DIR.
 
-    Trying another kind of fence would not help.
+    tree.json lets a later supervisor find the scheduler's processes. state.lock keeps the
+    replication daemon from replacing the state while the scheduler runs. Trying another way to kill
+    the processes, such as a cgroup instead of a namespace, would not help.
     """
 
 
@@ -246,8 +253,11 @@ class ShortageError(NoFenceError):
 
 
 def _error_of(number: int, because: str) -> NoFenceError:
-    """Return a ShortageError if the errno `number` means a temporary shortage, or else a
-    NoFenceError.
+    """Return the exception for a failed attempt to set up an init process, with the message
+    `because`.
+
+    It is a ShortageError if the errno `number` means a temporary lack of resources such as memory,
+    and otherwise a NoFenceError.
     """
     return ShortageError(because) if number in SHORTAGE_ERRNOS else NoFenceError(because)
 
@@ -408,11 +418,13 @@ def _fork_plain(init: Init) -> int:
 
 
 def _fork_namespace(init: Init) -> int:
-    """Fork the init as PID 1 of a new PID namespace, and return its pid in our own namespace.
+    """Fork a process that runs `init` as PID 1 of a new PID namespace, and return its pid as the
+    supervisor sees it.
 
-    A short-lived middle process creates the namespace. It reports the init's pid, or an errno and
-    the reason, through a pipe.
+    Raises NoFenceError if the namespace cannot be created, and OSError if the first fork fails.
     """
+    # A short-lived middle process creates the namespace. It reports the init's pid, or an errno and
+    # the reason, through this pipe.
     read_end, write_end = os.pipe2(os.O_CLOEXEC)
     try:
         middle = os.fork()

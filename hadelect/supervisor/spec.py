@@ -140,8 +140,11 @@ class Spec:
 
 
 def service_address(body: Body) -> bytes:
-    """Return the service address in this packet as 4 or 16 bytes. The result is empty if the pool
-    has no service address.
+    """Return the service address from `body`, a packet of the daemon, as the 4 bytes of an IPv4
+    address or the 16 bytes of an IPv6 address.
+
+    The result is empty if the pool has no service address. Raises JunkError if the field is
+    invalid.
     """
     try:
         return bytes.fromhex(text(body, "address")) if "address" in body else b""
@@ -195,8 +198,11 @@ class External:
     )
 
     def __init__(self, body: Body, environment_of: EnvironmentOf) -> None:
-        """Read the object `external` of the daemon's `configure` packet. Raises JunkError if a
-        field is invalid.
+        """Read the commands and time limits for a scheduler that another manager, such as systemd,
+        runs. Raises JunkError if a field is invalid.
+
+        `body` is the object `external` in the daemon's `configure` packet. `environment_of` takes a
+        term, and returns the environment variables for the commands in that term.
         """
         self.body = body  # previous_run.py stores `body` on disk for the next supervisor.
         self.start = texts(body, "start")
@@ -216,8 +222,12 @@ class External:
     def run(
         self, argv: list[str], limit_ms: int, term: int, reaper: Reaper, start: Starter | None
     ) -> Command:
-        """Start a command such as <X>_START with the scheduler's environment, which includes `term`
-        as HADELECT_TERM.
+        """Start `argv`, a command such as <X>_START, with a time limit of `limit_ms`, and return
+        the handle on it.
+
+        The command gets the scheduler's environment, with `term` as HADELECT_TERM. `start` is the
+        function that creates the process, or None for fork and exec. `reaper` collects its exit
+        status.
         """
         return Command(argv, self._environment_of(term), limit_ms, reaper, start)
 
@@ -242,10 +252,11 @@ class External:
 
 
 def optional_external(body: object, environment_of: EnvironmentOf) -> External | None:
-    """Parse the commands for a scheduler that another manager runs.
+    """Parse `body`, the JSON object with the commands for a scheduler that another manager, such as
+    systemd, runs. Raises JunkError if it is invalid.
 
-    Return None if `body` is None, which means that hadelect runs the scheduler itself. Raises
-    JunkError if `body` is invalid.
+    Return None if `body` is None, which means that hadelect runs the scheduler itself.
+    `environment_of` takes a term, and returns the environment variables for the commands.
     """
     if body is None:
         return None

@@ -1,15 +1,16 @@
-"""Decides whether the scheduler may start on the replicated state, by the files state.lock and
-state.expected in HAD_STATE_DIR.
+"""Keeps the scheduler from starting on a replicated state that is being replaced, or that has gone
+missing. Two files in HAD_STATE_DIR serve this purpose.
 
-A shared lock on state.lock means that the scheduler may be using the replicated state.
+state.expected lists the paths of the state that must exist before a start. state.lock is locked
+(flock, shared) while a scheduler may be using the state.
 
-1. The supervisor and the init have this lock (flock, shared) from before the exec until the
-   scheduler's process tree is verified to be dead. The replication daemon replaces the state with
-   another version only while it has the lock exclusively.
+1. The supervisor and the init have this shared lock from before the exec until the scheduler's
+   process tree is verified to be dead. The replication daemon replaces the state with another
+   version only while it has the lock exclusively.
 2. The supervisor and the init share one open file. The lock lasts until both have closed that file,
    so it survives the death of either. The scheduler never has the file open. If both are killed at
-   the same instant, the kernel releases the lock just before it has killed the rest of the
-   namespace.
+   the same instant, the kernel releases the lock just before it has killed the scheduler's
+   processes.
 3. If no state is replicated, there is no file and no lock, and a start does not wait.
 """
 
@@ -79,9 +80,11 @@ class LockWaiter:
         on_locked: Callable[[], None],
         on_failed: OnFailed,
     ) -> None:
-        """Prepare the wait, which begins with the first call of `check`.
+        """Prepare to take the shared lock on state.lock, which keeps the replication daemon from
+        replacing the state. The first attempt is made when `check` is called.
 
-        `lock` contains the path of the lock file and its descriptor from open_lock().
+        `lock` is the path of that file and its open descriptor. `on_locked` is called when the
+        scheduler may start. Otherwise `on_failed` is called with the reason.
         """
         self._loop = loop
         self._path, self._fd = lock
@@ -145,14 +148,17 @@ def precheck_path(lock: str) -> str:
 def write_precheck(
     path: str, roots: list[str], filled: list[str], *, content: bool, seen: bool = True
 ) -> None:
-    """Write the file state.expected, which says what must be true before the scheduler may start.
+    """Write the file state.expected at `path`. It lists conditions that are checked before each
+    start of the scheduler, so that no scheduler starts on a lost state. Raises OSError.
 
-    - Every path in `roots` must exist. If `roots` is empty, state.expected is removed instead.
-    - After a reboot, no path in `filled` may be empty, because a power cut may have emptied it.
-    - If `content` is true, at least one of the roots must contain a file that is not empty.
+    - Each entry of STATE_FILE in `roots` must exist. If `roots` is empty, state.expected is removed
+      instead.
+    - After a reboot, the entries in `filled` must not be empty, because a power cut may have
+      emptied them.
+    - If `content` is true, at least one of the `roots` must contain a file that is not empty.
 
-    `seen` says that the caller has just seen the files. If it is false, the boot id of the previous
-    call stays in the file, so that a reboot since then is still noticed. Raises OSError.
+    Pass `seen=False` if the caller has not just looked at these files. A reboot since the previous
+    call then still triggers the check of `filled`.
     """
     if not roots:
         with contextlib.suppress(FileNotFoundError):

@@ -1,16 +1,18 @@
 """The supervisor, which is the main process of `hadelect had`. It starts the daemon, and restarts
 the daemon after a crash.
 
-| the daemon ends with | what the supervisor does |
-|---|---|
-| 0 | It exits with 0. |
-| 78 (bad configuration), before the first `ready` | It exits with 78. |
-| anything, before the first `configure` | It exits with the same code. |
-| the SIGTERM, SIGINT or SIGQUIT that we forwarded | It exits with 0. |
-| anything else after one of these signals | It exits with the same code (128 + n for signal n). |
-| any other code or signal | It restarts the daemon after 0.1, 0.2, 0.4 … 10 s. |
+The pause before a restart grows from 0.1 s to 10 s. It goes back to 0.1 s if the daemon has run for
+60 s. In these cases, the supervisor exits instead of restarting the daemon:
 
-The pause before a restart goes back to 0.1 s if the daemon has run for 60 s.
+- The daemon exits with 0. The supervisor then exits with 0.
+- The daemon ends before it has sent its first configuration (the packet `configure`). The
+  supervisor exits with the same code.
+- The daemon exits with 78 (bad configuration) before the supervisor has first reported that it
+  could start a scheduler (the packet `ready`). The supervisor exits with 78.
+- The supervisor has forwarded SIGTERM, SIGINT or SIGQUIT to the daemon. It exits with 0 if that
+  signal has ended the daemon, and otherwise with the daemon's code (128 + n for signal n).
+
+Two rules always hold:
 
 1. As soon as the daemon begins to die, closes its socket or exits, none of its packets is obeyed
    any more, not even a queued one. The scheduler's process tree is killed and verified to be dead,
@@ -209,11 +211,12 @@ class Supervisor:
     # --- The end of the daemon ---
 
     def _watch_for_death(self, daemon: Daemon, packet: Packet) -> None:
-        """Begin to watch for the daemon's death, so as to notice it before the daemon's socket
-        closes.
+        """Begin to watch `daemon`, so that the supervisor notices its death some milliseconds
+        before its socket closes. Do nothing if it is watched already.
 
-        `packet` carries shared memory with a mutex, which the kernel marks when the daemon dies.
-        Raises JunkError if that mutex cannot be watched.
+        `packet` carries shared memory in which the daemon has locked a robust mutex. The kernel
+        wakes the waiters of such a mutex when its owner dies. Raises JunkError if that mutex cannot
+        be watched.
         """
         if daemon.watch is None:
             daemon.watch = death_watch.DeathWatch(
