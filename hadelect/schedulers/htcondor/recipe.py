@@ -199,9 +199,9 @@ NEGOTIATOR_ARGS = -f
             " Leave CONDOR_HOST as it is. Run condor_reconfig on all but the head nodes:"
         )
         restart = (
-            "On every machine with a schedd, now or later. Running jobs go on, but DAGMan, jobs of"
-            " the local universe and jobs without a lease are restarted. Until then, that schedd"
-            " may ignore a central manager for minutes after its reboot:"
+            "Restart every schedd, now or later. Running jobs go on, but DAGMan, jobs of the local"
+            " universe and jobs without a lease are restarted. Until its restart, a schedd may"
+            " ignore a central manager that has rebooted, for some minutes:"
         )
         return [
             *self._central_manager(pool),
