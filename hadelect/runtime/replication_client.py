@@ -229,13 +229,11 @@ class ReplicationClient(Observer):
         self._end(number, Outcome.FAILED, limit)
 
     def _uncompared(self, number: int) -> None:
-        """Stop waiting for an overdue request to the replication daemon, so that a planned stop
-        goes on.
+        """Stop waiting for the replication daemon to compare the files before a planned stop.
 
-        The request has the id `number`. It asks the daemon to look for changed files before the
-        scheduler stops, which only makes the last copy quicker. The core is told that the outcome
-        is unknown. If a temporary replication daemon is starting or running, this happens
-        STAND_IN_SECONDS later.
+        `number` identifies the overdue request. The comparison only makes the later copy quicker,
+        so the core is told that the outcome is unknown, and the stop goes on. If HAD has started a
+        replication daemon of its own because none was running, HAD first waits 15 s more.
         """
         give_up = partial(self._end, number, Outcome.UNKNOWN, "not done in time")
         # If a temporary daemon missed the scheduler's exit, it would have to make a saved copy.

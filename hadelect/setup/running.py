@@ -123,9 +123,9 @@ class DaemonFinder:
         """Prepare to compare running HADs with `settings`, the hadelect.conf that `init` will
         write.
 
-        `identity` has the certificate to connect with. `new_lock` is the HAD_LOCK_FILE of
-        `settings` if the caller knows that the running HADs do not use that lock, or else None. In
-        mode lock, it is reported as a difference for each HAD.
+        `identity` has the certificate to connect with. `new_lock` is the new HAD_LOCK_FILE if that
+        path differs from the one in this machine's present hadelect.conf. Every HAD in mode lock
+        then counts as one that cannot work with the new file.
         """
         # The values are copied out of `settings`, because several threads will share this object.
         has_tls = bool(settings.text("HAD_TLS_CA"))

@@ -125,7 +125,10 @@ def shorten_embargo(rules: Rules, state: Draft) -> None:
 def grant_refusal(
     rules: Rules, state: State, sender: Name, proof: DeathProof | None
 ) -> VoteDenial | None:
-    """Return why this member may not vote for `sender` now, or None if it may."""
+    """Return why this member may not vote for `sender` now, or None if it may.
+
+    `proof` is the sender's evidence that the last leader's scheduler is dead, if it has any.
+    """
     now = state.now
     if sender not in rules.identity.members:
         return VoteDenial.NOT_A_MEMBER

@@ -1,12 +1,14 @@
-"""A member's part in `hadelect drill`. The command itself directs the drill (cli/drill.py).
+"""Carries out, on one member, the steps that the command `hadelect drill` asks for.
 
-The command tells each member that a drill runs for the next seconds, and keeps repeating that.
-Meanwhile the primary does not ask to get the scheduler back. If the messages stop, the command has
-died, and the head node that led before the drill takes the scheduler back. Only the results of a
-drill are stored on disk.
+The command itself directs the drill (cli/drill.py). A head node passes if the scheduler starts
+there, passes its probe, and keeps running for some seconds. Each step is answered with a
+CommandReply. If something else has interrupted a step, such as a pause, that reply has the field
+`late` set, and the head node has neither passed nor failed.
 
-A reply whose field `late` is set means that the member has neither passed nor failed the drill.
-Something else has interrupted it, such as a pause.
+The command keeps telling each member that the drill is still running. If these messages stop, the
+command has died, and the head node that led before the drill takes the scheduler back. During a
+drill, the primary does not ask to get the scheduler back. Only the results of a drill are stored on
+disk.
 """
 
 import asyncio

@@ -258,9 +258,9 @@ def try_pair(pair: KeyPair, host: str, *, alone: bool = False) -> KeyPair:
     """Check the certificate and key in `pair`, and return `pair` with its expiry time and any
     warnings filled in.
 
-    Raises TlsError if other members would not accept the certificate for the name `host`. `alone`
-    is true if this member has no peers. A certificate that is valid, but does not work with gRPC,
-    may then give only a warning.
+    Raises TlsError if OpenSSL or gRPC refuses the certificate for the name `host`. There is one
+    exception, for a member without peers (`alone`): if only gRPC's test call fails, and gRPC can
+    still open a port with the certificate, the failure becomes a warning.
     """
     expires_at = _openssl_accepts(pair, host)
     doubt = _grpc_accepts(pair, host, alone=alone)

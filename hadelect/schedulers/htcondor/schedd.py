@@ -100,8 +100,10 @@ class ScheddService(CondorService):
         return {f"_CONDOR_{name}": value for name, value in settings.items()}
 
     def _read_settings(self) -> dict[str, str]:
-        """Read the schedd's settings for its queue, and remember and return them. Raises
-        OSError.
+        """Ask condor_config_val for JOB_QUEUE_LOG, CONDOR_FSYNC and the settings for cluster ids,
+        and return the values by name.
+
+        The result is also stored in `_settings`. Raises OSError if condor_config_val fails.
         """
         self._settings = self._tools.settings("JOB_QUEUE_LOG", "CONDOR_FSYNC", *NUMBERS)
         return self._settings
