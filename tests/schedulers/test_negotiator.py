@@ -169,6 +169,29 @@ def test_the_first_node_that_reports_does_not_erase_the_others(head, monkeypatch
     assert len(kept.read_text().split()) == 8
 
 
+def test_one_slot_of_a_node_does_not_stand_for_its_others(head, monkeypatch):
+    """A slot reports by itself when its job ends. The other slots may wait for five minutes."""
+
+    def obstacles_with(*totals):
+        slots = "\n".join(f"<10.0.0.3:9618> {total}" for total in totals)
+        install(head.home, "condor_status", f"echo '{slots}'")
+        return head.service.obstacles(leads=True, in_doubt=False)
+
+    monkeypatch.setattr(startds, "AGAIN_SECONDS", 0)
+    started, kept = head.home / ".collector_address", head.config.state_dir / "startds"
+    kept.parent.mkdir(exist_ok=True)
+    head.configure(f"COLLECTOR_ADDRESS_FILE = {started}")
+    started.touch()
+    assert obstacles_with(*[6] * 6) == []
+    os.utime(kept, (2, 2))
+    (obstacle,) = obstacles_with(6)
+    assert obstacle.severity is Severity.NOT_READY
+    assert "only 1 of 6 slots" in obstacle.text
+    assert f"condor_reconfig < {kept}" in obstacle.text
+    assert obstacles_with(6, 2) == [], "four dynamic slots have ended since the older report"
+    assert obstacles_with(6) == [], "only a collector that has just started is judged"
+
+
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
 def test_the_tools_have_only_the_rights_of_the_scheduler():
     tools = Tools(["condor_negotiator"], os.environ, "nobody")

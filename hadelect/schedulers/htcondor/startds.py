@@ -22,7 +22,8 @@ FILE = "startds"  # This file in HAD_STATE_DIR has one address on each line.
 FILLING_SECONDS = 660  # After this time, every startd that lives has reported to a new collector.
 ENOUGH = 0.8  # A new collector is full when it knows this share of the earlier number.
 AGAIN_SECONDS = 30.0  # While all is well, the collector is asked only this often.
-ADDRESS = re.compile(r"^<[^\s'\"\\]+>$", re.MULTILINE)  # xargs passes such a line on unchanged.
+# A line with a slot's address and its TotalSlots. xargs passes such an address on unchanged.
+SLOT = re.compile(r"^(<[^\s'\"\\]+>)(?: (\d*).*)?$", re.MULTILINE)
 
 
 class Startds:
@@ -36,49 +37,60 @@ class Startds:
     def obstacles(
         self, tools: Tools, collector: str, its_address_file: Path, state_dir: Path
     ) -> Iterator[Obstacle]:
-        """Yield a fault if a restarted collector still lacks many execute nodes that it knew
-        before.
+        """Yield a fault if a restarted collector still lacks many of the slots that it knew before.
 
-        The fault is only a warning if the collector knows some nodes. Otherwise it degrades the
-        pool, and makes a standby not ready. If there is no fault, the collector's nodes are stored
-        in `state_dir` for the next comparison. `its_address_file` is the collector's
-        COLLECTOR_ADDRESS_FILE, whose time tells when the collector last started or was
-        reconfigured.
+        If there is no fault, the collector's nodes are stored in `state_dir` for the next
+        comparison. `its_address_file` is the collector's COLLECTOR_ADDRESS_FILE, whose time tells
+        when the collector last started or was reconfigured.
         """
         if time.monotonic() - self._well_at < AGAIN_SECONDS:
             return
-        ran, file = (
-            tools.run("condor_status", "-pool", collector, "-af", "MyAddress"),
-            state_dir / FILE,
-        )
+        ran = tools.run("condor_status", "-pool", collector, "-af", "MyAddress", "TotalSlots")
         if ran.code != 0:
             return
-        known = "".join(f"{address}\n" for address in sorted(set(ADDRESS.findall(ran.output))))
+        file, slots = state_dir / FILE, _slots_by_node(ran.output)
+        known = "".join(f"{address}\n" for address in sorted(slots))
         with contextlib.suppress(OSError):
             started_at, kept = its_address_file.stat().st_mtime, _text_of(file)
             is_older = bool(kept) and file.stat().st_mtime < started_at
             is_filling = is_older and time.time() - started_at < FILLING_SECONDS
-            if is_filling and known.count("\n") < ENOUGH * kept.count("\n"):
-                yield _missing(file, knows_some=bool(known))
+            if is_filling and (missing := _missing(slots, kept.count("\n"), file)):
+                yield missing
                 return
             if is_older or known != kept:
                 _replace(file, known)
         self._well_at = time.monotonic()
 
 
-def _missing(file: Path, *, knows_some: bool) -> Obstacle:
-    """Return the fault that a restarted collector lacks execute nodes.
+def _slots_by_node(output: str) -> dict[str, list[int]]:
+    """Return, by the address of each execute node, the value of TotalSlots in each of its ads."""
+    slots: dict[str, list[int]] = {}
+    for address, total in SLOT.findall(output):
+        slots.setdefault(address, []).append(int(total or 1))
+    return slots
 
-    Its message advises to reconfigure the nodes whose addresses are in `file`. If the collector
-    knows some nodes (`knows_some`), the others may be off, so the fault is only a warning.
-    Otherwise it degrades the pool, and makes a standby not ready.
+
+def _missing(slots: dict[str, list[int]], nodes_before: int, file: Path) -> Obstacle | None:
+    """Return the fault that a restarted collector lacks slots, or None if it is full enough.
+
+    `slots` is the result of `_slots_by_node`. The message advises to reconfigure the nodes whose
+    addresses are in `file`.
     """
     remedy = f"to fill it now, run `xargs condor_reconfig < {shlex.quote(str(file))}` there twice"
-    if knows_some:
+    if not slots:
+        text = "its collector has known no slots since its start, so no job starts"
+        return Obstacle(Severity.NOT_READY, f"{text}; {remedy}")
+    # A busy slot reports by itself, long before the idle slots of its node. Dynamic slots come and
+    # go, so an older ad may have too high a total: the lowest one counts.
+    known, total = sum(map(len, slots.values())), sum(map(min, slots.values()))
+    if known < ENOUGH * total:
+        text = f"its collector has learned of only {known} of {total} slots since its start"
+        return Obstacle(Severity.NOT_READY, f"{text}; {remedy}")
+    # A node that has not reported at all may be switched off, so this is only a warning.
+    if len(slots) < ENOUGH * nodes_before:
         text = "its collector knows fewer execute nodes than before its start"
         return Obstacle(Severity.WARNING, f"{text}; {remedy}")
-    text = "its collector has known no slots since its start, so no job starts"
-    return Obstacle(Severity.NOT_READY, f"{text}; {remedy}")
+    return None
 
 
 def _text_of(file: Path) -> str:
