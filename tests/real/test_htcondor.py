@@ -48,7 +48,9 @@ def story(
 ) -> Iterator[Machine]:
     """From a healthy pool to a healthy pool with the same priorities. Gives the leader."""
     factor, leader = mark_priorities(pool), pool.next_match()
-    pool.next_match()  # One cycle later the priorities are on all members.
+    for machine in pool.managers:  # A power cut may lose a change that is still on its way.
+        machine.wait_for(f"grep 'PriorityFactor {factor}[.]' /var/spool/condor/Accountantnew.log")
+    pool.next_match()
     first, began = len(pool.matches) - 1, time.monotonic()
     yield leader
     for _ in range(5):
