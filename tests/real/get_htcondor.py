@@ -167,4 +167,11 @@ class Schedd(Batch):
     def node_works(self) -> None:
         is_long = "JobStatus == 2 && time() - EnteredCurrentStatus > 60"
         running = self.alice(f"condor_q -constraint '{is_long}' -af JobBatchName")
-        self.login.wait_for(f"! ({running}) | grep ^judged")
+        try:
+            self.login.wait_for(f"! ({running}) | grep ^judged")
+        except AssertionError as error:
+            listed = self.login.sh(self.alice(f"condor_q -constraint '{is_long}' -af ClusterId"))
+            for cluster, machine in itertools.product(listed.split(), self.machines):
+                lines = f"cd /var/log/condor; grep -w '{cluster}[.]0' S*Log* | tail -n 40"
+                error.add_note(f"--- job {cluster} on {machine} ---\n{machine.tried(lines).stdout}")
+            raise
