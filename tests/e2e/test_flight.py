@@ -26,7 +26,7 @@ def seconds(stamp: str) -> float:
 def mutated(home: Path) -> Path:
     """A copy of the code whose leader forgets the margin before its authority ends."""
     shutil.copytree(ROOT / "hadelect", home / "hadelect")
-    path = home / "hadelect" / "core" / "leader.py"
+    path = home / "hadelect" / "core" / "election" / "leader.py"
     whole = path.read_text()
     without = whole.replace("- claimed_margin(rules, candidacy.lease_ms)", "")
     assert without != whole
