@@ -158,7 +158,7 @@ def test_a_start_after_a_pause_waits_for_the_daemon(keyed: Replicated, daemon: s
         rsync(backup, pool.state(leader))
         typed(leader, "resume")
         until(lambda: "state is not ready" in leader.log.read_text(), STARTS, leader.tail)
-        assert "hadelect replication" in leader.cli("status").stdout
+        assert "hadelect-replication" in leader.cli("status").stdout
         assert pool.lab.ran().pid == before.pid
     if daemon == "killed":
         pool.start(leader)
