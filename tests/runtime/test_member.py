@@ -14,8 +14,9 @@ import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
 from hadelect.config.model import Config, LogSpec
-from hadelect.core.events import ReplicaChanged
+from hadelect.core.events import ReplicaChanged, ServiceChanged
 from hadelect.core.frozen import replace
+from hadelect.core.messages import ServiceReport
 from hadelect.core.replication.versions import Replica
 from hadelect.core.vocabulary import MAX_TERM, Name, Role
 from hadelect.pb.control_pb2 import (
@@ -340,6 +341,17 @@ async def test_watchers_hear_of_a_change_and_are_bounded(
                     pass
                 call.cancel()
         await until(lambda: len(watched.member.watchers) == 0)
+
+
+async def test_watchers_hear_of_a_fault_of_the_member_that_they_watch(tmp_path: Path) -> None:
+    async with pool_of(tmp_path, 1) as (running,):
+        await led([running])
+        await until(lambda: running.member.driver.state.controllee.pid)
+        _, watcher = running.member.watchers.take()
+        await watcher.next()
+        running.member.hear(ServiceChanged(ServiceReport(faults=("no job starts",))))
+        news = await asyncio.wait_for(watcher.next(), DEADLINE)
+        assert news.members[0].faults == ["no job starts"]
 
 
 async def test_standard_health(tmp_path: Path) -> None:

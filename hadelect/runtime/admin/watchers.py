@@ -12,9 +12,10 @@ heartbeat:
 import asyncio
 from collections.abc import Callable
 
-from hadelect.core.queries import reached, unfit_because
+from hadelect.core.messages import PeerState
+from hadelect.core.queries import peer_state_of
 from hadelect.core.replication.versions import Replica
-from hadelect.core.state import PeerView, State
+from hadelect.core.state import State
 from hadelect.core.vocabulary import Rules
 from hadelect.pb.control_pb2 import StatusReply
 from hadelect.runtime.driver import Observer
@@ -107,44 +108,39 @@ class Watchers(Observer):
         for comparing with an earlier one. Values that change all the time, such as the lag, are
         left out.
         """
+        own = peer_state_of(self.rules, state, state.now)
         return (
-            state.role,
-            state.term,
             state.leader,
-            state.controllee,
-            state.record.drained_because if state.record.drained else None,
-            unfit_because(self.rules, state),
+            own.hears,
             (state.check.failures, state.check.because),
-            _shown_of_copy(state.replica),
-            reached(self.rules, state, state.now),
-            tuple(_shown_of_peer(peer) for peer in state.peers),
+            _shown_of_member(own),
+            tuple(
+                (peer.version, peer.refused_because, _shown_of_member(peer.peer_state))
+                for peer in state.peers
+            ),
         )
 
 
-def _shown_of_peer(peer: PeerView) -> object:
-    """Return the values of a peer whose change makes this member send a new status to watching
-    clients.
+def _shown_of_member(report: PeerState | None) -> object:
+    """Return the values in a member's report whose change sends a new status to watching clients.
 
-    Examples are the peer's role and term, and whether it is fit. The result is only for comparing
+    Examples are the member's role and term, and whether it is fit. The result is only for comparing
     with an earlier one.
     """
-    peer_state = peer.peer_state
-    if peer_state is None:
-        return (peer.version, peer.refused_because)
+    if report is None:
+        return None
     return (
-        peer.version,
-        peer.refused_because,
-        peer_state.role,
-        peer_state.term,
-        peer_state.leader,
-        peer_state.vote_embargoed,
-        peer_state.fit,
-        peer_state.unfit_because,
-        peer_state.drained,
-        peer_state.unready_because,
-        peer_state.faults,
-        peer_state.controllee,
-        _shown_of_copy(peer_state.replica),
+        report.role,
+        report.term,
+        report.leader,
+        report.vote_embargoed,
+        report.unfit_because,
+        report.drained,
+        report.drained_because,
+        report.unready_because,
+        report.faults,
+        report.controllee,
+        _shown_of_copy(report.replica),
     )
 
 
