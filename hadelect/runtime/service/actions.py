@@ -65,13 +65,18 @@ async def call(work: Callable[[], T], seconds: float | None = STEP_SECONDS) -> T
 
     Return a TimeoutError if `work` takes longer than `seconds`. If `seconds` is None, there is no
     limit. Errors are returned because a fault in a scheduler's module must not crash the daemon.
+    The text of a returned error is never empty, because callers use "" to mean "no problem".
     """
     limit = asyncio.timeout(seconds)
     try:
         async with limit:
             return await in_a_daemon_thread("scheduler", work)
     except Exception as error:  # noqa: BLE001 - A module's bug must not stop a healthy scheduler.
-        return TimeoutError(f"it did not end within {seconds:g} s") if limit.expired() else error
+        if limit.expired():
+            return TimeoutError(f"it did not end within {seconds:g} s")
+        if not str(error):
+            error.args = (type(error).__name__,)
+        return error
 
 
 def sync_files(paths: Sequence[Path]) -> None:

@@ -114,3 +114,12 @@ async def test_an_error_of_the_module_is_told_and_ends_no_scheduler(module, lead
     await until(lambda: not report(leader).faults)
     assert leader.member.driver.state.controllee.restarts == 0
     assert leader.supervisor.running
+
+
+async def test_an_error_without_a_message_is_not_taken_for_success(module, leader, monkeypatch):
+    def fails(*_):
+        raise AssertionError
+
+    monkeypatch.setattr(module, "difference", fails)
+    lacks, _ = await leader.member._service.examine("cm2", ())
+    assert "AssertionError" in lacks
