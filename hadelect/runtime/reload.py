@@ -330,7 +330,10 @@ class Reloader:
         reading = loop.create_task(off_the_loop(lambda: read_all(self._read, old, alone=alone)))
         done, _ = await asyncio.wait((reading,), timeout=PATIENCE_SECONDS)
         if not done:
-            hangs = f"not read within {PATIENCE_SECONDS:g} s: does a file server hang?"
+            hangs = (
+                f"the files were not read within {PATIENCE_SECONDS:g} s, perhaps because a file"
+                " server hangs; the reload will go on as soon as they can be read"
+            )
             self._member.refuse_reload(Outcome(problems=(hangs,), operator=operator))
         try:
             found = await reading

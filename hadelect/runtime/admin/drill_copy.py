@@ -17,6 +17,7 @@ ARCHIVE = "drill.tar"  # This file in HAD_STATE_DIR is the copy of a state that 
 # So many bytes must stay free, because the member stores its votes on the same disk.
 RESERVE = 16 << 20
 # GNU tar exits with this code if files changed while it read them. The archive is still complete.
+# `du` exits with it if a file has vanished or cannot be read. In the second case, tar fails next.
 FILES_CHANGED = 1
 
 
