@@ -116,6 +116,8 @@ def test_a_pool_without_execute_nodes_is_ok_unless_they_are_refused(judge, clust
     login = cluster.login
     cluster.node_works()
     with judge.fault([], may_lose=False):
+        for head in cluster.heads:
+            head.sh("condor_reconfig")  # This is no restart, after which slots would be missed.
         login.sh("condor_off -fast -startd")
         login.wait_for("! condor_status -af Name | grep .")
         login.sh("sleep 12; hadelect status")

@@ -150,6 +150,21 @@ def test_a_new_collector_misses_the_slots_that_the_old_one_knew(
     assert texts_with("<10.0.0.3:9618>") == texts_with("") == []
 
 
+@pytest.mark.parametrize(("age", "is_missed"), [(5, True), (300, False)])
+def test_a_reconfigured_collector_is_not_taken_for_a_new_one(head, age, is_missed):
+    """Both write the address file. The nodes were stored 100 s ago, and are switched off now."""
+    address, kept = head.home / ".collector_address", head.config.state_dir / "startds"
+    address.write_text("<10.0.0.1:9618>\n$CondorVersion: 23.9.6 $\n")
+    head.configure(f"COLLECTOR_ADDRESS_FILE = {address}")
+    kept.parent.mkdir(exist_ok=True)
+    kept.write_text("<10.0.0.3:9618>\n")
+    os.utime(kept, (time.time() - 100,) * 2)
+    now = int(time.time())
+    ads = f"<10.0.0.2:9618> {now - 50}\n<10.0.0.1:9618> {now - age}"
+    install(head.home, "condor_status", f"case \"$*\" in *' -collector '*) echo '{ads}' ;; esac")
+    assert bool(head.service.obstacles(leads=True, in_doubt=False)) == is_missed
+
+
 def test_the_first_node_that_reports_does_not_erase_the_others(head, monkeypatch):
     def severities_with(count):
         slots = "\n".join(f"<10.0.1.{number}:9618>" for number in range(count))

@@ -22,6 +22,8 @@ FILE = "startds"  # This file in HAD_STATE_DIR has one address on each line.
 FILLING_SECONDS = 660  # After this time, every startd that lives has reported to a new collector.
 ENOUGH = 0.8  # A new collector is full when it knows this share of the earlier number.
 AGAIN_SECONDS = 30.0  # While all is well, the collector is asked only this often.
+# A collector's ad about itself has no DaemonStartTime, but its statistics begin at its start.
+STARTED_AT = "StatsLastUpdateTime - StatsLifetime"
 # A line with a slot's address and its TotalSlots. xargs passes such an address on unchanged.
 SLOT = re.compile(r"^(<[^\s'\"\\]+>)(?: (\d*).*)?$", re.MULTILINE)
 
@@ -40,8 +42,7 @@ class Startds:
         """Yield a fault if a restarted collector still lacks many of the slots that it knew before.
 
         If there is no fault, the collector's nodes are stored in `state_dir` for the next
-        comparison. `its_address_file` is the collector's COLLECTOR_ADDRESS_FILE, whose time tells
-        when the collector last started or was reconfigured.
+        comparison. `its_address_file` is the collector's COLLECTOR_ADDRESS_FILE.
         """
         if time.monotonic() - self._well_at < AGAIN_SECONDS:
             return
@@ -51,7 +52,7 @@ class Startds:
         file, slots = state_dir / FILE, _slots_by_node(ran.output)
         known = "".join(f"{address}\n" for address in sorted(slots))
         with contextlib.suppress(OSError):
-            started_at, kept = its_address_file.stat().st_mtime, _text_of(file)
+            started_at, kept = _start_of(tools, collector, its_address_file), _text_of(file)
             is_older = bool(kept) and file.stat().st_mtime < started_at
             is_filling = is_older and time.time() - started_at < FILLING_SECONDS
             if is_filling and (missing := _missing(slots, kept.count("\n"), file)):
@@ -60,6 +61,21 @@ class Startds:
             if is_older or known != kept:
                 _replace(file, known)
         self._well_at = time.monotonic()
+
+
+def _start_of(tools: Tools, collector: str, its_address_file: Path) -> float:
+    """Return when the collector has started, in seconds since 1970. Raises OSError.
+
+    The time is taken from the collector's own ad. Without that ad, return the time of the address
+    file. That time may be too late, because `condor_reconfig` writes the file again.
+    """
+    address = _text_of(its_address_file).partition("\n")[0]
+    words = ("-pool", collector, "-collector", "-af", "MyAddress", STARTED_AT)
+    for line in tools.run("condor_status", *words).output.splitlines():
+        sender, _, started_at = line.partition(" ")
+        if sender == address and started_at.isdecimal() and int(started_at):
+            return int(started_at) + 1  # HTCondor rounds its times down.
+    return its_address_file.stat().st_mtime
 
 
 def _slots_by_node(output: str) -> dict[str, list[int]]:
