@@ -22,6 +22,11 @@ SCHEDD = "hadelect --pool-name schedd"
 CHOOSE_SCHEDD = (
     "export _CONDOR_SCHEDD_DAEMON_AD_FILE=/etc/condor/ha-schedd.ad _CONDOR_TCP_KEEPALIVE_INTERVAL=5"
 )
+NOT_RECONNECTED = (
+    "condor_q -constraint 'JobStatus == 2 && JobCurrentReconnectAttempt >= 3' -af ClusterId ProcId"
+)
+NO_SESSION = "Server rejected our session id"
+VACATE = "condor_vacate_job -fast"
 
 # None of this is for hadelect's sake. A container may not do the first three.
 CONTAINER = """
@@ -168,6 +173,7 @@ class Schedd(Batch):
         is_long = "JobStatus == 2 && time() - EnteredCurrentStatus > 60"
         running = self.alice(f"condor_q -constraint '{is_long}' -af JobBatchName")
         try:
+            self._vacate_jobs_without_a_session()
             self.login.wait_for(f"! ({running}) | grep ^judged")
         except AssertionError as error:
             listed = self.login.sh(self.alice(f"condor_q -constraint '{is_long}' -af ClusterId"))
@@ -175,3 +181,16 @@ class Schedd(Batch):
                 lines = f"cd /var/log/condor; grep -w '{cluster}[.]0' S*Log* | tail -n 40"
                 error.add_note(f"--- job {cluster} on {machine} ---\n{machine.tried(lines).stdout}")
             raise
+
+    def _vacate_jobs_without_a_session(self) -> None:
+        """Follow the manual for jobs that were starting when a schedd stopped.
+
+        HTCondor cannot reconnect to them. Every other job that stays running fails the story.
+        """
+        listed = self.login.sh(self.alice(manual.typed("trouble.md", NOT_RECONNECTED)))
+        leader, vacate = self.controllers.leader(), manual.typed("trouble.md", VACATE)
+        for job in (".".join(row.split()) for row in listed.splitlines()):
+            sign = f"grep -F '({job})' /var/log/condor/ShadowLog | grep '{NO_SESSION}'"
+            if leader.tried(sign).returncode == 0:
+                print(f"by the manual: {vacate} {job}")
+                self.login.sh(self.alice(f"{vacate} {job}"))

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from tests.real import manual
 from tests.real.faults import is_degraded
 from tests.real.get_htcondor import CONFIG, SCHEDD, as_user, submit
 from tests.real.htcondor_faults import FAULTS, judged_pool
@@ -98,6 +99,15 @@ def test_users_are_served_again(judge, cluster, fault):
     print(f"{fault.name}: {outages[0]}")
     assert outages[0].unserved <= fault.within
     assert judge.without_match <= max(60, fault.within)
+
+
+def test_root_changes_the_job_of_a_user(judge, cluster):
+    job = cluster.login.sh(cluster.alice(submit("other", "true", is_held=True))).split()[-1]
+    as_root = manual.typed("schedd.md", "_CONDOR_SEC_CLIENT_AUTHENTICATION_METHODS=FS")
+    cluster.controllers.leader().sh(f"{as_root} condor_release -name ha-schedd@ {job}")
+    cluster.login.wait_for(
+        cluster.alice(f"condor_history -name ha-schedd@ {job} -af ExitCode | grep -x 0")
+    )
 
 
 def test_an_ordinary_schedd_on_a_head_node_is_not_ours(judge, cluster):
