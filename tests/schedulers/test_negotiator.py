@@ -165,6 +165,12 @@ def test_a_reconfigured_collector_is_not_taken_for_a_new_one(head, age, is_misse
     assert bool(head.service.obstacles(leads=True, in_doubt=False)) == is_missed
 
 
+def test_a_pipe_in_place_of_the_address_file_blocks_no_check(head):
+    os.mkfifo(head.home / ".collector_address")
+    head.configure(f"COLLECTOR_ADDRESS_FILE = {head.home}/.collector_address")
+    assert head.severities() == []
+
+
 def test_the_first_node_that_reports_does_not_erase_the_others(head, monkeypatch):
     def severities_with(count):
         slots = "\n".join(f"<10.0.1.{number}:9618>" for number in range(count))

@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from hadelect.schedulers.htcondor.tools import Tools
+from hadelect.schedulers.machine import read_below
 from hadelect.schedulers.service import Obstacle, Severity
 
 FILE = "startds"  # This file in HAD_STATE_DIR has one address on each line.
@@ -69,7 +70,10 @@ def _start_of(tools: Tools, collector: str, its_address_file: Path) -> float:
     The time is taken from the collector's own ad. Without that ad, return the time of the address
     file. That time may be too late, because `condor_reconfig` writes the file again.
     """
-    address = _text_of(its_address_file).partition("\n")[0]
+    address = ""
+    with contextlib.suppress(OSError):
+        lines = read_below(its_address_file.parent, its_address_file).decode(errors="replace")
+        address = lines.partition("\n")[0]
     words = ("-pool", collector, "-collector", "-af", "MyAddress", STARTED_AT)
     for line in tools.run("condor_status", *words).output.splitlines():
         sender, _, started_at = line.partition(" ")
