@@ -23,10 +23,11 @@ CHOOSE_SCHEDD = (
     "export _CONDOR_SCHEDD_DAEMON_AD_FILE=/etc/condor/ha-schedd.ad _CONDOR_TCP_KEEPALIVE_INTERVAL=5"
 )
 NOT_RECONNECTED = (
-    "condor_q -constraint 'JobStatus == 2 && JobCurrentReconnectAttempt >= 3' -af ClusterId ProcId"
+    "condor_q -name ha-schedd@ -allusers"
+    " -constraint 'JobStatus == 2 && JobCurrentReconnectAttempt >= 3' -af ClusterId ProcId"
 )
-NO_SESSION = "Server rejected our session id"
-VACATE = "condor_vacate_job -fast"
+NO_SESSION = "grep 'Server rejected our session id' \"$(condor_config_val SHADOW_LOG)\""
+VACATE = "_CONDOR_SEC_CLIENT_AUTHENTICATION_METHODS=FS condor_vacate_job -name ha-schedd@ -fast"
 
 # None of this is for hadelect's sake. A container may not do the first three.
 CONTAINER = """
@@ -187,10 +188,10 @@ class Schedd(Batch):
 
         HTCondor cannot reconnect to them. Every other job that stays running fails the story.
         """
-        listed = self.login.sh(self.alice(manual.typed("trouble.md", NOT_RECONNECTED)))
-        leader, vacate = self.controllers.leader(), manual.typed("trouble.md", VACATE)
+        leader = self.controllers.leader()
+        listed = leader.sh(manual.typed("trouble.md", NOT_RECONNECTED))
+        refused = leader.tried(manual.typed("trouble.md", NO_SESSION)).stdout
         for job in (".".join(row.split()) for row in listed.splitlines()):
-            sign = f"grep -F '({job})' /var/log/condor/ShadowLog | grep '{NO_SESSION}'"
-            if leader.tried(sign).returncode == 0:
-                print(f"by the manual: {vacate} {job}")
-                self.login.sh(self.alice(f"{vacate} {job}"))
+            if f"({job})" in refused:
+                print(f"by the manual: {VACATE} {job}")
+                leader.sh(f"{manual.typed('trouble.md', VACATE)} {job}")

@@ -6,7 +6,7 @@ import pytest
 
 from tests.real import manual
 from tests.real.faults import is_degraded
-from tests.real.get_htcondor import CONFIG, SCHEDD, as_user, submit
+from tests.real.get_htcondor import CONFIG, SCHEDD, VACATE, as_user, submit
 from tests.real.htcondor_faults import FAULTS, judged_pool
 from tests.real.machines import DOMAIN
 
@@ -101,12 +101,13 @@ def test_users_are_served_again(judge, cluster, fault):
     assert judge.without_match <= max(60, fault.within)
 
 
-def test_root_changes_the_job_of_a_user(judge, cluster):
-    job = cluster.login.sh(cluster.alice(submit("other", "true", is_held=True))).split()[-1]
-    as_root = manual.typed("schedd.md", "_CONDOR_SEC_CLIENT_AUTHENTICATION_METHODS=FS")
-    cluster.controllers.leader().sh(f"{as_root} condor_release -name ha-schedd@ {job}")
+def test_root_makes_the_job_of_a_user_run_again(judge, cluster):
+    script = "if [ -e /shared/once ]; then exit 44; fi; touch /shared/once; sleep 600"
+    job = cluster.login.sh(cluster.alice(submit("again", script, is_held=False))).split()[-1]
+    cluster.login.wait_for("test -e /shared/once")
+    cluster.controllers.leader().sh(f"{manual.typed('trouble.md', VACATE)} {job}")
     cluster.login.wait_for(
-        cluster.alice(f"condor_history -name ha-schedd@ {job} -af ExitCode | grep -x 0")
+        cluster.alice(f"condor_history -name ha-schedd@ {job} -af ExitCode | grep -x 44")
     )
 
 
