@@ -215,6 +215,10 @@ def _replication(old: Config, new: Config) -> ReplicationSpec | None:
 # If reading takes longer, the reload is reported as refused. It is still applied when the reading
 # ends.
 PATIENCE_SECONDS = 10.0
+NOT_READ_YET = (
+    f"the files were not read within {PATIENCE_SECONDS:g} s, perhaps because a file server hangs;"
+    " hadelect keeps waiting, and applies them when it can read them"
+)
 PAUSE_SECONDS = 0.1  # This pause between two reloads keeps the parser from using a whole CPU core.
 
 
@@ -330,11 +334,7 @@ class Reloader:
         reading = loop.create_task(off_the_loop(lambda: read_all(self._read, old, alone=alone)))
         done, _ = await asyncio.wait((reading,), timeout=PATIENCE_SECONDS)
         if not done:
-            hangs = (
-                f"the files were not read within {PATIENCE_SECONDS:g} s, perhaps because a file"
-                " server hangs; the reload will go on as soon as they can be read"
-            )
-            self._member.refuse_reload(Outcome(problems=(hangs,), operator=operator))
+            self._member.refuse_reload(Outcome(problems=(NOT_READ_YET,), operator=operator))
         try:
             found = await reading
         except ConfigError as refused:

@@ -42,7 +42,7 @@ from hadelect.pb.control_pb2_grpc import ControlServicer
 from hadelect.runtime.admin.commands import Commands
 from hadelect.runtime.admin.watchers import TooManyWatchers, Watchers
 from hadelect.runtime.net import transport
-from hadelect.runtime.reload import PATIENCE_SECONDS, Outcome, outcome, remedy
+from hadelect.runtime.reload import NOT_READ_YET, PATIENCE_SECONDS, Outcome, outcome, remedy
 from hadelect.runtime.telemetry.history import Busy, HistoryReader
 
 RELOAD_SECONDS = PATIENCE_SECONDS + 1
@@ -178,8 +178,7 @@ class ControlService(ControlServicer):
             async with asyncio.timeout(RELOAD_SECONDS):
                 reply = reply_of(await self._reload(request.operator))
         except TimeoutError:
-            hangs = f"not read within {RELOAD_SECONDS:g} s; it goes on when the files can be read"
-            return ReloadReply(ok=False, problems=[hangs])
+            return ReloadReply(ok=False, problems=[NOT_READ_YET])
         await self._commands.agree_on_lease(reply, before)
         return reply
 

@@ -17,7 +17,8 @@ ARCHIVE = "drill.tar"  # This file in HAD_STATE_DIR is the copy of a state that 
 # So many bytes must stay free, because the member stores its votes on the same disk.
 RESERVE = 16 << 20
 # GNU tar exits with this code if files changed while it read them. The archive is still complete.
-# `du` exits with it if a file has vanished or cannot be read. In the second case, tar fails next.
+# `du` uses the same code if a file has vanished, which is harmless, and if a file cannot be read.
+# An unreadable file still fails the copy, because tar then exits with 2.
 FILES_CHANGED = 1
 
 
