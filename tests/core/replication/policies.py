@@ -150,10 +150,7 @@ class Daemon:
     def announce(self, effect: effects.Announce) -> None:
         self.announced.append(effect)
         pool = self.pool
-        if (
-            frozenset({self.name, effect.to}) in pool.streams
-            and self.name not in pool.vote_embargoed
-        ):
+        if frozenset({self.name, effect.to}) in pool.streams and self.name not in pool.silenced:
             self.pool.words.append((self.name, effect.to, effect.advert))
 
     def report(self, effect: effects.Report) -> None:
@@ -358,7 +355,7 @@ class Pool:
         self.streams: set[frozenset[Name]] = set()
         self.words: list[tuple[Name, Name, Advert]] = []
         self.running: set[Name] = set()
-        self.vote_embargoed: set[Name] = set()  # Their words are lost, though their streams are up.
+        self.silenced: set[Name] = set()  # Their words are lost, though their streams are up.
         self.places: dict[tuple[int, int], str] = {}
         self.disks = {name: Disk() for name in self.names}
         self.daemons: dict[Name, Daemon] = {}

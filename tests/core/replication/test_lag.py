@@ -139,7 +139,7 @@ def test_who_led_last_is_current_until_another_leads() -> None:
     pool.daemons[A].feed(events.LeaderUpdate(B, SECOND))
     newer = Version(SECOND, 5, "x")
     pool.connect(A, C)
-    pool.vote_embargoed |= {C}
+    pool.silenced |= {C}
     pool.daemons[A].feed(events.Heard(C, Advert(known=newer)))
     pool.wait(30_000)
     assert 30_000 <= lag(pool, A) <= 80_500
@@ -150,7 +150,7 @@ def test_the_lower_leader_of_a_split_brain_is_not_believed() -> None:
     pool.wait(10_000)
     lineage = pool.disks[C].held
     high, low = Advert(lineage=lineage, leads=term(9)), Advert(lineage=lineage, leads=term(8))
-    pool.vote_embargoed |= {A, B}
+    pool.silenced |= {A, B}
     pool.daemons[C].feed(events.Heard(A, replace(high, age_ms=Millis(900))))
     pool.now = Millis(pool.now + 5_000)
     pool.daemons[C].feed(events.Heard(B, low))
@@ -181,7 +181,7 @@ def test_two_copies_do_not_make_each_other_younger() -> None:
     """Both have lost the leader, and each advert between them takes 300 ms."""
     pool = leading()
     pool.wait(10_000)
-    pool.vote_embargoed |= {A, B, C}
+    pool.silenced |= {A, B, C}
     for _ in range(20):
         pool.wait(700)
         last = {name: pool.daemons[name].announced[-1].advert for name in (B, C)}
@@ -259,7 +259,7 @@ def test_a_lag_that_stands_still_is_not_told_as_a_younger_one() -> None:
     """Who missed the end of the leadership hears of it; the silence is not counted for it twice."""
     pool = leading()
     pool.wait(10_250)
-    pool.vote_embargoed.add(A)
+    pool.silenced.add(A)
     pool.wait(20_000)
     crashed(pool)
     pool.wait(50_000)
@@ -472,7 +472,7 @@ def test_words_that_were_held_back_are_as_old_as_they_are() -> None:
     pool.cut(A, B)
     pool.stop(C)
     pool.connect(A, B)
-    pool.vote_embargoed.add(A)
+    pool.silenced.add(A)
     before = pool.now
     pool.wait(30_000)
     for sender, _, advert in held:
@@ -953,7 +953,7 @@ def test_a_later_leadership_is_stored_at_once() -> None:
 def test_an_old_leader_that_names_a_later_term_of_ours_does_not_have_everything() -> None:
     """Our HAD has not named that term to this run, but our scheduler may have written in it."""
     pool = leading()
-    pool.vote_embargoed.update((A, C))
+    pool.silenced.update((A, C))
     pool.wait(20_000)
     lineage, since = pool.disks[A].held, Millis(20_000)
     advert = Advert(lineage, sure=True, age_ms=since, highest_foreign=SECOND, wrote=FIRST)

@@ -104,7 +104,7 @@ def test_a_peer_that_says_nothing_is_not_waited_for_long() -> None:
     pool = leading()
     crashed(pool)
     pool.wait(6_000)
-    pool.vote_embargoed.add(C)
+    pool.silenced.add(C)
     pool.tell(B, SECOND, started=False)
     pool.daemons[B].feed(events.Changed(settled=True))  # A copy that is ready asks nobody.
     pool.daemons[B].feed(events.Prepare(1, SECOND))
@@ -670,7 +670,7 @@ def test_unwanted() -> None:
     """HAD withdraws its question."""
     pool = leading()
     crashed(pool)
-    pool.vote_embargoed.add(C)
+    pool.silenced.add(C)
     pool.daemons[B].feed(events.Prepare(1, SECOND))
     pool.daemons[B].feed(events.Unwanted(2))
     assert pool.daemons[B].state.had.preparing
