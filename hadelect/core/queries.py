@@ -910,11 +910,13 @@ def waits_for_embargoed_senior(rules: Rules, state: State, now: Millis) -> bool:
     """Return whether to wait for a head node of higher priority that may not vote or lead yet.
 
     The wait lasts one lease at most. So the first entry of HAD_LIST leads a new pool, even if it
-    has started a moment after the others.
+    has started a moment after the others. A head node that is less ready than this member is not
+    waited for, because it should not lead.
     """
     mine = rules.position(rules.me)
     return now < state.patience_until + longest_lease(rules, state) and any(
         rules.position(peer.name) < mine
+        and turn_of(rules, peer) < own_turn(rules, state)
         and peer.peer_state is not None
         and peer.peer_state.vote_embargoed
         for peer in candidates(rules, state, now)

@@ -1,5 +1,7 @@
 """A member whose scheduler would be of no use yet stands last, and leads if there is no other."""
 
+import pytest
+
 from hadelect.core.effects import Answer, Record
 from hadelect.core.events import Handover, Persisted, ReadinessChanged
 from hadelect.core.frozen import replace
@@ -7,8 +9,19 @@ from hadelect.core.messages import AskHandover, PreVote, PreVoteReply, Report
 from hadelect.core.queries import best_successor, peer_state_of, seniors_ahead
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import because
-from hadelect.core.vocabulary import Millis, Role
-from tests.core.member import A, B, C, Member, leader_of, peer_state, reasons, rules_of, sent
+from hadelect.core.vocabulary import Millis, Role, VoteDenial
+from tests.core.member import (
+    LISTEN,
+    A,
+    B,
+    C,
+    Member,
+    leader_of,
+    peer_state,
+    reasons,
+    rules_of,
+    sent,
+)
 
 EMPTY = "its collector is empty"
 
@@ -38,6 +51,18 @@ def test_a_senior_that_is_not_ready_does_not_object_to_one_that_is():
     asked = PreVote(Millis(1), None, None, peer_state(Role.ELECTION))
     told = sent(member.hear(B, asked), PreVoteReply, B)
     assert [reply.refusal for reply in told] == [None]
+
+
+@pytest.mark.parametrize(("because", "stands"), [("", False), (EMPTY, True)])
+def test_a_new_pool_waits_for_its_first_entry_only_if_that_is_ready(because, stands):
+    """B objects to C only once. If B then waited, A would get its vote although it is not ready."""
+    member = Member(rules_of(B))
+    member.wait(LISTEN - 1)
+    member.hear(A, Report(peer_state(vote_embargoed=True, unready_because=because)))
+    member.hear(C, Report(peer_state()))
+    told = member.hear(C, PreVote(Millis(1), None, None, peer_state(Role.ELECTION)))
+    assert [reply.refusal for reply in sent(told, PreVoteReply, C)] == [VoteDenial.HIGHER_PRIORITY]
+    assert (member.role() is Role.ELECTION) == stands
 
 
 def test_a_leader_prefers_a_successor_that_is_ready():
