@@ -2,10 +2,12 @@
 
 import contextlib
 import ipaddress
+import os
 import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -260,6 +262,18 @@ def test_qterm_meets_only_this_members_server(head, servers, options, server):
     head.config = replace(head.config, controllee=spec)
     assert head.service.shut_down()
     assert (head.home / "asked").read_text() == f"-t quick {server}\n"
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
+def test_the_commands_have_only_the_rights_of_the_scheduler():
+    with tempfile.TemporaryDirectory() as name:
+        head = Head(Path(name))
+        shutil.chown(head.home, "nobody")
+        (head.home / "bin/qterm").write_text(f"#!/bin/sh\nid -un > {head.home}/asked\n")
+        spec = replace(head.config.controllee, user="nobody")
+        head.config = replace(head.config, controllee=spec)
+        assert head.service.shut_down()
+        assert (head.home / "asked").read_text() == "nobody\n"
 
 
 def test_a_client_in_a_pid_namespace_is_refused(head):

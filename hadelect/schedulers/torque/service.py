@@ -110,9 +110,12 @@ class TorqueService(Service):
         In the result, `output` has stdout and then stderr. `complaint`, the line for error
         messages, is the last line that does not say "Unknown error", because TORQUE's commands
         often print the real cause before that.
+
+        The command runs as PBS_SERVER_USER if that is set, because that user may own the command.
         """
         program = self._program
-        ran = run_tool((find_tool(tool, program.argv[0]) or tool, *words), seconds, program.environ)
+        argv = (find_tool(tool, program.argv[0]) or tool, *words)
+        ran = run_tool(argv, seconds, program.environ, user=program.spec.user)
         output = ran.output + ran.errors
         lines = [line for line in output.splitlines() if line and "Unknown error" not in line]
         complaint = printable(lines[-1])[:LONGEST_COMPLAINT] if lines else ran.complaint
