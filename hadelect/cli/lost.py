@@ -16,11 +16,12 @@ from hadelect.cli.history import Entry, RemoteHistory, merged_entries
 from hadelect.cli.options import TIME_HELP, ConfigSource, Time, config_options, format_option
 from hadelect.cli.output import counted, print_wrapped
 from hadelect.cli.targets import pool_to_ask
-from hadelect.core.texts.log_events import Kind
+from hadelect.core.texts.log_events import Kind, logged
 from hadelect.runtime.telemetry.milestones import event_of
 
 Loss = dict[str, Any]
-KINDS = (Kind.IDS_VOID, Kind.JOB_LOST)
+LOSSES = (Kind.IDS_VOID, Kind.LOSS_UNKNOWN)
+KINDS = (*LOSSES, Kind.JOB_LOST)
 
 
 @click.command()
@@ -56,16 +57,15 @@ def lost(source: ConfigSource, since: str, form: str) -> None:
 
 
 def losses_in(entries: Iterable[Entry]) -> list[Loss]:
-    """Return one record for each start of the scheduler in these history entries that has skipped
-    job ids.
+    """Return one record for each start of the scheduler that came after a loss.
 
     A record has the range of the skipped ids and the jobs that are known to be lost, with the keys
-    of the JSON output.
+    of the JSON output. Both ends of the range are None if no ids could be skipped.
     """
     losses: list[Loss] = []
     for entry in entries:
         kind, fields = event_of(entry)
-        if kind is Kind.IDS_VOID:
+        if kind in LOSSES:
             for earlier in losses:
                 _bring_back(earlier, fields.get("first"))
             ids = {"first_void_id": fields.get("first"), "last_void_id": fields.get("last")}
@@ -118,6 +118,8 @@ def _bring_back(loss: Loss, first_void: object) -> None:
 
 def lines_of(loss: Loss) -> Iterator[str]:
     void = f"job ids {loss['first_void_id']} to {loss['last_void_id']} are void"
+    if loss["first_void_id"] is None:
+        void = str(logged(Kind.LOSS_UNKNOWN))
     known = counted(len(loss["jobs"]), "lost job")
     yield f"{loss['time']}  {loss['member']}  {void}; {known} known"
     for job in loss["jobs"]:

@@ -43,3 +43,18 @@ def test_the_old_leader_may_name_a_job_later_and_twice():
     ]
     assert [len(loss["jobs"]) for loss in losses_in(entries)] == [0, 1]
     assert list(lines_of(losses_in(entries)[1]))[-1].endswith("script /7.sh on cm1")
+
+
+def test_a_loss_without_skipped_ids_is_listed_with_its_jobs():
+    entries = [
+        entry("cm1", Kind.IDS_VOID, first=1, last=4, jobs=0),
+        entry("cm1", Kind.LOSS_UNKNOWN),
+        entry("cm1", Kind.JOB_LOST, job=7, user="alice", directory="/a", script=""),
+        entry("cm2", Kind.IDS_VOID, first=6, last=9, jobs=0),
+    ]
+    earlier, loss, _ = losses_in(entries)
+    assert loss.keys() == earlier.keys()
+    assert (loss["first_void_id"], loss["last_void_id"], earlier["jobs"]) == (None, None, [])
+    heading, job = lines_of(loss)
+    assert "may be given again" in heading
+    assert job == "  job 7  user alice  directory /a  script unknown"

@@ -130,6 +130,10 @@ class Kind(Enum):
     STUCK = "{scheduler} hangs: {because}"
     SERVES = "{scheduler} answers its users"
     IDS_VOID = "the last changes are lost: job ids {first} to {last} are void; known jobs: {jobs}"
+    LOSS_UNKNOWN = (
+        "the last changes may be lost, and their job ids may be given again: the format of the"
+        " state is unknown"
+    )
     JOB_LOST = "job {job} is lost: user {user}, directory {directory}, script {script}"
     SERVICE_WARNING = "HAD_SCHEDULER: {because}"
     HOOK_FAILED = "{hook} failed: {because}"

@@ -90,6 +90,7 @@ MARKS: dict[Kind | None, tuple[Mark, str]] = {
     Kind.STUCK: (Mark.PROBE_FAILED, ""),
     Kind.SERVES: (Mark.SERVES, ""),
     Kind.IDS_VOID: (Mark.JOBS_LOST, ""),
+    Kind.LOSS_UNKNOWN: (Mark.JOBS_LOST, ""),
     Kind.PROBE_PASSED: (Mark.PROBE_PASSED, ""),
     Kind.HOOK_FAILED: (Mark.HOOK_FAILED, "hook"),
     Kind.FENCE_FAILED: (Mark.HOOK_FAILED, "hook"),
