@@ -15,6 +15,8 @@ BENCH ?=
 RPM_PYTHON ?= 3.12
 TORQUE ?=
 export HADELECT_TORQUE = $(abspath $(TORQUE))
+NEWEST ?=
+export HADELECT_NEWEST = $(filter-out 0,$(NEWEST))
 ROOT ?= /var/cache/hadelect-tests/debian13
 BIN := $(VENV)/bin
 PYTHON := $(BIN)/python
@@ -32,7 +34,7 @@ SLURM := iputils-arping munge slurm-client slurmctld slurmd  # A real scheduler,
 MACHINES := debootstrap gdb lintian rpm systemd-container
 PEERS := keepalived rsync  # What the benches compare with.
 
-.PHONY: install dev deb rpm demo test prepare-tests test-all test-real soak-real check format proto docs unit e2e bench performance sim sim-compiled explore soak sim-soak clean
+.PHONY: install dev deb rpm demo test prepare-tests prepare-machines test-all test-real soak-real check format proto docs unit e2e bench performance sim sim-compiled explore soak sim-soak clean
 
 # What an administrator needs: .venv/bin/hadelect.
 install: $(VENV)/installed
@@ -79,20 +81,22 @@ test-all: dev check prepare-tests
 	scripts/core-coverage $(BIN)/coverage
 	$(PYTHON) -m tests.everything $(PYTEST)
 
+prepare-machines:
+	scripts/debian-packages $(DEBIAN) $(MACHINES)
+	scripts/debian-root $(ROOT)
+	$(if $(HADELECT_NEWEST),scripts/debian-newest-root $(ROOT) $(ROOT)-newest)
+
 # Debian 13 machines with systemd, HTCondor and Slurm, and the package. Needs root. ROOT is kept between runs.
 # PART=slurm_service runs only tests/real/test_slurm_service.py. TORQUE=DIR adds the stories of TORQUE, for which
 # no package exists: DIR is the DESTDIR of its `make install`.
-test-real: dev
-	scripts/debian-packages $(DEBIAN) $(MACHINES)
-	scripts/debian-root $(ROOT)
+# NEWEST=1 takes Slurm and HTCondor from Debian's testing suite.
+test-real: dev prepare-machines
 	HADELECT_ROOT=$(ROOT) $(PYTHON) -m pytest tests/real$(if $(PART),/test_$(PART).py) --numprocesses=2 --dist=loadfile -rPfE --show-capture=stdout $(PYTEST)
 	@$(if $(TORQUE),,$(if $(filter torque%,$(or $(PART),torque)),echo "The stories of TORQUE were skipped. TORQUE=DIR names its installation."))
 
 # Random faults and deeds of an administrator on such machines, for SOAK seconds. SEED repeats a run.
 # WITH names the scheduler; the default is slurm.
-soak-real: dev
-	scripts/debian-packages $(DEBIAN) $(MACHINES)
-	scripts/debian-root $(ROOT)
+soak-real: dev prepare-machines
 	HADELECT_ROOT=$(ROOT) HADELECT_SOAK=$(SOAK) HADELECT_SEED=$(SEED) HADELECT_SOAK_WITH=$(WITH) $(PYTHON) -m pytest tests/real/soak.py -s $(PYTEST)
 
 # One verb: format, lint, types, imports, generated code and tables without a diff.

@@ -12,20 +12,26 @@ from tests.real.machines import journals_shown
 
 
 @pytest.fixture(scope="session")
-def root() -> Path:
-    """The machines' root file system, from scripts/debian-root."""
+def stable_root() -> Path:
+    """The root file system from scripts/debian-root. The package is built on it."""
     assert "HADELECT_ROOT" in os.environ, "run `make test-real`"
     return Path(os.environ["HADELECT_ROOT"])
 
 
 @pytest.fixture(scope="session")
-def package(root: Path) -> Path:
-    return packages.built(root)
+def root(stable_root: Path) -> Path:
+    """The machines' root file system. With NEWEST=1 it is from scripts/debian-newest-root."""
+    return Path(f"{stable_root}-newest") if os.environ.get("HADELECT_NEWEST") else stable_root
 
 
 @pytest.fixture(scope="session")
-def later_package(root: Path) -> Path:
-    return packages.built(root, later=True)
+def package(stable_root: Path) -> Path:
+    return packages.built(stable_root)
+
+
+@pytest.fixture(scope="session")
+def later_package(stable_root: Path) -> Path:
+    return packages.built(stable_root, later=True)
 
 
 @pytest.fixture(scope="session")
