@@ -67,7 +67,7 @@ def test_make_has_these_targets(page: Path) -> None:
 def test_the_readme_shows_what_status_prints() -> None:
     rows = [leading("cm1:51450", 1), row("cm2:51450", 0), row("login:51450", None)]
     for one in rows:
-        one.term, one.version, one.proved_at = 192, "0.4.0", 1_795_626_000
+        one.term, one.version, one.proved_at = 192, "0.5.0", 1_795_626_000
         one.controllee.name, one.controllee.since = "SLURMCTLD", "2026-11-25T17:01:22Z"
     for head in rows[:2]:
         head.replica.CopyFrom(ReplicaStatus(version="192.42"))
