@@ -44,7 +44,7 @@ from hadelect.monitor.failures import Failure as Found
 from hadelect.monitor.memory import DAY, Known, Memory, Reading
 from hadelect.pb.control_pb2 import HistoryReply, MemberStatus
 from hadelect.replication.files.disk import NewerError
-from hadelect.runtime.admin.health import RUNNING, hold_warning, state_warnings
+from hadelect.runtime.admin.health import RUNNING, copy_faults, hold_warning, state_warnings
 from hadelect.runtime.admin.status import stamp_of
 from hadelect.runtime.clock import seconds_of, stamp_at
 from hadelect.runtime.telemetry.history import Excerpt, entry_of
@@ -318,6 +318,7 @@ def _present(answers: Answers, readers: list[Reader], now: float) -> Present:
         },
         ahead={one.name: one.ahead for one in readers if one.ahead is not None},
         lag={n: row.replica.lag_seconds for n, row in reached.items() if row.replica.version},
+        unusable={fault.member: fault.text for fault in copy_faults(view)},
         paused_since=min(view.paused.since, now) if view.HasField("paused") else None,
         paused=view.paused.because,
         warnings=tuple(state_warnings(view)),

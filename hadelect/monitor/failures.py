@@ -107,6 +107,8 @@ class Present:
     missing: Mapping[str, str]
     ahead: Mapping[str, float]  # Each member's clock is this many seconds ahead of ours.
     lag: Mapping[str, float] = {}
+    # The fault that `status` shows for each standby that would start no scheduler on its copy.
+    unusable: Mapping[str, str] = {}
     # `paused_since` is when an operator ran `pause` or `disable`, or None if neither is in force.
     paused_since: float | None = None
     paused: str = ""  # `paused` says who paused the pool, and why.
@@ -517,16 +519,16 @@ def forgotten_pause(present: Present) -> Iterator[Failure]:
 
 
 def old_copies(present: Present, limits: Limits) -> Iterator[Failure]:
-    """Yield a failure for each member whose copy of the state is more than `limits.lag` seconds
-    behind the leader.
+    """Yield a failure for each member whose copy of the state is missing or too far behind.
 
-    A lag of up to STATE_PATIENCE (60 s) is never a failure, and neither is an unknown lag.
+    Members before 0.5.0 report no fault for that, so the lag is also compared with `limits.lag`. A
+    lag of up to STATE_PATIENCE (60 s) is no failure then, and neither is an unknown lag.
     """
-    # The lag is checked here because the member itself reports no problem while it still fetches
-    # the state, however long that takes.
+    for member, text in present.unusable.items():
+        yield Failure(What.REPLICATION, text, present.now, None, member)
     for member, lag in present.lag.items():
         allowed = max(limits.lag, STATE_PATIENCE)
-        if allowed < lag < UNKNOWN_LAG_SECONDS:
+        if allowed < lag < UNKNOWN_LAG_SECONDS and member not in present.unusable:
             text = f"{member}: its copy of the state is {lag / 60:.0f} min behind"
             yield Failure(What.REPLICATION, text, present.now - lag + allowed, None, member)
 

@@ -87,10 +87,12 @@ class TaggedWarning(_message.Message):
         KIND_HOLD: _ClassVar[TaggedWarning.Kind]
         KIND_NOBODY_FIT: _ClassVar[TaggedWarning.Kind]
         KIND_UNREACHABLE: _ClassVar[TaggedWarning.Kind]
+        KIND_UNUSABLE_COPY: _ClassVar[TaggedWarning.Kind]
     KIND_UNSPECIFIED: TaggedWarning.Kind
     KIND_HOLD: TaggedWarning.Kind
     KIND_NOBODY_FIT: TaggedWarning.Kind
     KIND_UNREACHABLE: TaggedWarning.Kind
+    KIND_UNUSABLE_COPY: TaggedWarning.Kind
     KIND_FIELD_NUMBER: _ClassVar[int]
     TEXT_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]

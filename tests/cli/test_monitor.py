@@ -15,7 +15,8 @@ from hadelect.core.frozen import replace
 from hadelect.monitor import memory
 from hadelect.monitor.failures import CRITICAL, Failure, What
 from hadelect.monitor.memory import Known, Memory, Reading
-from hadelect.pb.control_pb2 import ReplicaStatus
+from hadelect.pb.control_pb2 import ReplicaStatus, TaggedWarning
+from hadelect.runtime.admin.health import add_warnings
 from hadelect.runtime.clock import stamp
 from hadelect.runtime.telemetry.milestones import Mark, Milestone
 from tests.cli.conftest import Terminal
@@ -182,6 +183,22 @@ def test_a_copy_of_the_state_that_is_behind(monitored: Monitored) -> None:
     monitored.members[2].change(healthy(names, names[2]))
     assert monitored.run() == 0
     assert "over: " in monitored.mail()
+
+
+def test_a_standby_without_a_copy(monitored: Monitored, hadelect: Terminal) -> None:
+    """`status`, `check pool` and `monitor` agree, also if only one member reports it."""
+    names = monitored.pool.names
+    view, text = healthy(names, names[0]), f"{names[2]} has no copy of the state"
+    kind = TaggedWarning.KIND_UNUSABLE_COPY
+    add_warnings(view, [TaggedWarning(kind=kind, text=text, member=names[2], because=text)])
+    monitored.members[0].change(view)
+    for command in ("status", "check pool"):
+        done = hadelect(command)
+        assert (done.code, done.out.count(text)) == (1, 1)
+    assert monitored.run() == 1
+    assert text in monitored.mail()
+    monitored.members[0].change(healthy(names, names[0]))
+    assert monitored.run() == 0
 
 
 def test_each_warning_about_a_copy_is_announced(monitored: Monitored) -> None:

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import IntEnum, StrEnum, auto
 
-from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT, REPLICATION_UNIT
 from hadelect.core.texts.sentences import force_without
 from hadelect.core.vocabulary import Arbitration
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply, TaggedWarning
@@ -44,6 +44,7 @@ class FaultKind(StrEnum):
     HOLD = auto()  # The pool is paused or disabled.
     LEADERS_COPY = auto()  # The leader's state is not copied.
     LINK = auto()  # Two replication daemons cannot talk to each other.
+    UNUSABLE_COPY = auto()  # A standby would start no scheduler on its own copy.
     UNREACHABLE = auto()
     STARTING = auto()
     DRAINED = auto()
@@ -178,16 +179,16 @@ def hold_warning(view: StatusReply) -> list[str]:
 
 
 def other_warnings(view: StatusReply) -> list[str]:
-    """Return the warnings of this status, except those about unreachable members, which
-    `judge_pool` reports as faults.
-    """
+    """Return the warnings of this status, except those that `judge_pool` reports as faults."""
     away = {row.member for row in view.members if view.answered_by and not row.reachable}
     contained = {one.text for one in view.tagged if one.member in away}
+    contained |= {one.text for one in view.tagged if one.kind == TaggedWarning.KIND_UNUSABLE_COPY}
     return [text for text in view.warnings if text not in contained]
 
 
 def _unreachable(view: StatusReply, name: str) -> Fault:
-    why = next((f" ({one.because})" for one in view.tagged if one.member == name), "")
+    tags = (one for one in view.tagged if one.kind == TaggedWarning.KIND_UNREACHABLE)
+    why = next((f" ({one.because})" for one in tags if one.member == name), "")
     text = f"{name} is unreachable{why}; see `systemctl status {HAD_UNIT}` there"
     return Fault(FaultKind.UNREACHABLE, name, text)
 
@@ -285,8 +286,19 @@ def _faults(view: StatusReply, leader: MemberStatus | None) -> list[Fault]:
         fault = _fault(row, leader) if row.reachable else _unreachable(view, row.member)
         if fault and not (row.reachable and not row.fit and is_held_back(view, row)):
             faults.append(fault)
+    faults += copy_faults(view)
     alarms = state_warnings(view)
     return faults + [Fault(FaultKind.ALARM, name, f"{name}: {text}") for name, text in alarms]
+
+
+def copy_faults(view: StatusReply) -> list[Fault]:
+    """Return one fault for each standby that would start no scheduler on its own copy."""
+    tags = (one for one in view.tagged if one.kind == TaggedWarning.KIND_UNUSABLE_COPY)
+    advice = f"wait for the transfer, or see `journalctl -u {REPLICATION_UNIT}` there"
+    return [
+        Fault(FaultKind.UNUSABLE_COPY, name, f"{why}, so it could not take over; {advice}")
+        for name, why in {one.member: one.because for one in tags}.items()
+    ]
 
 
 def state_warnings(view: StatusReply) -> list[tuple[str, str]]:

@@ -20,7 +20,6 @@ from hadelect.core.queries import (
     UNKNOWN_LAG_SECONDS,
     copy_now,
     copy_of,
-    failures_left,
     lag_in_words,
     leader_lives,
     leads,
@@ -85,6 +84,7 @@ from hadelect.runtime.admin.health import (
     other_warnings,
 )
 from hadelect.runtime.net.wire import put_hold
+from hadelect.runtime.telemetry.redundancy import failures_survived, unusable_copies
 
 NOBODY_FIT = "no leader: no member that is reachable is fit and undrained"
 
@@ -121,7 +121,7 @@ def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> Stat
     rows[rules.me] = _own_row(facts, state, now)
     for name in misfit_leaders(rules, state, now) if leader else ():
         rows[name].role = Role.LEADER.value
-    left = failures_left(rules, state, now)
+    left = failures_survived(rules, state, now)
     reply = StatusReply(
         pool=rules.identity.pool,
         leader=leader or "",
@@ -363,7 +363,7 @@ def _warnings(
         )
     yield from (because(one) for one in two_leaders(rules, state, now))
     yield from (because(one) for one in misfits(rules, state))
-    yield from replica_warnings(rules, state)
+    yield from replica_warnings(rules, state, now)
     led = state.role is Role.LEADER or any(leads(rules, peer, now) for peer in state.peers)
     if not (led or paused or _is_shut_out(rules, state) or _anybody_fit(rules, state, now)):
         yield TaggedWarning(kind=TaggedWarning.KIND_NOBODY_FIT, text=NOBODY_FIT)
@@ -792,7 +792,7 @@ def explain_reply(rules: Rules, state: State, name: Name, now: Millis) -> Explai
         reply.leader = state.leader or "" if live else ""
         reply.lines.extend(lines_of(explain(rules, state, now)))
         if rules.me in rules.voters:
-            reply.lines.append(_redundancy(rules, failures_left(rules, state, now)))
+            reply.lines.append(_redundancy(rules, failures_survived(rules, state, now)))
         return reply
     peer_state = state.peer(name).peer_state
     reply.role = UNREACHABLE
@@ -917,7 +917,7 @@ def replica_words(copy: ReplicaStatus) -> str:
     return f"copy {copy.version}{behind}"
 
 
-def replica_warnings(rules: Rules, state: State) -> Iterator[str]:
+def replica_warnings(rules: Rules, state: State, now: Millis) -> Iterator[str | TaggedWarning]:
     """Yield the warnings about the head nodes' copies of the state.
 
     They report a problem with the leader's copy, a lag above the limit, two replication daemons
@@ -929,10 +929,14 @@ def replica_warnings(rules: Rules, state: State) -> Iterator[str]:
     if state.replica is not None:
         copies.insert(0, (rules.me, state.replica))
         leading += [rules.me] if state.role is Role.LEADER else []
+    unusable = unusable_copies(rules, state, now)
     for name, replica in copies:
         if name in leading and replica.problem:
             yield leaders_copy_warning(name, replica.problem)
-        if replica.lag_ms > rules.max_lag_ms:
+        if name in unusable:
+            kind, text = TaggedWarning.KIND_UNUSABLE_COPY, _too_old(rules, name, replica)
+            yield TaggedWarning(kind=kind, text=text, member=name, because=text)
+        elif replica.lag_ms > rules.max_lag_ms:
             yield _too_old(rules, name, replica)
     yield from _no_links(rules, state, copies)
     yield from _conflicts([(name, replica.version) for name, replica in copies])

@@ -26,7 +26,6 @@ from hadelect.core.messages import PeerState
 from hadelect.core.queries import (
     copy_now,
     copy_of,
-    failures_left,
     fit_members,
     is_candidate_peer,
     leader_lives,
@@ -40,6 +39,7 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Cause, ControlleeState, Millis, Name, Role, Rules
 from hadelect.pb.replication_pb2 import Counts
 from hadelect.runtime.net.tls import NEVER
+from hadelect.runtime.telemetry.redundancy import failures_survived
 
 HOOKS = ("pre_start", "post_start", "pre_stop", "post_stop", "on_leader_change", "fence_command")
 STANDS_BY = (Cause.COLD_START, Cause.SILENCE, Cause.NOTICE, Cause.RESIGN, Cause.HANDOVER)
@@ -263,7 +263,7 @@ class Metrics:
         leaders = sum(leads(rules, peer, now) for peer in state.peers)
         self.leaders_seen.set(leaders + (state.role is Role.LEADER))
         self.members_fit.set(fit_members(rules, state, now))
-        self.redundancy.set(failures_left(rules, state, now))
+        self.redundancy.set(failures_survived(rules, state, now))
 
     def _peer(self, name: Name, peer_state: PeerState | None) -> None:
         state = peer_state.controllee.state if peer_state else ControlleeState.STOPPED

@@ -21,7 +21,7 @@ from hadelect.core.vocabulary import (
     Rules,
     Term,
 )
-from hadelect.runtime.admin.health import hold_warning, judge_pool
+from hadelect.runtime.admin.health import Verdict, hold_warning, judge_pool, other_warnings
 from hadelect.runtime.admin.status import (
     Facts,
     explain_reply,
@@ -30,6 +30,7 @@ from hadelect.runtime.admin.status import (
     status_dict,
     status_of,
 )
+from hadelect.runtime.telemetry.metrics import Metrics
 from tests.core.member import with_peer
 from tests.core.test_commands import DONE, FAILED, checked, probe
 
@@ -417,3 +418,53 @@ def test_no_copy_is_a_year_behind(version: Version | None, said: str) -> None:
     assert said in text
     assert "behind" not in text
     assert status_dict(reply)["members"][1]["replica"]["lag_seconds"] == UNKNOWN_MS / 1000
+
+
+def whole_pool(me: Name, standbys_copy: Replica) -> tuple[Facts, State]:
+    """cm1 leads, cm2 is its standby, and cm3 is the witness. All hear each other."""
+    rules = replace(RULES, me=me)
+    state = boot(rules, None, False, Millis(50_000)).state
+    follows = replace(LEADS, role=Role.PASSIVE, hears=(A, B, C), controllee=Controllee())
+    says = {
+        A: replace(LEADS, replica=CURRENT),
+        B: replace(follows, replica=standbys_copy),
+        C: replace(follows, fit=False),
+    }
+    for name in rules.others:
+        heard = replace(state.peer(name), heard_at=NOW, copy_reported_at=NOW, peer_state=says[name])
+        state = with_peer(state, heard)
+    mine = says[me]
+    state = replace(state, role=mine.role, controllee=mine.controllee, replica=mine.replica)
+    state = replace(state, term=Term(64), leader=A, patience_until=Millis(NOW + 2800))
+    state = replace(state, now=NOW, replica_at=NOW, secret_hash="ab")
+    return replace(FACTS, rules=rules, warnings=()), state
+
+
+CURRENT = Replica(OWN.version, ready=True)
+
+
+@pytest.mark.parametrize("me", [A, B, C])
+@pytest.mark.parametrize(
+    ("copy", "said"),
+    [
+        (CURRENT, ""),
+        (replace(CURRENT, ready=False, lag_ms=RULES.max_lag_ms), ""),
+        (replace(CURRENT, lag_ms=Millis(RULES.max_lag_ms + 1000)), "301 s behind"),
+        (replace(CURRENT, lag_ms=UNKNOWN_MS), "is unknown"),
+        (Replica(lag_ms=UNKNOWN_MS), "has no copy"),
+    ],
+)
+def test_a_standby_that_would_not_start_degrades_the_pool(
+    me: Name, copy: Replica, said: str
+) -> None:
+    """Every member says so, in the status, on the page and in the metrics."""
+    facts, state = whole_pool(me, copy)
+    view = status_of(facts, {}, state, NOW)
+    health, shown = judge_pool(view), status_dict(view)["page"]
+    assert health.code == (Verdict.DEGRADED if said else Verdict.OK)
+    assert [said in text for text in health.faults] == [True] * bool(said)
+    assert [line["text"] for line in shown["banner"]] == list(health.faults)
+    assert other_warnings(view) == shown["below"]["warnings"] == []
+    assert view.failures_left == (0 if said else 1)
+    metrics = Metrics().text(facts.rules, state, NOW).decode()
+    assert f"hadelect_redundancy {view.failures_left}.0" in metrics
