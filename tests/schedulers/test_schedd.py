@@ -46,12 +46,40 @@ def start(head, given, *, is_unplanned):
     return plan
 
 
-@pytest.mark.parametrize("end", ["", submitted(3)[:-5], submitted(3)[:-1], "103 1.0 Job", "\0" * 9])
-def test_ids_are_skipped_behind_the_last_whole_transaction(head, end):
+@pytest.mark.parametrize(
+    "end",
+    [
+        *("", submitted(3)[:-5], submitted(3)[:-1], "103 1.0 Job", "\0" * 9),
+        submitted(3)[:-5] + submitted(4)[:-5],
+        submitted(3)[:-1] + "# a comment without its newline",
+    ],
+)
+def test_ids_are_skipped_behind_the_last_whole_transaction_and_no_byte_is_lost(head, end):
     whole, head.config = head.queue.read_text(), replicating(head.config)
     head.queue.write_text(whole + end)
     assert start(head, 3, is_unplanned=True).void == (3, 10_002)
-    assert head.queue.read_text() == f"{whole}103 0.0 NextClusterNum 10003\n"
+    assert head.queue.read_text() == f"{whole}103 0.0 NextClusterNum 10003\n{end}"
+
+
+@pytest.mark.parametrize(
+    ("begin", "commit", "is_valid"),
+    [
+        ("105 ", "106 # 2026-12-29T23:40:46.315491", True),
+        ("105 ", "106 #x", True),
+        ("105\t", "106\r", True),
+        (" \t105 ", "  +0106x ", True),
+        ("105\n", "106\n", True),
+        *(("105 ", commit, False) for commit in ("106", "106 #", "106 x", "1060 ", "103 1 A 106 ")),
+        *((begin, "103 1.0 A 1", False) for begin in ("105\t", " +0105 ", "105\n")),
+    ],
+)
+def test_transactions_are_read_as_htcondor_reads_them(head, monkeypatch, begin, commit, is_valid):
+    head.queue.write_text(f"{START}{begin}\n103 0.0 NextClusterNum 2\n{commit}\n")
+    for chunk in (job_log.CHUNK, 3):
+        monkeypatch.setattr(job_log, "CHUNK", chunk)
+        with head.queue.open("rb") as file:
+            end = job_log.committed_end(file.fileno())
+        assert end == (head.queue.stat().st_size if is_valid else len(START))
 
 
 def test_a_shared_spool_loses_nothing_unless_it_is_old_or_not_synced(head):

@@ -1,7 +1,7 @@
 """Reads the schedd's job_queue.log, and raises its next cluster id: `job_log.py FILE OLD NEW`.
 
 The log has one record on each line, and the last value of an attribute is the valid one. The
-records after a BEGIN are valid only if their COMMIT is there.
+records after a begin are valid only if their commit is there.
 
 The supervisor runs this file in the scheduler's process tree. So the repair is killed if the lease
 ends, and the replication daemon takes its write for the schedd's. The file imports nothing of
@@ -11,10 +11,15 @@ hadelect, so that it starts fast.
 import os
 import re
 import sys
+from collections.abc import Iterator
 
 HEADER = re.compile(rb"107 \d+ CreationTimestamp \d+")
-NEXT_CLUSTER, BEGIN, COMMIT = b"\n103 0.0 NextClusterNum ", b"\n105 \n", b"\n106 \n"
+NEXT_CLUSTER = b"\n103 0.0 NextClusterNum "
+# A begin (105) or a commit (106), as ReadLogEntry in HTCondor's log.cpp reads them: a word that
+# begins with the number, one blank, and the line's end. A commit may have a comment before that.
+BEGIN_OR_COMMIT = re.compile(rb"\n[^\S\n]*\+?0*10(?:(5)(?!\d)\S*\s(?=\n)|6(?!\d)\S*\s(?=\n|#.))")
 CHUNK = 2**20
+OVERLAP = 1024  # Room for a begin or a commit that starts in one chunk and ends in the next.
 LONGEST_NUMBER = 12
 
 
@@ -28,16 +33,25 @@ def rfind(fd: int, text: bytes, end: int, start: int = 0) -> int:
     return -1
 
 
+def _open_begins(fd: int, start: int, end: int) -> Iterator[int]:
+    """Yield the offset of each begin that follows the last commit, the last one first."""
+    for stop in range(end, start, -CHUNK):
+        first = max(start, stop - CHUNK)
+        chunk = os.pread(fd, min(end, stop + OVERLAP) - first, first)
+        for found in reversed(list(BEGIN_OR_COMMIT.finditer(chunk))):
+            if not found[1]:
+                return
+            yield first + found.start() + 1
+
+
 def committed_end(fd: int, start: int = 0) -> int:
     """Return the offset in job_queue.log at which the valid records end.
 
-    An unfinished line or a transaction without COMMIT is not valid. The search begins at `start`,
+    An unfinished line or a transaction without a commit is not valid. The search begins at `start`,
     which must not be inside a transaction.
     """
     end = rfind(fd, b"\n", os.fstat(fd).st_size) + 1
-    commit = rfind(fd, COMMIT, end, start)
-    begin = rfind(fd, BEGIN, end, max(start, commit))
-    return end if begin < 0 else begin + 1
+    return min(_open_begins(fd, start, end), default=end)
 
 
 def next_cluster(fd: int, end: int, start: int = 0) -> int | None:
@@ -55,18 +69,20 @@ def next_cluster(fd: int, end: int, start: int = 0) -> int | None:
 def raise_next_cluster(path: str, old: int, new: int) -> None:
     """Change the next cluster id in the job_queue.log at `path` from `old` to `new`.
 
-    This appends a record. An unfinished transaction at the end of the log is cut off first, because
-    the schedd would drop the new record together with it. Raises SystemExit if the log does not
-    have `old`.
+    The new record goes in front of an unfinished transaction, because the schedd would drop it
+    together with that transaction. Every byte stays in the file, so the schedd alone decides what
+    is valid. Raises SystemExit if the log does not have `old`.
     """
-    fd = os.open(path, os.O_RDWR | os.O_NOFOLLOW)
-    end = committed_end(fd)
-    if next_cluster(fd, end) != old:
-        sys.exit(f"{path} has changed since the plan, so no cluster ids are skipped")
-    os.ftruncate(fd, end)
-    os.pwrite(fd, b"%s%d\n" % (NEXT_CLUSTER[1:], new), end)
-    os.fsync(fd)
-    os.close(fd)
+    with open(os.open(path, os.O_RDWR | os.O_NOFOLLOW), "r+b") as file:  # noqa: PTH123 - No link.
+        end = file.seek(committed_end(file.fileno()))
+        if next_cluster(file.fileno(), end) != old:
+            sys.exit(f"{path} has changed since the plan, so no cluster ids are skipped")
+        unfinished = file.read()
+        # If we overwrote in place, a kill could leave half a transaction without its begin.
+        file.truncate(file.seek(end))
+        file.write(b"%s%d\n%s" % (NEXT_CLUSTER[1:], new, unfinished))
+        file.flush()
+        os.fsync(file.fileno())
 
 
 if __name__ == "__main__":
