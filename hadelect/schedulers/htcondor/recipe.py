@@ -4,6 +4,7 @@ HTCondor's configuration is read with condor_config_val.
 """
 
 import shlex
+from collections.abc import Iterable
 from pathlib import Path
 
 from hadelect.config import parser, values
@@ -29,6 +30,7 @@ from hadelect.schedulers.recipe import (
 SETTINGS = (
     *("NEGOTIATOR", "SCHEDD", "SPOOL", "ACCOUNTANT_DATABASE_FILE", "LOCAL_CONFIG_DIR"),
     *("DAEMON_LIST", "COLLECTOR_HOST", "SHARED_PORT_PORT", "HAD_LIST", "HAD_USE_PRIMARY"),
+    *("IN_LOWPORT", "IN_HIGHPORT", "LOWPORT", "HIGHPORT"),
 )
 # These lines shorten a schedd's wait for a dead collector. The example
 # deploy/htcondor/50-central-managers.config has the same lines, and explains each.
@@ -252,6 +254,10 @@ class ScheddRecipe(CondorRecipe):
     pool = "schedd"
     needs_address = True
     PORT = 9615
+    # Each shadow listens at a port of its own, because condor_shared_port belongs to one machine,
+    # and need not run there. This has room for HTCondor's default of 10,000 running jobs, and ends
+    # below the ports that Linux gives to other programs.
+    SHADOW_PORTS = ("21000", "31999")
     FOR_USERS = "60-hadelect-schedd.config"
     # Without this variable, a user's command that is under way at a power cut waits six minutes.
     NOTICES_A_MOVE = "_CONDOR_TCP_KEEPALIVE_INTERVAL=5"
@@ -273,6 +279,9 @@ class ScheddRecipe(CondorRecipe):
             f"_CONDOR_JOB_QUEUE_LOG=$(STATE_FILE)/{JOB_LOG}",
             f"_CONDOR_SCHEDD_NAME={self._name}",
         )
+        low, high = self.SHADOW_PORTS
+        ports = (f"_CONDOR_IN_LOWPORT={low}", f"_CONDOR_IN_HIGHPORT={high}")
+        environment = self._environment(*own, *(() if self._shadow_ports() else ports))
         return f"""\
 # hadelect checks that users are served, and gives no cluster id twice.
 HAD_SCHEDULER  = schedd
@@ -280,9 +289,30 @@ HAD_SCHEDULER  = schedd
 HAD_CONTROLLEE = SCHEDD
 SCHEDD         = {self.program}
 SCHEDD_ARGS    = -f -p {self.PORT}
-SCHEDD_ENVIRONMENT  = {self._environment(*own)}
+SCHEDD_ENVIRONMENT  = {environment}
 SCHEDD_STOP_TIMEOUT = 120
 {guard_lines(guard)}"""
+
+    def _shadow_ports(self, environment: Iterable[tuple[str, str]] = ()) -> str:
+        """Return the range of ports at which the shadows listen, in words, or "" if none is set."""
+        known = self._settings | {
+            name.upper().removeprefix("_CONDOR_"): value for name, value in environment
+        }
+        ranges = ((known[f"{kind}LOWPORT"], known[f"{kind}HIGHPORT"]) for kind in ("IN_", ""))
+        return next((f"{low} to {high}" for low, high in ranges if low and high), "")
+
+    def _port(self, pool: Pool) -> int:
+        return (port_in(pool.controllee.argv) or [self.PORT])[0]
+
+    def preparations(self, pool: Pool) -> list[Step]:
+        ports = self._shadow_ports(pool.controllee.environment)
+        shadows = f"the TCP ports {ports}" if ports else "all TCP ports"
+        text = (
+            f"In the firewall of every head node, open the schedd's port {self._port(pool)} for TCP"
+            f" and UDP. Also let the execute nodes reach {shadows}, because each running job"
+            " transfers its files through one of them."
+        )
+        return [*super().preparations(pool), Step(text)]
 
     def takeover(self, pool: Pool) -> list[str]:
         spool = f"install -d -o condor -g condor {shlex.quote(str(pool.state[0]))}"
@@ -294,7 +324,7 @@ SCHEDD_STOP_TIMEOUT = 120
         if pool.address is not None:
             ip = pool.address.interface.ip
             host = f"[{ip}]" if ip.version == 6 else ip
-            (port,) = port_in(pool.controllee.argv) or [self.PORT]
+            port = self._port(pool)
             known = {"Name": self._name, "Machine": ip, "MyAddress": f"<{host}:{port}>"}
             lines = " ".join(f"'{name} = \"{value}\"'" for name, value in known.items())
             version = '"CondorVersion = \\"$(condor_version | head -n 1)\\""'
