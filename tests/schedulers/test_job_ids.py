@@ -109,7 +109,17 @@ def test_the_later_id_is_known_across_the_end_of_the_range(start, steps):
     assert ids.later(start, end) == ids.later(end, start) == ids.later(end, 0) == end
 
 
-@pytest.mark.parametrize("content", [b"", b"other", HEADER.pack(MAGIC, 99 << 8, 0, 100)])
+@pytest.mark.parametrize("protocol", [38, 44, 45, 99], ids=["22.05", "25.11", "26.05", "future"])
+def test_ids_are_skipped_with_any_release(state, protocol):
+    state.save(100, protocol=protocol << 8)
+    assert (state.start(100).void, state.next_id) == ((100, 10_099), 10_100)
+
+
+@pytest.mark.parametrize(
+    "content",
+    [b"", b"other", HEADER.pack(MAGIC, 99 << 8, 2**40, 100), HEADER.pack(MAGIC, 99 << 8, 0, 2**30)],
+    ids=["empty", "no magic", "no time", "no id"],
+)
 def test_a_file_of_an_unknown_format_is_not_edited(state, content):
     (state.path / "job_state").write_bytes(content)
     assert "format" in state.start(100).warning

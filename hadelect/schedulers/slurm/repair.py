@@ -17,8 +17,8 @@ MAGIC = b"\0\0\0\x11PROTOCOL_VERSION\0"
 # The header of job_state has the magic text, the protocol, the time of the save, and the next id.
 HEADER = struct.Struct(f">{len(MAGIC)}sHQI")
 NEXT_ID = struct.Struct(">I")
-# These are the high bytes of the protocols of Slurm 22.05 to 25.05.
-KNOWN_PROTOCOLS = range(38, 44)
+ID_LIMIT = 2**26  # The higher bits of a job id name the cluster in a federation.
+TIME_LIMIT = 2**33
 
 
 def unfinished_saves(state: Path) -> dict[Path, Path]:
@@ -39,11 +39,16 @@ def unfinished_saves(state: Path) -> dict[Path, Path]:
 
 
 def next_id_in(header: bytes) -> int | None:
-    """Return the next job id in this header of job_state, or None if the format is unknown."""
+    """Return the next job id in this header of job_state, or None if the header is implausible.
+
+    Any release is accepted, because the header has had these fields since Slurm 17.11.
+    """
     if len(header) < HEADER.size:
         return None
-    magic, protocol, _, next_id = HEADER.unpack_from(header)
-    return int(next_id) if magic == MAGIC and protocol >> 8 in KNOWN_PROTOCOLS else None
+    magic, _, saved_at, next_id = HEADER.unpack_from(header)
+    return (
+        int(next_id) if magic == MAGIC and saved_at < TIME_LIMIT and next_id <= ID_LIMIT else None
+    )
 
 
 def give_back(state: Path, uid: int) -> None:
