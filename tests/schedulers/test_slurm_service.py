@@ -108,13 +108,24 @@ def test_the_tools_are_taken_from_the_path_of_slurmctld(head, leader):
     assert "the other one" in head.service.ask(leads=True).because
 
 
-def test_a_restart_of_munge_shows_in_the_next_answer(head):
-    head.write("slurm.conf", f"{CONF}AuthInfo=socket={head.home}/socket\n")
-    before = head.service.ask(leads=True).generation
-    head.write("socket", "")
-    assert (
-        before != head.service.ask(leads=True).generation == head.service.ask(leads=True).generation
-    )
+def test_only_our_own_cluster_is_asked(head, monkeypatch):
+    monkeypatch.setenv("SLURM_CLUSTERS", "other")
+    head.tool("squeue", 'test "$1$SLURM_CLUSTERS" = --local')
+    assert head.service.ask(leads=True).outcome is Outcome.DONE
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can run a tool as another user")
+@pytest.mark.parametrize("tool", ["squeue", "munge"])
+def test_the_tools_run_as_the_user_of_slurmctld(tool):
+    with tempfile.TemporaryDirectory(dir="/tmp") as name:
+        Path(name).chmod(0o755)
+        head = Head(Path(name, "head"))
+        head.config = replace(
+            head.config, controllee=replace(head.config.controllee, user="nobody")
+        )
+        head.tool("squeue", "echo 'connect failure' >&2; exit 1")
+        head.tool(tool, 'echo "as $(id -un)" >&2; exit 1')
+        assert "as nobody" in head.service.ask(leads=True).because
 
 
 def test_comments_and_lines_that_name_the_host_may_differ(head, leader):

@@ -44,6 +44,10 @@ SETTLE_SECONDS = 0.3  # Requests that are under way get this long to finish befo
 LOST_JOBS = "lost-jobs"  # This directory in HAD_STATE_DIR gets the scripts of lost jobs.
 RARELY_SAVED = "part_state"  # slurmctld saves this file every five minutes, and at its end.
 NOT_INSTALLED = "none"
+# These variables change what a command prints, or which cluster it asks.
+DEFAULT_OPTIONS = ("SQUEUE_", "SINFO_", "SCONTROL_", "SLURM_CLUSTERS")
+# Without --local, `squeue` waits for every cluster of a federation.
+QUERY = ("squeue", "--local", "--noheader", "--me", "--format=%i")
 MUNGE_SOCKET = "/var/run/munge/munge.socket.2"
 # These are names in the result of `facts`. The facts are Slurm's release, the path of each further
 # file that slurm.conf needs, and the digests of slurm.conf and of the files that it includes.
@@ -113,7 +117,7 @@ class SlurmService(Service):
     def _run(
         self, tool: str, *words: str, seconds: float = TOOL_SECONDS, leads: bool = True
     ) -> ToolResult:
-        """Run one of Slurm's commands with the scheduler's environment, and return its result.
+        """Run one of Slurm's commands as the scheduler's user, with the scheduler's environment.
 
         If `leads` is True, the command reads the slurm.conf of this member's slurmctld. Otherwise
         it reads the slurm.conf that users read. The two files differ if the pool has no service
@@ -123,14 +127,14 @@ class SlurmService(Service):
         environ = {
             name: value
             for name, value in program.environ.items()
-            if not name.startswith(("SQUEUE_", "SINFO_"))
+            if not name.startswith(DEFAULT_OPTIONS)
         }
         environ["SLURM_TIME_FORMAT"] = "%s"
         if leads:
             environ["SLURM_CONF"] = str(self._conf_path())
         named = shutil.which(tool, path=dict(program.spec.environment).get("PATH", ""))
         found = find_tool(tool, program.argv[0])
-        return run_tool((named or found or tool, *words), seconds, environ)
+        return run_tool((named or found or tool, *words), seconds, environ, user=program.spec.user)
 
     # --- Are users served? ---
 
@@ -144,7 +148,7 @@ class SlurmService(Service):
         conf, check = self._last_conf(), self._config().check
         patience = number_in(conf.values, "messagetimeout", 10) + 10 if conf else 0
         seconds = check.timeout if check.is_tuned else max(check.timeout, patience)
-        ran = self._run("squeue", "--noheader", "--me", "--format=%i", seconds=seconds, leads=leads)
+        ran = self._run(*QUERY, seconds=seconds, leads=leads)
         if ran.code == 0:
             self._answered_with = conf
             self._has_served |= leads
@@ -202,9 +206,8 @@ class SlurmService(Service):
         if tool is None or "munge" not in values.get("authtype", "munge"):
             return
         socket = _munge_socket(conf)
-        ran = run_tool(
-            (tool, "--no-input", *(["--socket", socket] if socket else [])), TOOL_SECONDS
-        )
+        argv = (tool, "--no-input", *(["--socket", socket] if socket else []))
+        ran = run_tool(argv, TOOL_SECONDS, user=self._program.spec.user)
         if ran.code != 0:
             remedy = "see `systemctl status munge`"
             yield Obstacle(Severity.UNABLE, f"munge does not work ({ran.complaint}); {remedy}")
@@ -366,6 +369,7 @@ class SlurmService(Service):
         # once.
         listed = self._run(
             "sinfo",
+            "--local",
             "--noheader",
             "--Node",
             "--all",
