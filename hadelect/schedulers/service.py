@@ -46,9 +46,6 @@ class Answer:
     # `is_ending` means that the scheduler will never serve again, but does not exit by itself. If
     # the leader's probe gets such an answer, HAD calls `Service.shut_down`.
     is_ending: bool = False
-    # `generation` must change if the scheduler may have refused requests between two of our
-    # questions, as while its authentication daemon restarts. The leader then calls `clean_up`.
-    generation: int = 0
 
 
 class Severity(IntEnum):
@@ -130,6 +127,8 @@ class StartPlan:
     void: tuple[int, int] | None = None
     lost: tuple[LostJob, ...] = ()  # HAD writes these jobs into the history.
     warning: str = ""  # HAD logs this text as a warning, unless it is "".
+    # Jobs may be lost, but no ids can be skipped, as with an unknown format. The loss is recorded.
+    is_lossy: bool = False
 
 
 class Service(ABC):
@@ -141,6 +140,8 @@ class Service(ABC):
     the other methods suit a scheduler that gives no job ids, and needs no steps around its start
     and its stop.
     """
+
+    advice_after_loss = ""  # `status` adds this to its note about a loss.
 
     def __init__(self, config: Callable[[], Config]) -> None:
         """Remember `config`, which returns the configuration in force. A reload may change that.
@@ -336,20 +337,14 @@ class Service(ABC):
         """
         return ()
 
-    def clean_up(self, lost_at: float, *, is_first: bool) -> str:
-        """Repair what a crash or an outage has left wrong in the running scheduler.
+    def clean_up(self, lost_at: float) -> str:
+        """Repair what the loss at `lost_at` has left wrong in the running scheduler.
 
-        An example is a job that has ended, but is shown as running. Return a message if the repair
-        has failed, or else "". HAD logs that message, or a raised error, as a warning. The default
-        does nothing.
+        Touch only what that loss has affected. Return what is left for the administrator, which
+        `status` shows as a warning, or "". The default does nothing.
 
-        The leader calls this in a separate thread, without a time limit, twice a minute while users
-        are served. It does so for ten minutes after each of these events: a start after a crash or
-        a failover, a query that the scheduler did not answer, and a change of `Answer.generation`,
-        which shows that the scheduler may have refused requests.
-
-        `lost_at` is when a start last skipped job ids because jobs may have been lost, in seconds
-        since 1970, or 0. `is_first` is True until a call has succeeded since the last such event,
-        and again if the scheduler goes on in a new process.
+        The leader calls this in a separate thread, without a time limit, every 20 s while users
+        are served. It does so for ten minutes after the loss, and for up to a day while something
+        is left.
         """
         return ""

@@ -51,7 +51,7 @@ def kinds_in(node: ast.AST) -> list[Kind]:
 
 def test_every_kind_is_written() -> None:
     written = {kind for source in SOURCES for kind in kinds_in(source)}
-    assert written | {Kind.LOSS_UNKNOWN} == set(Kind)
+    assert written == set(Kind)
 
 
 def test_every_call_has_the_fields_of_its_sentence() -> None:

@@ -212,23 +212,6 @@ def test_an_enabled_unit_is_found_unless_it_is_masked(tmp_path, monkeypatch):
     assert not list(machine.enabled_unit_obstacles("slurmctld"))
 
 
-def test_which_nodes_are_touched_after_a_repair(head):
-    """These are the busy ones that are well, and those that Slurm has drained by mistake."""
-    rows = """n1 mixed Unknown none
-        n1 mixed Unknown none
-        n2 allocated+drain 1800000020 Duplicate jobid, ask Ann
-        n3 allocated+not_responding Unknown none
-        n4 allocated Unknown none
-        n5 idle+drain 1800000020 Duplicate jobid
-        n6 idle+drain 1700000000 Duplicate jobid"""
-    head.tool("sinfo", f'echo "{rows}"')
-    head.tool("scontrol", f'echo "$@" > {head.home}/typed')
-    assert head.service.clean_up(1800000000, is_first=True) == ""
-    assert (head.home / "typed").read_text() == "update NodeName=n1,n4,n5 State=UNDRAIN\n"
-    assert head.service.clean_up(0, is_first=True) == "", "nothing was lost"
-    assert (head.home / "typed").read_text() == "update NodeName=n1,n4 State=UNDRAIN\n"
-
-
 def test_the_line_is_advised_and_must_fit_the_program(head):
     head.write("slurm.conf", f"{CONF}MessageTimeout=30\nUnkillableStepTimeout=150\n")
     config = head.config

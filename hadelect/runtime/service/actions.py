@@ -128,7 +128,6 @@ class ServiceActions:
         # `unanswered` is the serial of the ledger's entry for our last start. It becomes 0 when
         # that scheduler has answered.
         self.unanswered = 0
-        self.follows_crash = False  # Our last start came after an unplanned end.
         # `unrepaired` is a warning if the repair for our last start has failed, or else "".
         self.unrepaired = ""
 
@@ -270,12 +269,13 @@ class ServiceActions:
         ledger = self._deps.ledger
         known, self._has_ended = ledger.newest, asyncio.Event()
         is_open = known.serial != 0 and not known.is_closed
-        self.follows_crash = is_open or run.cause in CRASHES or bool(self.unrepaired)
-        plan = await self._plan(known.next_id)
+        follows_crash = is_open or run.cause in CRASHES or bool(self.unrepaired)
+        plan = await self._plan(known.next_id, follows_crash=follows_crash)
         self._supervisor.prelude = plan.repair
         entry = replace(ledger.newest, next_id=plan.next_id, is_closed=False)
-        if plan.void is not None:
-            first, last = plan.void
+        has_lost = plan.void is not None or plan.is_lossy
+        if has_lost:
+            first, last = plan.void or (0, 0)
             entry = replace(
                 entry,
                 lost_at=int(time.time()),
@@ -288,12 +288,12 @@ class ServiceActions:
         self._deps.publish()
         self._deps.hear(ran)
         self._log_plan(plan)
-        if plan.void is not None:
+        if has_lost:
             await asyncio.sleep(HISTORY_SECONDS)
             scripts = [Path(job.script) for job in plan.lost if job.script]
             await call(partial(sync_files, [self._deps.history, *scripts]), seconds=None)
 
-    async def _plan(self, given: int) -> StartPlan:
+    async def _plan(self, given: int, *, follows_crash: bool) -> StartPlan:
         """Return how the state must be repaired before this start, and which job ids to skip.
 
         `given` is the next job id that the members have recorded. If the planning fails, return a
@@ -302,7 +302,7 @@ class ServiceActions:
         service = self._deps.service
         # An earlier daemon may have died during a stop, before it could run this step.
         await self._step("the step after a stop", service.after_stop)
-        plan = await call(partial(service.plan_start, given, is_unplanned=self.follows_crash))
+        plan = await call(partial(service.plan_start, given, is_unplanned=follows_crash))
         if not isinstance(plan, Exception):
             self.unrepaired = ""
             return plan
@@ -310,14 +310,16 @@ class ServiceActions:
             f"the repair before the last start has failed ({plan}); if the scheduler has job ids,"
             f" it may give some twice; mend the cause, then run `{HADELECT} restart`"
         )
-        self.unrepaired = warning if self.follows_crash else ""
-        return StartPlan(given, warning=warning)
+        self.unrepaired = warning if follows_crash else ""
+        return StartPlan(given, warning=warning, is_lossy=follows_crash and given > 0)
 
     def _log_plan(self, plan: StartPlan) -> None:
         if plan.warning:
             self._log(Kind.SERVICE_WARNING, because=plan.warning)
         if plan.void is not None:
             self._log(Kind.IDS_VOID, first=plan.void[0], last=plan.void[1], jobs=len(plan.lost))
+        elif plan.is_lossy:
+            self._log(Kind.LOSS_UNKNOWN)
         self.log_lost_jobs(plan.lost)
 
     def log_lost_jobs(self, lost: Sequence[LostJob]) -> None:

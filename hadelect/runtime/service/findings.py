@@ -39,8 +39,7 @@ class Timing:
     # them. After a stall of the scheduler, all members get their answers within this time.
     disagreement: float = 14.0
     tend: float = 20.0  # The regular work of the scheduler's module runs at this interval.
-    # A clean-up waits this long, because Slurm ignores a missing job for 20 s after its start.
-    clean_up: float = 25.0
+    clean_up: float = 20.0  # After a loss, the scheduler is repaired at this interval.
 
 
 class Match(Enum):

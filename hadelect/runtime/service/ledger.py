@@ -32,7 +32,9 @@ class Ledger:
     Its entry `newest` has the next job id, and the ids that were last skipped after a loss of jobs.
     """
 
-    def __init__(self, state_dir: Path, warn: Callable[[str], None]) -> None:
+    def __init__(self, state_dir: Path, warn: Callable[[str], None], advice: str = "") -> None:
+        """`advice` is added to the note about a loss."""
+        self._advice = advice
         self._path = state_dir / FILE
         self._warn = warn
         self._changed = asyncio.Event()
@@ -77,20 +79,21 @@ class Ledger:
                 self._changed.set()
 
     def notes(self, now: float) -> list[str]:
-        """Return a note for `status` if a start of the scheduler has skipped job ids within the
-        last day.
-
-        The list is empty otherwise. `now` is in seconds since 1970.
-        """
+        """Return a note for `status` about a loss within the day before `now`, if there was one."""
         entry = self.newest
         if not entry.lost_at or now - entry.lost_at > MENTIONED_SECONDS:
             return []
+        ids = (
+            f"job ids {entry.first_void} to {entry.last_void} are void"
+            if entry.last_void
+            else "their job ids may be given again"
+        )
         note = (
-            f"at {stamp_at(entry.lost_at)} the scheduler started without its last changes: job ids"
-            f" {entry.first_void} to {entry.last_void} are void; `{HADELECT} lost` names the jobs"
+            f"at {stamp_at(entry.lost_at)} the scheduler started without its last changes: {ids};"
+            f" `{HADELECT} lost` names the jobs"
             f" that are known{f' (at least {entry.lost_jobs})' if entry.lost_jobs else ''}"
         )
-        return [note]
+        return [f"{note}; {self._advice}" if self._advice else note]
 
 
 def read(path: Path) -> JobIds:

@@ -9,7 +9,6 @@
 
 import asyncio
 import contextlib
-import math
 import os
 import time
 from collections.abc import Awaitable, Callable, Coroutine
@@ -50,7 +49,7 @@ from hadelect.schedulers.service import Answer, Obstacle, Service, Severity
 from hadelect.supervisor import linux
 
 CHECK_SECONDS = 5.0  # A query before a planned move may take this long.
-RECENT_SECONDS = 600  # A leader cleans up for this long after a loss of jobs or a failed query.
+RECENT_SECONDS = 600  # The harm of a loss may show this late.
 
 
 @frozen_struct
@@ -96,14 +95,13 @@ class ServiceWatch(Observer):
         service.is_in_daemon = True
         self._deps = deps
         self._driver, self._timing = deps.driver, deps.timing
-        self.ledger = Ledger(deps.config().state_dir, deps.warn)
+        self.ledger = Ledger(deps.config().state_dir, deps.warn, service.advice_after_loss)
         self.actions: ServiceActions | None = None
         self._runs_on: Name | None = None  # The scheduler runs on this member, as far as we know.
         self._of_run: list[asyncio.Task[None]] = []  # These tasks end when that scheduler stops.
         self._killing: asyncio.Task[None] | None = None
         self._threads = ThreadWatch(0)
-        # `_trouble_at` is when something last happened that needs a clean-up.
-        self._trouble_at = -math.inf
+        self._left_over = ""  # What the last clean-up has left for the administrator.
         self._findings = Findings(deps.timing)
         # `_leaders` has the last known leader and its facts. It stays while no leader is reachable.
         self._leaders: tuple[Name, Facts] | None = None
@@ -191,7 +189,7 @@ class ServiceWatch(Observer):
         """
         for task in self._of_run:
             task.cancel()
-        self._runs_on = runs_on
+        self._runs_on, self._left_over = runs_on, ""
         self._findings.begin_run(time.monotonic(), runs=runs_on is not None)
         self._has_news.set()
         parts: list[Coroutine[Any, Any, None]] = [self._ask_again_and_again()] if runs_on else []
@@ -211,17 +209,12 @@ class ServiceWatch(Observer):
         return answer
 
     async def _ask_again_and_again(self) -> None:
-        has_served, generation = False, 0
+        has_served = False
         while True:
             answer, now = await self._ask(), time.monotonic()
             was_unserved = self._findings.unserved(now)
             self._findings.note(now, answer)
-            if answer.outcome is not Outcome.DONE:
-                self._trouble_at = now
-            else:
-                if has_served and answer.generation != generation:
-                    self._trouble_at = now
-                generation = answer.generation
+            if answer.outcome is Outcome.DONE:
                 if was_unserved or not has_served:
                     self._has_news.set()
                 if self._leads and not has_served and self.actions is not None:
@@ -284,13 +277,13 @@ class ServiceWatch(Observer):
         more faults.
 
         If that id has gone backwards, it is not recorded, and a fault that degrades the pool is
-        added. On the leader, a warning is added if the repair of the state before the last start
-        has failed.
+        added. On the leader, warnings are added about repairs that could not be made.
         """
         known, actions = self.ledger.newest, self.actions
-        if actions is not None and actions.unrepaired and self._leads:
-            unrepaired = Obstacle(Severity.WARNING, actions.unrepaired)
-            checked = replace(checked, obstacles=(*checked.obstacles, unrepaired))
+        if actions is not None and self._leads:
+            texts = filter(None, (actions.unrepaired, self._left_over))
+            warnings = (Obstacle(Severity.WARNING, text) for text in texts)
+            checked = replace(checked, obstacles=(*checked.obstacles, *warnings))
         if not checked.next_id or checked.next_id == known.next_id:
             return checked
         if self._service.later_id(checked.next_id, known.next_id) == checked.next_id:
@@ -356,7 +349,8 @@ class ServiceWatch(Observer):
         while True:
             await asyncio.sleep(self._timing.local_check)
             loss = self.ledger.newest
-            if self.actions is not None and time.time() - loss.lost_at < MENTIONED_SECONDS:
+            is_recent = time.time() - loss.lost_at < MENTIONED_SECONDS
+            if self.actions is not None and is_recent and loss.last_void:
                 jobs = await call(partial(saved.new_in, loss), seconds=None)
                 self.actions.log_lost_jobs(() if isinstance(jobs, Exception) else jobs)
 
@@ -423,36 +417,19 @@ class ServiceWatch(Observer):
             await asyncio.sleep(self._timing.tend if is_served else self._timing.local_check / 5)
 
     async def _clean_up(self) -> None:
-        """Repair the running scheduler for ten minutes after each crash or failed query, until
-        cancelled.
-
-        The repair is `Service.clean_up`, which is called twice a minute. For example, it corrects
-        jobs that have ended, but are shown as running. A failure is logged as a warning.
-        """
-        # A scheduler that refused our query may also have refused the message that a job has ended.
-        # Some harm shows only later, so the clean-up is repeated for RECENT_SECONDS.
-        is_recent = time.time() - self.ledger.newest.lost_at < RECENT_SECONDS
-        if is_recent or (self.actions is not None and self.actions.follows_crash):
-            self._trouble_at = time.monotonic()
-        # `told` is the failure that was logged last. `cleaned` has the time of the trouble and the
-        # pid for which the last clean-up has succeeded.
-        told, cleaned = "", (-math.inf, 0)
+        """Repair what the last loss of jobs has left wrong in the running scheduler."""
+        # An earlier leader may have left something.
+        is_done = False
         while True:
-            await asyncio.sleep(self._timing.local_check)
-            if time.monotonic() - self._trouble_at > RECENT_SECONDS or not self._is_served():
-                continue
-            # If the scheduler goes on in a new process, as after `scontrol reconfigure`, the
-            # clean-up begins anew. That process may have been too young for the earlier clean-up.
-            occasion = (self._trouble_at, self._driver.state.controllee.pid)
             await asyncio.sleep(self._timing.clean_up)
             lost_at = self.ledger.newest.lost_at
-            clean_up = partial(self._service.clean_up, lost_at, is_first=occasion != cleaned)
-            failure = str(await call(clean_up, seconds=None))
-            if not failure:
-                cleaned = occasion
-            elif failure != told:
-                told, warning = failure, logged(Kind.SERVICE_WARNING, because=failure)
-                self._driver.hear(ServiceLogged(warning, warning=True))
+            age = time.time() - lost_at
+            if age > (RECENT_SECONDS if is_done else MENTIONED_SECONDS):
+                self._left_over = ""
+            elif self._is_served():
+                clean_up = partial(self._service.clean_up, lost_at)
+                self._left_over = str(await call(clean_up, seconds=None))
+                is_done = not self._left_over
 
     def _thread_watch(self) -> ThreadWatch:
         """Return the ThreadWatch for the scheduler's present process,

@@ -29,6 +29,7 @@ from hadelect.schedulers.machine import (
 )
 from hadelect.schedulers.service import Answer, Counter, Obstacle, Service, Severity, StartPlan
 from hadelect.schedulers.slurm.conf import DEFAULT_STATE, MOST_FILES, SlurmConf, number_in
+from hadelect.schedulers.slurm.false_drains import FalseDrains
 from hadelect.schedulers.slurm.fitness import (
     locked_out_user,
     not_primary_here,
@@ -45,30 +46,27 @@ LOST_JOBS = "lost-jobs"  # This directory in HAD_STATE_DIR gets the scripts of l
 RARELY_SAVED = "part_state"  # slurmctld saves this file every five minutes, and at its end.
 NOT_INSTALLED = "none"
 # These variables change what a command prints, or which cluster it asks.
-DEFAULT_OPTIONS = ("SQUEUE_", "SINFO_", "SCONTROL_", "SLURM_CLUSTERS")
+DEFAULT_OPTIONS = ("SQUEUE_", "SCONTROL_", "SLURM_CLUSTERS")
 # Without --local, `squeue` waits for every cluster of a federation.
 QUERY = ("squeue", "--local", "--noheader", "--me", "--format=%i")
-MUNGE_SOCKET = "/var/run/munge/munge.socket.2"
 # These are names in the result of `facts`. The facts are Slurm's release, the path of each further
 # file that slurm.conf needs, and the digests of slurm.conf and of the files that it includes.
 RELEASE, NEEDS = "release", "needs "
 # A Slurm command says one of these if slurmctld refuses the connection, or is silent.
 NO_ANSWER = re.compile(r"connect failure|timed out|Connection (refused|reset)|Zero Bytes")
-# `clean_up` does not touch a node in one of these states, unless Slurm has drained the node for
-# STARTED_TWICE. `sinfo -O StateComplete` shows these flags.
-LEFT_ALONE = re.compile(r"drain|down|fail|reboot|power|not_responding|maint")
-# Slurm drains a node for this reason if it sends the node a job that already runs there.
-STARTED_TWICE = re.compile(r"Duplicate job ?id")
-# A node that was drained further from the time of a loss than this was drained for another cause.
-NEAR_LOSS_SECONDS = 600
 REFUSE = "tcp flags & (syn | ack) == syn reject with tcp reset"
-NODES_AT_ONCE = 500
 
 
 class SlurmService(Service):
     """A SlurmService is the `Service` for slurmctld. It reads slurm.conf, and runs Slurm's
     tools.
     """
+
+    # slurmctld could be made to ask every node at once, but would end the jobs in a Prolog.
+    advice_after_loss = (
+        "a job that ended in those seconds may stay RUNNING for half an hour: if `sstat -j"
+        " JOB.batch` shows no step and no Prolog runs, run `scancel JOB`"
+    )
 
     def __init__(self, config: Callable[[], Config]) -> None:
         super().__init__(config)
@@ -152,7 +150,7 @@ class SlurmService(Service):
         if ran.code == 0:
             self._answered_with = conf
             self._has_served |= leads
-            return Answer(Outcome.DONE, generation=_munge_started_at(conf))
+            return Answer(Outcome.DONE)
         because = f"`squeue`: {ran.complaint or f'exit code {ran.code}'}"
         if ran.code is not None and not NO_ANSWER.search(ran.complaint):
             return Answer(Outcome.UNKNOWN, because)
@@ -349,75 +347,14 @@ class SlurmService(Service):
         planner = Planner(state, id_range_of(conf.values), copies, locked_out_user(conf, state))
         return planner.plan(given, is_unplanned=is_unplanned)
 
-    def clean_up(self, lost_at: float, *, is_first: bool) -> str:
-        """Correct jobs and nodes that a failover has left wrong, with `scontrol update
-        State=UNDRAIN`.
-
-        Return a message if a command has failed, or else "". The command goes to two kinds of
-        nodes:
-
-        1. Nodes that Slurm has drained for a duplicate job id within ten minutes of `lost_at`, the
-           time when a start last lost the newest jobs. Nothing is wrong with these nodes.
-        2. Nodes that run jobs, but only in the first clean-up (`is_first`). This makes slurmctld
-           notice the jobs that have ended, but are shown as running.
-        """
-        # A job that started in the lost seconds is PENDING in the state. Whenever slurmctld starts
-        # the job again on the same node, Slurm drains that node.
-        # A job that ended in the lost seconds is RUNNING in the state. slurmctld ignores that the
-        # job is missing when the nodes register after its start, and asks again only after half an
-        # hour. UNDRAIN changes nothing on a node that is not drained, but makes slurmctld ask at
-        # once.
-        listed = self._run(
-            "sinfo",
-            "--local",
-            "--noheader",
-            "--Node",
-            "--all",
-            "--states=drain,alloc,mix,comp" if is_first else "--states=drain",
-            "--Format=NodeList:300,StateComplete:200,TimeStamp:30,Reason:100",
-        )
-        rows = (line.split(maxsplit=3) for line in listed.output.splitlines())
-        whole = (row for row in rows if len(row) == 4)
-        nodes = sorted({node for node, *about in whole if _needs_undrain(lost_at, *about)})
-        runs = [listed]
-        for start in range(0, len(nodes), NODES_AT_ONCE):
-            names = ",".join(nodes[start : start + NODES_AT_ONCE])
-            runs.append(self._run("scontrol", "update", f"NodeName={names}", "State=UNDRAIN"))
-        failed = next((ran for ran in runs if ran.code != 0), None)
-        return f"jobs may stay RUNNING, and nodes drained: {failed.complaint}" if failed else ""
+    def clean_up(self, lost_at: float) -> str:
+        return FalseDrains(self._run, lost_at).undo()
 
 
 def _munge_socket(conf: SlurmConf | None) -> str:
     """Return the socket of munge that slurm.conf names, or "" if munge's default is used."""
     named = re.search(r"socket=([^,]+)", conf.values.get("authinfo", "") if conf else "")
     return named[1] if named else ""
-
-
-def _munge_started_at(conf: SlurmConf | None) -> int:
-    """Return a number that changes whenever munge restarts: the ctime of its socket, or 0.
-
-    A restart matters because slurmctld meanwhile refuses the message that a job has ended. Nobody
-    repeats that message, so the job may still be shown as running.
-    """
-    try:
-        return Path(_munge_socket(conf) or MUNGE_SOCKET).stat().st_ctime_ns
-    except OSError:
-        return 0
-
-
-def _needs_undrain(lost_at: float, state: str, drained_at: str, reason: str) -> bool:
-    """Return whether a node should get `scontrol update State=UNDRAIN` after a failover.
-
-    `state`, `drained_at` and `reason` are the node's fields in `sinfo`. `lost_at` is when a start
-    last lost the newest jobs. The answer is True in two cases:
-
-    - Slurm has drained the node for a duplicate job id, within ten minutes of `lost_at`.
-    - The node is in normal service. The command then only makes slurmctld check the node's jobs.
-    """
-    # The drain may be older than `lost_at`, if two losses follow each other.
-    is_near = drained_at.isdecimal() and abs(int(drained_at) - lost_at) < NEAR_LOSS_SECONDS
-    is_false_drain = is_near and STARTED_TWICE.fullmatch(reason.strip()) is not None
-    return is_false_drain or not LEFT_ALONE.search(state)
 
 
 def can_read(reader: str, writer: str) -> bool:

@@ -125,3 +125,11 @@ async def test_a_long_run_may_have_served_others_although_it_never_answered_us(l
     monkeypatch.setattr(actions, "FAILED_START_SECONDS", 0)
     await leader.hook(ActionKind.PRE_START)
     assert await leader.has_skipped()
+
+
+async def test_a_loss_is_recorded_although_the_repair_has_failed(leader):
+    jobs = leader.state.path / "job_state"
+    jobs.unlink()
+    jobs.mkdir()
+    await leader.has_skipped()
+    assert "job ids may be given again" in leader.ledger.notes(leader.ledger.newest.lost_at)[0]

@@ -1,25 +1,26 @@
 """A real member with a module whose answers the test chooses."""
 
 import errno
+import time
 from functools import partial
 
 import pytest
 
-from hadelect.core.events import ControlleeChanged
-from hadelect.core.vocabulary import ControlleeState, Outcome
+from hadelect.core.frozen import replace
+from hadelect.core.vocabulary import Outcome
 from hadelect.runtime import member
 from hadelect.runtime.service.findings import Timing
 from hadelect.runtime.service.watch import WatchDeps
 from hadelect.schedulers.service import Answer, Counter, Service, StartPlan
 from tests.runtime.members import led, pool_of, until
 
-FAST = Timing(ask=0.5, local_check=0.02, clean_up=0.02)
+FAST = Timing(ask=0.05, local_check=0.02, clean_up=0.02)
 
 
 class Module(Service):
     def __init__(self):
         super().__init__(lambda: None)
-        self.answers, self.failures, self.next_id = [], [], 100
+        self.answers, self.left_over, self.next_id = [], "", 100
         self.clean_ups = []
         self.error = None
 
@@ -52,9 +53,9 @@ class Module(Service):
     def plan_start(self, given, *, is_unplanned):
         return StartPlan(given)
 
-    def clean_up(self, lost_at, *, is_first):
-        self.clean_ups.append(is_first)
-        return self.failures.pop(0) if self.failures else ""
+    def clean_up(self, lost_at):
+        self.clean_ups.append(lost_at)
+        return self.left_over
 
 
 @pytest.fixture
@@ -77,25 +78,26 @@ def report(running):
     return running.member.driver.state.service
 
 
-async def test_a_clean_up_follows_a_failed_question_and_is_repeated(module, leader):
+def lose(running, seconds_ago):
+    ledger = running.member._service.ledger
+    ledger.add(replace(ledger.newest, lost_at=int(time.time()) - seconds_ago))
+    return ledger.newest.lost_at
+
+
+async def test_a_clean_up_follows_only_a_loss(module, leader):
+    module.answers += [Answer(Outcome.FAILED, "timed out"), *[Answer(Outcome.DONE)] * 5]
+    await until(lambda: not module.answers)
     assert not module.clean_ups
-    module.failures.append("sinfo has failed")
-    module.answers.append(Answer(Outcome.UNKNOWN, "authentication error"))
-    await until(lambda: len(module.clean_ups) >= 3)
-    assert module.clean_ups[:3] == [True, True, False]
+    lost_at = lose(leader, 0)
+    await until(lambda: module.clean_ups[:2] == [lost_at, lost_at])
 
 
-async def test_a_clean_up_follows_trouble_between_two_questions(module, leader):
-    module.answers += [Answer(Outcome.DONE), Answer(Outcome.DONE, generation=1)]
-    await until(lambda: module.clean_ups)
-
-
-async def test_the_clean_up_begins_anew_in_a_new_process(module, leader):
-    module.answers.append(Answer(Outcome.FAILED, "timed out"))
-    await until(lambda: False in module.clean_ups)
-    term = leader.supervisor.running
-    leader.member.hear(ControlleeChanged(term, ControlleeState.RUNNING, pid=4999))
-    await until(lambda: module.clean_ups.count(True) == 2)
+async def test_what_a_clean_up_leaves_is_a_warning_until_it_is_done(module, leader):
+    module.left_over = "undrain n1"
+    lose(leader, 3600)
+    await until(lambda: "undrain n1" in str(report(leader).warnings))
+    module.left_over = ""
+    await until(lambda: not report(leader).warnings)
 
 
 async def test_ids_that_go_back_degrade_the_pool(module, leader):

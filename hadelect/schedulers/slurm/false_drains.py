@@ -1,0 +1,87 @@
+"""Undoes the drains that a loss of slurmctld's last changes has caused.
+
+A job that started in the lost seconds is PENDING in the state. If slurmctld starts it on the same
+node again, Slurm drains that node, although nothing is wrong with it.
+
+UNDRAIN makes the node register, and slurmctld then ends each batch job whose script does not run
+there yet, as during a slow Prolog. So a node is undrained only when the script of each of its
+batch jobs is seen to run. No new job can start in between, because the node is drained.
+"""
+
+import itertools
+import re
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+
+from hadelect.schedulers.machine import ToolResult
+
+# A line of `scontrol --oneliner show nodes`. `sinfo --Node` needs minutes for 10,000 nodes.
+FALSE_DRAIN = re.compile(
+    r"^NodeName=(\S+) .* State=\S*DRAIN.* Reason=Duplicate job ?id \[[^@\]]*@(\d+)\]", re.MULTILINE
+)
+RUNNING_JOBS = (
+    "squeue",
+    "--local",
+    "--all",
+    "--noheader",
+    "--states=running,suspended,configuring",
+)
+# A drain may be older than the loss, if two losses follow each other.
+NEAR_LOSS_SECONDS = 600
+TOOL_SECONDS = 60.0
+NODES_AT_ONCE = 100  # Further nodes wait for the next round, so that few register at once.
+MOST_NAMED = 10
+
+
+class FalseDrains:
+    def __init__(self, run: Callable[..., ToolResult], lost_at: float) -> None:
+        self._run = run
+        self._lost_at = lost_at
+
+    def undo(self) -> str:
+        """Undrain the nodes where that is safe. Return advice about the others, or ""."""
+        try:
+            drained = self._drained()
+            safe = set(itertools.islice(self._without_starting_jobs(drained), NODES_AT_ONCE))
+            # A health check may have given its own reason meanwhile.
+            if nodes := safe and sorted(safe.intersection(self._drained())):
+                self._output("scontrol", "update", f"NodeName={','.join(nodes)}", "State=UNDRAIN")
+        except OSError as error:
+            return f"Slurm may have drained nodes because of the loss ({error}); see `sinfo -R`"
+        left = ",".join([node for node in drained if node not in safe][:MOST_NAMED])
+        return left and (
+            "Slurm has drained healthy nodes because of the loss, and a job may be starting there;"
+            f" when no Prolog runs there, run `scontrol update NodeName={left} State=UNDRAIN`"
+        )
+
+    def _output(self, *words: str) -> str:
+        ran = self._run(*words, seconds=TOOL_SECONDS)
+        if ran.code != 0:
+            raise OSError(f"`{words[0]}`: {ran.complaint or f'exit code {ran.code}'}")
+        return ran.output
+
+    def _drained(self) -> list[str]:
+        listed = self._output("scontrol", "--local", "--all", "--oneliner", "show", "nodes")
+        lines = "\n".join(line for line in listed.splitlines() if "Reason=Duplicate" in line)
+        return [
+            node
+            for node, drained_at in FALSE_DRAIN.findall(lines)
+            if abs(int(drained_at) - self._lost_at) < NEAR_LOSS_SECONDS
+        ]
+
+    def _without_starting_jobs(self, nodes: list[str]) -> Iterator[str]:
+        if not nodes:
+            return
+        listed = self._output(*RUNNING_JOBS, "--Format=JobID:30,BatchFlag:5,BatchHost:300")
+        scripts = defaultdict[str, list[str]](list)
+        for job, *about in map(str.split, listed.splitlines()):
+            if len(about) == 2 and about[0] != "0":
+                scripts[about[1]].append(f"{job}.batch")
+        for node in nodes:
+            if not scripts[node] or self._count_running(scripts[node]) == len(scripts[node]):
+                yield node
+
+    def _count_running(self, steps: list[str]) -> int:
+        """Ask the node itself, because slurmctld calls a job RUNNING during its Prolog, too."""
+        words = ("--noheader", "--parsable2", "--format=JobID", f"--jobs={','.join(steps)}")
+        return len(self._run("sstat", *words).output.split())

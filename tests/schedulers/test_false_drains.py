@@ -1,0 +1,72 @@
+"""Which nodes are undrained after a loss. The stand-ins print what Slurm's tools print."""
+
+import pytest
+
+from tests.schedulers.test_slurm_service import Head
+
+LOST_AT = 1_800_000_000
+FALSE = f"Duplicate jobid [slurm@{LOST_AT + 20}]"
+
+
+def node(name, state="IDLE+DRAIN", reason=FALSE):
+    return (
+        f"NodeName={name} Arch=x86_64 CoresPerSocket=1  CPUAlloc=0 State={state} ThreadsPerCore=1"
+        f" CurrentWatts=0 AveWatts=0 {reason and f'Reason={reason}'}\n"
+    )
+
+
+@pytest.fixture
+def head(tmp_path):
+    head = Head(tmp_path / "head")
+    head.tool(
+        "scontrol",
+        f"""cd {head.home}; case $1 in
+        --local) cat nodes; ! test -e later || mv later nodes;;
+        update) echo "$2 $3" >> typed;;
+        *) exit 1;; esac""",
+    )
+    head.tool("squeue", 'test "$1" = --local')
+    head.write("typed", "")
+    return head
+
+
+def cleaned(head, *nodes):
+    head.write("nodes", "".join(nodes))
+    left = head.service.clean_up(LOST_AT)
+    return (head.home / "typed").read_text(), left
+
+
+def test_only_the_drains_of_the_loss_are_undone(head):
+    others = (
+        node("busy", "MIXED", ""),
+        node("broken", reason=f"bad DIMM [root@{LOST_AT}]"),
+        node("noted", reason=f"Duplicate jobid, ask Ann [root@{LOST_AT}]"),
+        node("old", reason="Duplicate jobid [slurm@1700000000]"),
+    )
+    assert cleaned(head, *others) == ("", "")
+    assert cleaned(head, node("n1"), *others) == ("NodeName=n1 State=UNDRAIN\n", "")
+
+
+def test_a_node_waits_until_the_script_of_each_of_its_jobs_runs(head):
+    jobs = "7 1 runs\n8 1 starts\n9 1 starts\n10 0 srun\n11 1 elsewhere"
+    head.tool("squeue", f"echo '{jobs}'")
+    head.tool("sstat", "echo $4 | grep -o '[78].batch'")
+    typed, left = cleaned(head, *(node(name, "MIXED+DRAIN") for name in ("runs", "starts", "srun")))
+    assert typed == "NodeName=runs,srun State=UNDRAIN\n"
+    assert "`scontrol update NodeName=starts State=UNDRAIN`" in left
+
+
+def test_a_reason_that_changes_meanwhile_is_respected(head):
+    head.write("later", node("n1", reason=f"NHC: bad DIMM [root@{LOST_AT}]"))
+    assert cleaned(head, node("n1")) == ("", "")
+
+
+def test_nothing_is_undrained_if_the_jobs_cannot_be_listed(head):
+    head.tool("squeue", "echo 'timed out' >&2; exit 1")
+    typed, left = cleaned(head, node("n1"))
+    assert (typed, "timed out" in left) == ("", True)
+
+
+def test_one_node_among_ten_thousand_is_found(head):
+    busy = (node(f"n{number}", "ALLOCATED", "") for number in range(10_000))
+    assert cleaned(head, *busy, node("last")) == ("NodeName=last State=UNDRAIN\n", "")
