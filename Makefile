@@ -17,6 +17,8 @@ TORQUE ?=
 export HADELECT_TORQUE = $(abspath $(TORQUE))
 NEWEST ?=
 export HADELECT_NEWEST = $(filter-out 0,$(NEWEST))
+WITHOUT ?=
+export HADELECT_WITHOUT = $(filter-out 0,$(WITHOUT))
 ROOT ?= /var/cache/hadelect-tests/debian13
 BIN := $(VENV)/bin
 PYTHON := $(BIN)/python
@@ -89,9 +91,10 @@ prepare-machines:
 # Debian 13 machines with systemd, HTCondor and Slurm, and the package. Needs root. ROOT is kept between runs.
 # PART=slurm_service runs only tests/real/test_slurm_service.py. TORQUE=DIR adds the stories of TORQUE, for which
 # no package exists: DIR is the DESTDIR of its `make install`.
+# PART=disturbances runs those of all schedulers, and WITHOUT=1 runs them without hadelect.
 # NEWEST=1 takes Slurm and HTCondor from Debian's testing suite.
 test-real: dev prepare-machines
-	HADELECT_ROOT=$(ROOT) $(PYTHON) -m pytest tests/real$(if $(PART),/test_$(PART).py) --numprocesses=2 --dist=loadfile -rPfE --show-capture=stdout $(PYTEST)
+	HADELECT_ROOT=$(ROOT) $(PYTHON) -m pytest tests/real$(if $(PART),/test_*$(PART).py) --numprocesses=2 --dist=loadfile -rPfE --show-capture=stdout $(PYTEST)
 	@$(if $(TORQUE),,$(if $(filter torque%,$(or $(PART),torque)),echo "The stories of TORQUE were skipped. TORQUE=DIR names its installation."))
 
 # Random faults and deeds of an administrator on such machines, for SOAK seconds. SEED repeats a run.
