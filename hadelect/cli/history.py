@@ -12,6 +12,7 @@ import sys
 import time
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import suppress
 from itertools import chain
 from typing import Any
 
@@ -34,7 +35,7 @@ from hadelect.config.model import PoolView
 from hadelect.config.values import address
 from hadelect.core.texts.sentences import position
 from hadelect.pb.control_pb2 import HistoryReply, HistoryRequest
-from hadelect.runtime.telemetry.history import FILE, Excerpt, excerpt
+from hadelect.runtime.telemetry.history import FILE, Excerpt, for_anybody, for_operator
 from hadelect.runtime.telemetry.history import entry_of as change_of
 from hadelect.runtime.telemetry.leaders import Answers, in_order
 from hadelect.runtime.telemetry.milestones import Milestone, Source, milestone_of
@@ -44,6 +45,10 @@ ANSWER_SECONDS = 2.0  # A member has this long to send one piece of its history.
 NOTABLE_SKEW = 0.5  # Wall clocks that differ by this many seconds cause a warning.
 LATEST = 2.0**33  # No working clock shows more seconds since 1970 than this.
 CLOCKS_NOTE = "note: merged by each member's own wall clock; between members these may differ"
+WITHHELD = (
+    "the owners and directories of lost jobs are shown only to operators: type this as root on a"
+    " member whose HAD runs"
+)
 
 Entry = dict[str, Any]
 
@@ -160,6 +165,8 @@ async def merged_entries(
     for source in sources:
         if source.half_written:
             _warn(f"{source.name}: the last line is half-written: skipped")
+    if any(source.withheld for source in sources):
+        _warn(WITHHELD)
 
 
 async def _moves(sources: "Sequence[HistorySource]", since: str) -> Iterator[Move]:
@@ -230,6 +237,7 @@ class HistorySource(ABC):
         self.half_written = False
         # The member's wall clock is `ahead` seconds ahead of ours. None means not measured yet.
         self.ahead: float | None = None
+        self.withheld = False  # Some lines have come without their private fields.
         self._damaged = 0
         self._reported = ""  # This is the value of `trouble` that was reported last.
         self._clock_is_reported = False
@@ -272,6 +280,7 @@ class HistorySource(ABC):
             self.cursor, more = found.cursor, found.more
             self._damaged += found.damaged
             self.half_written = found.half_written
+            self.withheld |= found.withheld
             for line in found.lines:
                 yield line
 
@@ -336,7 +345,10 @@ class LocalHistory(HistorySource):
                     f"{self._path.parent} does not exist: no member has run here; name one with"
                     " --member, or its configuration with --config"
                 )
-            return excerpt(self._path, cursor, since)
+            with suppress(PermissionError):
+                return for_operator(self._path, cursor, since)
+            found = for_anybody(self._path, cursor, since)
+            return await _as_operator(self._pool, "", cursor, since) or found
         except PermissionError:
             request = HistoryRequest(cursor=cursor, since=since)
             asked = ask_here(self._pool, request, ANSWER_SECONDS)
@@ -356,4 +368,18 @@ class RemoteHistory(HistorySource):
         request = HistoryRequest(cursor=cursor, since=since)
         credentials = credentials_of(self._pool.tls)
         asked = ask_member(address(self.name), credentials, request, ANSWER_SECONDS)
-        return await self.ask(asked, f"{self.name}: its history cannot be read: ")
+        reply = await self.ask(asked, f"{self.name}: its history cannot be read: ")
+        if not reply.withheld:
+            return reply
+        return await _as_operator(self._pool, self.name, cursor, since) or reply
+
+
+async def _as_operator(pool: PoolView, member: str, cursor: str, since: str) -> HistoryReply | None:
+    """Fetch a piece of a member's history with its private fields, through the Unix socket.
+
+    Return None if this user may not use the socket, or if no HAD runs here.
+    """
+    request = HistoryRequest(cursor=cursor, since=since, member=member)
+    reply = await ask_here(pool, request, ANSWER_SECONDS)
+    # Release 0.4.0 sends its own history, whichever is asked for.
+    return reply if isinstance(reply, HistoryReply) and member in ("", reply.member) else None

@@ -506,15 +506,19 @@ class Fact(_message.Message):
     def __init__(self, name: _Optional[str] = ..., text: _Optional[str] = ..., count: _Optional[int] = ..., number: _Optional[float] = ..., truth: _Optional[bool] = ...) -> None: ...
 
 class HistoryRequest(_message.Message):
-    __slots__ = ("cursor", "since")
+    __slots__ = ("cursor", "since", "member", "sender")
     CURSOR_FIELD_NUMBER: _ClassVar[int]
     SINCE_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    SENDER_FIELD_NUMBER: _ClassVar[int]
     cursor: str
     since: str
-    def __init__(self, cursor: _Optional[str] = ..., since: _Optional[str] = ...) -> None: ...
+    member: str
+    sender: str
+    def __init__(self, cursor: _Optional[str] = ..., since: _Optional[str] = ..., member: _Optional[str] = ..., sender: _Optional[str] = ...) -> None: ...
 
 class HistoryReply(_message.Message):
-    __slots__ = ("member", "lines", "cursor", "more", "damaged", "half_written", "wall_clock")
+    __slots__ = ("member", "lines", "cursor", "more", "damaged", "half_written", "wall_clock", "withheld")
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     LINES_FIELD_NUMBER: _ClassVar[int]
     CURSOR_FIELD_NUMBER: _ClassVar[int]
@@ -522,6 +526,7 @@ class HistoryReply(_message.Message):
     DAMAGED_FIELD_NUMBER: _ClassVar[int]
     HALF_WRITTEN_FIELD_NUMBER: _ClassVar[int]
     WALL_CLOCK_FIELD_NUMBER: _ClassVar[int]
+    WITHHELD_FIELD_NUMBER: _ClassVar[int]
     member: str
     lines: _containers.RepeatedScalarFieldContainer[str]
     cursor: str
@@ -529,4 +534,5 @@ class HistoryReply(_message.Message):
     damaged: int
     half_written: bool
     wall_clock: float
-    def __init__(self, member: _Optional[str] = ..., lines: _Optional[_Iterable[str]] = ..., cursor: _Optional[str] = ..., more: _Optional[bool] = ..., damaged: _Optional[int] = ..., half_written: _Optional[bool] = ..., wall_clock: _Optional[float] = ...) -> None: ...
+    withheld: bool
+    def __init__(self, member: _Optional[str] = ..., lines: _Optional[_Iterable[str]] = ..., cursor: _Optional[str] = ..., more: _Optional[bool] = ..., damaged: _Optional[int] = ..., half_written: _Optional[bool] = ..., wall_clock: _Optional[float] = ..., withheld: _Optional[bool] = ...) -> None: ...

@@ -45,6 +45,8 @@ from hadelect.pb.control_pb2 import (
     DrillRequest,
     ExplainReply,
     HandoverRequest,
+    HistoryReply,
+    HistoryRequest,
     HoldRequest,
     ReloadedVariable,
     ReloadReply,
@@ -54,6 +56,7 @@ from hadelect.pb.control_pb2 import (
     SetActivationRequest,
     StatusReply,
 )
+from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.pb.election_pb2 import ExamineRequest, OperateRequest
 from hadelect.runtime.activation import Activator
 from hadelect.runtime.admin.restore import Restorer
@@ -65,6 +68,7 @@ from hadelect.runtime.net.transport import AddressBook, Unresolvable, reason
 from hadelect.runtime.net.wire import MAX_BYTES, PROTOCOL, Wire, put_facts, take_facts
 from hadelect.runtime.reload import Outcome
 from hadelect.runtime.service.watch import CHECK_SECONDS, ServiceWatch
+from hadelect.runtime.telemetry.history import LONGEST_REPLY
 
 OPERATE = "/hadelect.v1.Election/Operate"
 FORWARD_SLACK = 1.0  # A forwarded command may take so many seconds longer than a local command.
@@ -225,6 +229,19 @@ class Commands:
             return await self._deps.activator.change(request)
         return await self._forward_to(request.member, OperateRequest(set_activation=request))
 
+    async def history_of(self, request: HistoryRequest) -> HistoryReply:
+        """Fetch a piece of another member's history for an operator, with its private fields.
+
+        Raises Unresolvable or AioRpcError.
+        """
+        name = Name(request.member)
+        if name not in self._rules.others:
+            raise Unresolvable(stranger(name[:255]))
+        ours = HistoryRequest(cursor=request.cursor, since=request.since, sender=self.me)
+        async with await self._deps.channel(name, FORWARD_SLACK, LONGEST_REPLY) as channel:
+            reply: HistoryReply = await ControlStub(channel).History(ours, timeout=REPORT_SECONDS)
+        return reply
+
     def _no_leader(self) -> str:
         if not self._rules.is_voter:
             return f"{self.me} is no member of this pool: type this on a member"
@@ -272,6 +289,17 @@ class Commands:
                 return await self._restore_state(request.restore_state)
             case _:
                 return self._reply(False, f"{self.me} cannot do this; upgrade it, or ask another")
+
+    def is_member(self, sender: str, context: Any) -> bool:
+        """Return whether a caller over TCP has what it takes to forward commands to this member.
+
+        With TLS, that is a member's certificate. Without TLS, nothing can be proved, and the name
+        `sender` is believed.
+        """
+        if self._deps.tls is None:
+            return sender in self._rules.others
+        names = transport.certified_names(context.auth_context())
+        return any(admits(names, address(name).host) for name in self._rules.voters)
 
     def _refusal_of_caller(self, request: OperateRequest, context: Any) -> str:
         """Return why this caller may not forward commands to this member, or "" if it may."""

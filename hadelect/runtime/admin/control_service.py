@@ -5,6 +5,7 @@ the Unix socket.
 2. A command for another member is forwarded to that member, once (commands.py).
 3. A reply with the history takes memory until the caller has read it. So only a few such replies
    are sent over TCP at a time.
+4. The owners and directories of lost jobs are sent only to a caller that could also give commands.
 """
 
 import asyncio
@@ -94,11 +95,14 @@ class ControlService(ControlServicer):
 
     async def History(self, request: HistoryRequest, context: Any) -> HistoryReply:  # noqa: N802
         try:
+            if is_local(context) and request.member not in ("", self._commands.me):
+                return await self._commands.history_of(request)
             self._count_history(context)
-            found = await self._archive.read(request.cursor, request.since)
-        except (Busy, OSError) as error:
+            whole = is_local(context) or self._commands.is_member(request.sender, context)
+            found = await self._archive.read(request.cursor, request.since, whole=whole)
+        except (Busy, OSError, transport.Unresolvable, grpc.aio.AioRpcError) as error:
             code = grpc.StatusCode.RESOURCE_EXHAUSTED
-            await context.abort(code, f"the history cannot be read now: {error}")
+            await context.abort(code, f"the history cannot be read now: {transport.reason(error)}")
             raise AssertionError from error  # This is not reached, because abort raises.
         return HistoryReply(
             member=self._commands.me,
@@ -108,6 +112,7 @@ class ControlService(ControlServicer):
             damaged=found.damaged,
             half_written=found.half_written,
             wall_clock=time.time(),
+            withheld=found.withheld,
         )
 
     def _count_history(self, context: Any) -> None:

@@ -29,7 +29,7 @@ from hadelect.runtime.admin.commands import CommandDeps
 from hadelect.runtime.admin.status import leads_or_follows
 from hadelect.runtime.clock import seconds_of, stamp_at
 from hadelect.runtime.net.transport import Unresolvable, reason
-from hadelect.runtime.telemetry.history import LIMIT, Busy, Excerpt, HistoryReader, entry_of
+from hadelect.runtime.telemetry.history import LONGEST_REPLY, Busy, Excerpt, HistoryReader, entry_of
 from hadelect.runtime.telemetry.leaders import Answers, Span, in_order, leaderships, reason_for
 from hadelect.runtime.telemetry.milestones import Source, event_of, milestone_of
 
@@ -39,11 +39,11 @@ MOST_LINES = 1000  # Only this many of the newest lines of each member's history
 LONGEST_TEXT = 300
 
 # These events are no changes of their own. The list of leaders already shows each move, and a
-# reload that changes nothing is no news.
+# reload that changes nothing is no news. The page has no password, so it lists no lost job.
 ROUTINE = {
     *(Kind.RESIGNS, Kind.RESIGNS_TO, Kind.STATE_HANDED_OVER),
     *(Kind.START_WAITS, Kind.STATE_READY, Kind.RUNS, Kind.RUNS_EXTERNALLY, Kind.SERVES),
-    Kind.RELOADED_UNCHANGED,
+    *(Kind.RELOADED_UNCHANGED, Kind.JOB_LOST),
 }
 
 Entry = Mapping[str, Any]
@@ -276,7 +276,7 @@ class PoolHistory:
             return await self._archive.read(cursor, since), 0.0
         if not reaches(rules, deps.driver.state.peer(name), deps.driver.now):
             raise Unresolvable("it is not reached")
-        async with await deps.channel(name, ANSWER_SECONDS, longest=2 * LIMIT) as channel:
+        async with await deps.channel(name, ANSWER_SECONDS, longest=LONGEST_REPLY) as channel:
             sent = time.time()
             reply = await ControlStub(channel).History(HistoryRequest(cursor=cursor, since=since))
             took = time.time() - sent

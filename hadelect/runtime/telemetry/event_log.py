@@ -7,16 +7,17 @@ from collections.abc import Callable
 
 from hadelect.config.errors import printable
 from hadelect.core.effects import Emit
-from hadelect.core.events import Event
+from hadelect.core.events import Event, ServiceLogged
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.state import Decision, State
-from hadelect.core.texts.sentences import change, happening, line
+from hadelect.core.texts.sentences import happening, line, position
 from hadelect.core.vocabulary import Role, Rules
 from hadelect.runtime.clock import wall_clock
 from hadelect.runtime.driver import Observer
 from hadelect.runtime.telemetry.history import History, entry_for
 from hadelect.runtime.telemetry.log import Log
 from hadelect.runtime.telemetry.metrics import Metrics
+from hadelect.runtime.telemetry.private_lines import public_entry
 from hadelect.supervisor.linux import Notifier
 
 
@@ -53,20 +54,22 @@ class EventLog(Observer):
     def decided(self, event: Event, decision: Decision) -> None:
         """Log the event and the core's decision, if HAD_DEBUG is D_FULLDEBUG."""
         log = self._readers.log
-        if log.debugs:  # Emit effects are left out here, because `emit` logs them.
+        # `emit` logs Emit effects and a module's events, without their private fields.
+        if log.debugs and not isinstance(event, ServiceLogged):
             done = [line(effect) for effect in decision.effects if type(effect) is not Emit]
             log.debug("; ".join((happening(event), *done)))
 
     def emit(self, effect: Emit, operator: str) -> None:
-        sentence = change(effect)
-        entry = entry_for(effect, wall_clock(), self.rules.me, printable(operator[:100]))
+        whole = entry_for(effect, wall_clock(), self.rules.me, printable(operator[:100]))
+        entry = public_entry(whole)  # Anybody may read a log file, and the status in systemd.
+        sentence = f"{position(entry['role'], entry['was'], entry['term'])}: {entry['because']}"
         write = self._readers.log.warning if effect.warning else self._readers.log.info
         write(
             sentence,
             **{key: entry[key] for key in ("role", "term", "event")},
             cause=entry["cause"] or "",
         )
-        self._readers.history.append(entry)
+        self._readers.history.append(whole)
         self._readers.metrics.count_event(effect)
         if effect.was is not effect.role:
             # The text must be one line, because systemd would take a second line as a command.

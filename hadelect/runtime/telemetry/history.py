@@ -16,8 +16,9 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 from hadelect.core.effects import Emit
-from hadelect.core.frozen import frozen_struct
+from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.vocabulary import Role
+from hadelect.runtime.telemetry import private_lines
 from hadelect.runtime.telemetry.log import RotatingFile, Writer, ends_a_line, old_name
 
 FILE = "history"  # This file is in HAD_STATE_DIR.
@@ -45,6 +46,18 @@ def entry_for(effect: Emit, time: str, member: str, operator: str = "") -> dict[
     }
 
 
+class HistoryFile(RotatingFile):
+    """The file of the history. The private fields of a line go to a file of their own."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        line = record.getMessage()
+        if (public := private_lines.public_line(line)) != line:
+            # If the disk is full, the next write fails too, and both are tried again.
+            with contextlib.suppress(OSError):
+                private_lines.store(Path(self.baseFilename), [line], self.maxBytes)
+        super().emit(logging.makeLogRecord({"msg": public}))
+
+
 class History:
     """A History appends entries to the history file `path`, in a thread of its own.
 
@@ -53,7 +66,9 @@ class History:
     """
 
     def __init__(self, path: Path, max_bytes: int) -> None:
-        sink = RotatingFile(path, max_bytes)
+        sink = HistoryFile(path, max_bytes)
+        with contextlib.suppress(OSError):  # The disk may be full. The next start tries again.
+            private_lines.move_out_of(path)
         # An earlier process may have died in the middle of a line. End that line, so that it does
         # not damage the next one.
         if not ends_a_line(path):
@@ -99,6 +114,7 @@ class History:
 
 # One read returns at most this many bytes, far less than a gRPC message may hold.
 LIMIT = 1_000_000
+LONGEST_REPLY = 2 * LIMIT
 LINE_START = b'{"time":"'
 WAITING = 8  # At most this many readers may wait for the thread.
 ROLES = frozenset(role.value for role in Role)
@@ -117,6 +133,23 @@ class Excerpt:
     more: bool = False  # Another read from `cursor` may return more lines at once.
     damaged: int = 0  # This many damaged lines were skipped.
     half_written: bool = False  # The history ends with an incomplete line.
+    withheld: bool = False  # The lines name lost jobs, but not their owners and directories.
+
+
+def for_anybody(path: Path, cursor: str, since: str) -> Excerpt:
+    """Return an `excerpt` without private fields, even if the file still has some."""
+    found = excerpt(path, cursor, since)
+    lines = tuple(map(private_lines.public_line, found.lines))
+    return replace(found, lines=lines, withheld=any(map(private_lines.lost_job_in, lines)))
+
+
+def for_operator(path: Path, cursor: str, since: str, limit: int = LIMIT) -> Excerpt:
+    """Return an `excerpt` with the private fields. With them, too, it has at most LIMIT bytes."""
+    found = excerpt(path, cursor, since, limit)
+    lines = private_lines.whole_lines(path, found.lines)
+    if sum(map(len, lines)) > LIMIT:
+        return for_operator(path, cursor, since, limit // 2)
+    return replace(found, lines=lines)
 
 
 def excerpt(path: Path, cursor: str = "", since: str = "", limit: int = LIMIT) -> Excerpt:
@@ -250,18 +283,20 @@ class HistoryReader:
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="archive")
         self._waiting = 0
 
-    async def read(self, cursor: str, since: str) -> Excerpt:
+    async def read(self, cursor: str, since: str, *, whole: bool = False) -> Excerpt:
         """Return the history's next lines, without those before the time `since` (ISO 8601).
 
-        `cursor` is the position that the previous Excerpt gave, or "" for the beginning. Raises
-        Busy if too many readers wait already, and OSError if the file cannot be read.
+        `cursor` is the position that the previous Excerpt gave, or "" for the beginning. With
+        `whole`, the lines have their private fields. Raises Busy if too many readers wait already,
+        and OSError if the file cannot be read.
         """
         if self._waiting >= WAITING:
             raise Busy("too many are reading the history; try again")
+        read = for_operator if whole else for_anybody
         self._waiting += 1
         loop = asyncio.get_running_loop()
         try:
-            return await loop.run_in_executor(self._thread, excerpt, self._path, cursor, since)
+            return await loop.run_in_executor(self._thread, read, self._path, cursor, since)
         finally:
             self._waiting -= 1
 
