@@ -81,6 +81,8 @@ class JobIds:
     last_void: int = 0
     # `lost_jobs` is how many jobs are known to have been lost before that start.
     lost_jobs: int = 0
+    # The running scheduler has contradicted the id that we read in its state, so nobody edits it.
+    is_misread: bool = False
 
 
 @frozen_struct
@@ -99,6 +101,10 @@ class ServiceReport:
     # `faults` are the findings that make the pool degraded.
     faults: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
+    # The sender has had an answer lately. A witness without the scheduler's commands has neither
+    # this nor `unserved`.
+    is_served: bool = False
+    remedies: int = 0  # How many restarts and moves have been tried against the present hang.
 
 
 @frozen_struct

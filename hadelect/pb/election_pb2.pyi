@@ -258,18 +258,22 @@ class Standing(_message.Message):
     def __init__(self, role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader: _Optional[str] = ..., leader_heard_ms: _Optional[int] = ..., known_term: _Optional[int] = ..., blank: _Optional[bool] = ..., mute: _Optional[bool] = ..., fit: _Optional[bool] = ..., unfit_because: _Optional[str] = ..., drained: _Optional[bool] = ..., hears: _Optional[_Iterable[str]] = ..., controllee: _Optional[_Union[Controllee, _Mapping]] = ..., replica: _Optional[_Union[_replication_pb2.Replica, _Mapping]] = ..., led: _Optional[int] = ..., longest_lease_ms: _Optional[int] = ..., config: _Optional[_Union[ConfigId, _Mapping]] = ..., drained_because: _Optional[str] = ..., unready_because: _Optional[str] = ..., other_mode: _Optional[bool] = ..., lock: _Optional[str] = ..., mark: _Optional[_Union[_replication_pb2.StateMark, _Mapping]] = ..., mark_is_stored: _Optional[bool] = ..., is_unable: _Optional[bool] = ..., declines: _Optional[bool] = ..., has_made_way: _Optional[bool] = ..., twins: _Optional[_Iterable[str]] = ..., faults: _Optional[_Iterable[str]] = ..., service: _Optional[_Union[ServiceReport, _Mapping]] = ...) -> None: ...
 
 class ServiceReport(_message.Message):
-    __slots__ = ("unserved", "term", "facts", "ids", "warnings")
+    __slots__ = ("unserved", "term", "facts", "ids", "warnings", "is_served", "remedies")
     UNSERVED_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     FACTS_FIELD_NUMBER: _ClassVar[int]
     IDS_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    IS_SERVED_FIELD_NUMBER: _ClassVar[int]
+    REMEDIES_FIELD_NUMBER: _ClassVar[int]
     unserved: str
     term: int
     facts: _containers.RepeatedCompositeFieldContainer[ServiceFact]
     ids: JobIds
     warnings: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, unserved: _Optional[str] = ..., term: _Optional[int] = ..., facts: _Optional[_Iterable[_Union[ServiceFact, _Mapping]]] = ..., ids: _Optional[_Union[JobIds, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+    is_served: bool
+    remedies: int
+    def __init__(self, unserved: _Optional[str] = ..., term: _Optional[int] = ..., facts: _Optional[_Iterable[_Union[ServiceFact, _Mapping]]] = ..., ids: _Optional[_Union[JobIds, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ..., is_served: _Optional[bool] = ..., remedies: _Optional[int] = ...) -> None: ...
 
 class ServiceFact(_message.Message):
     __slots__ = ("name", "value")
@@ -280,7 +284,7 @@ class ServiceFact(_message.Message):
     def __init__(self, name: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
 
 class JobIds(_message.Message):
-    __slots__ = ("serial", "next_id", "is_closed", "lost_at", "first_void", "last_void", "lost_jobs")
+    __slots__ = ("serial", "next_id", "is_closed", "lost_at", "first_void", "last_void", "lost_jobs", "is_misread")
     SERIAL_FIELD_NUMBER: _ClassVar[int]
     NEXT_ID_FIELD_NUMBER: _ClassVar[int]
     IS_CLOSED_FIELD_NUMBER: _ClassVar[int]
@@ -288,6 +292,7 @@ class JobIds(_message.Message):
     FIRST_VOID_FIELD_NUMBER: _ClassVar[int]
     LAST_VOID_FIELD_NUMBER: _ClassVar[int]
     LOST_JOBS_FIELD_NUMBER: _ClassVar[int]
+    IS_MISREAD_FIELD_NUMBER: _ClassVar[int]
     serial: int
     next_id: int
     is_closed: bool
@@ -295,7 +300,8 @@ class JobIds(_message.Message):
     first_void: int
     last_void: int
     lost_jobs: int
-    def __init__(self, serial: _Optional[int] = ..., next_id: _Optional[int] = ..., is_closed: _Optional[bool] = ..., lost_at: _Optional[int] = ..., first_void: _Optional[int] = ..., last_void: _Optional[int] = ..., lost_jobs: _Optional[int] = ...) -> None: ...
+    is_misread: bool
+    def __init__(self, serial: _Optional[int] = ..., next_id: _Optional[int] = ..., is_closed: _Optional[bool] = ..., lost_at: _Optional[int] = ..., first_void: _Optional[int] = ..., last_void: _Optional[int] = ..., lost_jobs: _Optional[int] = ..., is_misread: _Optional[bool] = ...) -> None: ...
 
 class ExamineRequest(_message.Message):
     __slots__ = ("facts",)

@@ -432,10 +432,12 @@ class AdoptRequest(_message.Message):
     def __init__(self, reason: _Optional[str] = ..., operator: _Optional[str] = ..., at_start: _Optional[bool] = ...) -> None: ...
 
 class SaveRequest(_message.Message):
-    __slots__ = ("operator",)
+    __slots__ = ("operator", "reason")
     OPERATOR_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
     operator: str
-    def __init__(self, operator: _Optional[str] = ...) -> None: ...
+    reason: str
+    def __init__(self, operator: _Optional[str] = ..., reason: _Optional[str] = ...) -> None: ...
 
 class AcceptRequest(_message.Message):
     __slots__ = ("what", "reason", "operator")

@@ -613,6 +613,8 @@ def put_service(report: core.ServiceReport) -> pb.ServiceReport:
         facts=put_facts(report.facts),
         ids=pb.JobIds(**asdict(report.ids)),
         warnings=fit_warnings(report.warnings),
+        is_served=report.is_served,
+        remedies=report.remedies,
     )
 
 
@@ -976,8 +978,11 @@ def take_service(report: pb.ServiceReport) -> core.ServiceReport:
             ids.first_void,
             ids.last_void,
             ids.lost_jobs,
+            ids.is_misread,
         ),
         warnings=fit_warnings(report.warnings),
+        is_served=report.is_served,
+        remedies=report.remedies,
     )
 
 

@@ -21,7 +21,7 @@ from hadelect.runtime.lock_file import write_whole
 from hadelect.runtime.threads import in_a_daemon_thread
 
 FILE = "job-ids.json"
-FORMAT = 1
+FORMAT = 2
 MENTIONED_SECONDS = 86_400
 RETRY_SECONDS = 10.0
 
@@ -106,7 +106,9 @@ def read(path: Path) -> JobIds:
     if not path.exists():
         return JobIds()
     body = json.loads(path.read_text())
-    if body["format"] != FORMAT:
+    if body["format"] == 1:
+        body["is_misread"] = False
+    elif body["format"] != FORMAT:
         raise ValueError("a newer release has written it")
     defaults = asdict(JobIds())
     return JobIds(**{name: type(usual)(body[name]) for name, usual in defaults.items()})

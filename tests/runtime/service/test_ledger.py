@@ -6,20 +6,22 @@ from pathlib import Path
 
 import pytest
 
+from hadelect.core.frozen import replace
 from hadelect.core.messages import JobIds
 from hadelect.runtime.service.ledger import FILE, Ledger, read
 from tests.runtime.members import until
 
-SAMPLE = Path(__file__).parents[2] / "formats/job-ids.json-1"
+SAMPLES = Path(__file__).parents[2] / "formats"
 STORED = JobIds(7, 20_009, True, 1_798_503_611, 10_008, 20_008, 1)
 
 
-def test_the_stored_sample_opens_whole(tmp_path):
-    shutil.copy(SAMPLE, tmp_path / FILE)
-    assert Ledger(tmp_path, pytest.fail).newest == STORED
+@pytest.mark.parametrize(("number", "entry"), [(1, STORED), (2, replace(STORED, is_misread=True))])
+def test_the_stored_sample_opens_whole(tmp_path, number, entry):
+    shutil.copy(SAMPLES / f"{FILE}-{number}", tmp_path / FILE)
+    assert Ledger(tmp_path, pytest.fail).newest == entry
 
 
-@pytest.mark.parametrize("content", ["", "[]", '{"format": 1}', '{"format": 2}'])
+@pytest.mark.parametrize("content", ["", "[]", '{"format": 1}', '{"format": 3}'])
 def test_a_file_that_cannot_be_read_is_a_warning(tmp_path, content):
     (tmp_path / FILE).write_text(content)
     warnings = []
