@@ -61,7 +61,9 @@ def check_of(settings: Settings) -> CheckSpec:
         return settings.seconds(name) if settings.is_set(name) else MODULE_PROBE_SECONDS
 
     is_tuned = any(map(settings.is_set, names))
-    return CheckSpec(seconds(interval), settings.count(failures), seconds(timeout), is_tuned)
+    return CheckSpec(
+        seconds(interval), settings.count(failures), seconds(timeout), is_built_in=not is_tuned
+    )
 
 
 def ready_of(settings: Settings) -> ActionSpec | None:

@@ -104,9 +104,9 @@ class CheckSpec:
     failures: int = 3
     # `timeout` limits each request that the probe of HAD_SCHEDULER sends to the scheduler.
     timeout: float = MODULE_PROBE_SECONDS
-    # `is_tuned` is True if the administrator has set one of the three values above for the probe of
-    # HAD_SCHEDULER.
-    is_tuned: bool = False
+    # HAD_SCHEDULER is set, and the administrator has neither set a probe nor tuned it. Failed
+    # probes then restart nothing: runtime/service/hangs.py decides that.
+    is_built_in: bool = False
 
 
 @frozen_struct

@@ -8,6 +8,7 @@ hadelect.conf only proposes a list.
 import hashlib
 import os
 import secrets
+import sys
 from pathlib import Path
 
 from hadelect.config import values
@@ -201,7 +202,7 @@ def rules_of(
         unfit_cooldown_ms=millis(config.unfit_cooldown),
         actions=actions_of(config),
         check_interval_ms=millis(config.check.interval),
-        check_failures=config.check.failures,
+        check_failures=sys.maxsize if config.check.is_built_in else config.check.failures,
         check_digest=check_digest(config),
         start_grace_ms=millis(config.controllee.start_grace),
         replicates=config.replication is not None,

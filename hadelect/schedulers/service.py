@@ -4,7 +4,7 @@ HAD_SCHEDULER selects the subclass. Its methods answer these questions:
 
 | question | methods |
 |---|---|
-| Are users served now? | `ask`, `tend` |
+| Are users served now? | `ask`, `patience`, `tend` |
 | Could this member serve users if it led now? | `obstacles`, `facts`, `difference` |
 | How is the scheduler stopped? | `before_stop`, `shut_down`, `after_stop` |
 | Which job ids were given? | `counter`, `later_id` |
@@ -190,14 +190,23 @@ class Service(ABC):
 
         1. While the pool runs a scheduler, every member calls it every 10 s, or 5 s after a
            failure. If a head node gets no DONE for 25 s, the pool is degraded. If only one standby
-           gets no DONE, that standby is not ready. If the leader gets DONE, but two other members
-           do not, the leader hands over.
-        2. Unless <X>_CHECK is set, the leader calls it as its probe, by default every 40 s. HAD
-           restarts the scheduler after <X>_CHECK_FAILURES (3) FAILED probes without a DONE between
-           them. UNKNOWN never causes a restart.
+           gets no DONE, that standby is not ready. If only the leader gets DONE, and two other
+           members do not, the leader hands over.
+           FAILED on the leader is one of the signs of a hang (runtime/service/hangs.py). UNKNOWN
+           never causes a restart.
+        2. Unless <X>_CHECK is set, the leader calls it as its probe, by default every 40 s. FAILED
+           probes cause a restart only if the administrator has set one of the probe's limits.
         3. Before a planned move, the standby that is to take over calls it. Only this occasion has
            a time limit, of 5 s.
         """
+
+    def patience(self) -> float:
+        """Return how many seconds the scheduler itself lets a request wait. The default is 0.
+
+        The leader calls this while the scheduler is silent. It takes no scheduler for hung before
+        this time has passed, nor before three minutes.
+        """
+        return 0.0
 
     @abstractmethod
     def obstacles(self, *, leads: bool, in_doubt: bool) -> list[Obstacle]:

@@ -339,3 +339,17 @@ def test_no_slurmctld_starts_while_its_scripts_are_closed_to_it(head):
         job.chmod(0)  # The bucket is mended, as after an interrupted repair.
         subprocess.run(head.service.plan_start(0, is_unplanned=False).repair, check=True)
         assert job.stat().st_mode & 0o777 == 0o700
+
+
+@pytest.mark.parametrize(
+    ("line", "seconds"),
+    [
+        ("", 120),
+        ("MessageTimeout=100", 200),
+        ("SlurmctldTimeout=600", 600),
+        ("SlurmctldParameters=enable_configless,CONMGR_QUIESCE_TIMEOUT=900", 900),
+    ],
+)
+def test_hadelect_waits_as_long_as_slurm(head, line, seconds):
+    head.write("slurm.conf", f"{CONF}{line}\n")
+    assert head.service.patience() == seconds

@@ -135,7 +135,7 @@ def test_a_terminating_server_serves_nobody_although_qstat_succeeds(head):
 
 
 def test_a_server_whose_jobs_are_locked_has_failed(head):
-    head.config = replace(head.config, check=CheckSpec(timeout=2, is_tuned=True))
+    head.config = replace(head.config, check=CheckSpec(timeout=2))
     (head.home / "deadlock").touch()
     assert head.service.ask(leads=True).outcome is Outcome.FAILED
 

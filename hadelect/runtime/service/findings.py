@@ -38,6 +38,9 @@ class Timing:
     # The leader must get answers for this long while two other members get none, before it believes
     # them. After a stall of the scheduler, all members get their answers within this time.
     disagreement: float = 14.0
+    # A scheduler is taken for hung only after this long without an answer, or after its `patience`.
+    hung: float = 180.0
+    relapse: float = 600.0  # A hang this soon after a start shows that the last remedy has failed.
     tend: float = 20.0  # The regular work of the scheduler's module runs at this interval.
     clean_up: float = 20.0  # After a loss, the scheduler is repaired at this interval.
 

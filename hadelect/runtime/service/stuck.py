@@ -1,72 +1,70 @@
-"""This module inspects a scheduler's threads, to tell a stuck scheduler from a slow one.
+"""Inspects a scheduler's threads, for a sign of a hang that does not depend on any query.
 
-A scheduler is stuck if it is stopped by a signal, or if its threads wait for each other. A "place"
-is the point in the code at which a thread waits. A place is usual if a thread was mostly found
-there while the scheduler still answered, as when it waits for the next request. The threads wait
-for each other if all of the following is true in several samples:
-
-1. The scheduler uses almost no processor time.
-2. Each thread waits for a lock, sleeps, or waits at a usual place. So the scheduler is not stuck if
-   one thread waits at an unusual place for a disk or for the network.
-3. One thread waits for a lock without a time limit, at a place that is not usual.
-
-In any doubt, for example without the permission to inspect the threads, the scheduler is not
-treated as stuck.
+A "place" is the point in the code at which a thread waits. A place is usual if a thread was mostly
+found there while the scheduler still answered, as when it waits for the next request. In any doubt,
+as without the permission to inspect the threads, there is no sign.
 """
 
 import contextlib
 import os
 from collections import Counter, deque
-from collections.abc import Sequence
 from dataclasses import dataclass
+from enum import Enum
 from pathlib import Path
 
-SAMPLES = 3
-# A scheduler that uses more processor time than this between the first and the last sample is busy.
-# Timers alone use less.
-BUSY_TICKS = os.sysconf("SC_CLK_TCK") // 4
+STOPPED_SAMPLES, SAMPLES = 3, 12  # So many samples in a row show a stop signal, or another sign.
+# A scheduler that uses more processor time or reads more than this in SAMPLES samples is at work.
+# Timers and unanswered requests alone need less.
+BUSY_TICKS, BUSY_BYTES = os.sysconf("SC_CLK_TCK"), 2**20
 # The usual places are learned from the samples after this many recent answers.
 HEALTHY_SAMPLES = 12
 PAGE = os.sysconf("SC_PAGE_SIZE")
 TIMEOUT_ARGUMENT = 4  # The timeout is this argument of the system call futex.
 
-# A Place says where a thread waits: the kernel's function, the system call's first argument, the
-# stack pointer and the instruction pointer. Slurm's worker threads take turns at one task, so a
-# Place must not tell two such threads apart. Therefore only the offset within its memory page is
-# used of the argument and of the stack pointer.
+# The kernel's function, the system call's first argument, the stack pointer and the instruction
+# pointer. Slurm's worker threads take turns at one task, and must not be told apart. So only the
+# offset within its memory page is used of the argument and of the stack pointer.
 Place = tuple[str | int, ...]
+
+
+class Sign(Enum):
+    STOPPED = "it is stopped by a signal"
+    # Several threads wait for locks without a time limit, at places that are not usual. The others
+    # sleep or are at usual places, so none waits for a disk or a server. One such thread is no
+    # sign: it may wait for the event loop, which waits for a slow client.
+    DEADLOCKED = "its threads wait for each other"
+    # Its only thread has not been at a usual place since the last answer, as in an endless loop.
+    NEVER_BACK = "it has not waited for a request since its last answer"
+    # It has never answered, and does no work. That alone may also be a wait for a server.
+    NOT_LOADING = "it has not answered since its start, and does not load its queue"
 
 
 @dataclass(frozen=True, slots=True)
 class Thread:
-    """A Thread describes one thread of the scheduler, as /proc shows it.
-
-    It says whether the thread sleeps, at which point in the code it waits, and whether that wait
-    has a time limit.
-    """
-
-    state: str  # `state` is the letter that `ps` shows, such as S for a sleeping thread.
-    waits_in: str  # The thread waits in this function of the kernel.
+    state: str  # The letter that `ps` shows, such as S for a sleeping thread.
+    waits_in: str  # A function of the kernel.
     place: Place
     has_timeout: bool
 
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """A Sample holds the processor time and the threads of a process at one moment."""
-
-    ticks: int  # This is the processor time of the whole process, in clock ticks.
+    ticks: int  # The processor time of the whole process.
+    bytes_read: int
     threads: tuple[Thread, ...]
 
 
 def take_sample(pid: int) -> Sample:
-    """Read a process's processor time and threads from /proc. Raises OSError if it is gone."""
-    threads = []
-    for task in Path(f"/proc/{pid}/task").iterdir():
+    """Raises OSError if the process is gone, or may not be inspected."""
+    home, threads, bytes_read = Path(f"/proc/{pid}"), [], 0
+    for task in (home / "task").iterdir():
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
             threads.append(_thread(task))
-    fields = _stat(Path(f"/proc/{pid}"))
-    return Sample(int(fields[11]) + int(fields[12]), tuple(threads))
+    with contextlib.suppress(OSError):
+        counts = dict(line.split(": ") for line in (home / "io").read_text().splitlines())
+        bytes_read = int(counts["rchar"]) + int(counts["read_bytes"])
+    fields = _stat(home)
+    return Sample(int(fields[11]) + int(fields[12]), bytes_read, tuple(threads))
 
 
 def _stat(directory: Path) -> list[str]:
@@ -86,56 +84,56 @@ def _thread(task: Path) -> Thread:
 
 
 class ThreadWatch:
-    """A ThreadWatch samples the threads of one scheduler process,
-    to find out whether it is stuck.
-    """
+    """The samples of one scheduler process."""
 
     def __init__(self, pid: int) -> None:
         self.pid = pid
         self._healthy: deque[set[Place]] = deque(maxlen=HEALTHY_SAMPLES)
         self._usual: set[Place] = set()
-        self._samples: list[Sample] = []  # These were taken since the scheduler last answered.
+        self._has_one_thread = False
+        # These two are about the time since the scheduler last answered.
+        self._samples: deque[Sample] = deque(maxlen=SAMPLES)
+        self._was_back = False
 
     def note_answer(self) -> None:
-        """Record where the scheduler's threads wait while it is healthy.
-        Call this just after an answer.
-
-        Raises OSError if the process is gone.
-        """
-        self._samples = []
-        self._healthy.append({thread.place for thread in take_sample(self.pid).threads})
+        """Learn where the threads of the healthy scheduler wait. Raises OSError if it is gone."""
+        self._samples, self._was_back = deque(maxlen=SAMPLES), False
+        threads = take_sample(self.pid).threads
+        self._has_one_thread = len(threads) == 1
+        self._healthy.append({thread.place for thread in threads})
         counts = Counter(place for places in self._healthy for place in places)
         self._usual = {place for place, count in counts.items() if 2 * count >= len(self._healthy)}
 
-    def why_stuck(self) -> str:
-        """Take another sample of the scheduler's threads, and return why the scheduler is stuck.
+    def look(self) -> Sign | None:
+        """Take another sample, and return what the samples show. Raises OSError if it is gone."""
+        self._samples.append(take_sample(self.pid))
+        samples = list(self._samples)
+        self._was_back |= any(thread.place in self._usual for thread in samples[-1].threads)
+        if len(samples) >= STOPPED_SAMPLES and _states(samples[-STOPPED_SAMPLES:]) == {"T"}:
+            return Sign.STOPPED
+        # The other states mean a wait for a disk, a debugger, or a process that is ending.
+        if len(samples) < SAMPLES or not _states(samples) <= {"S", "R"}:
+            return None
+        if not self._healthy:
+            return Sign.NOT_LOADING if _rests(samples) else None
+        if self._usual and self._has_one_thread and not self._was_back:
+            return Sign.NEVER_BACK
+        is_locked = self._usual and all(map(self._is_locked, samples))
+        return Sign.DEADLOCKED if is_locked and _rests(samples) else None
 
-        Return "" if the scheduler may still answer, or if there are too few samples to tell. Raises
-        OSError if the process is gone.
-        """
-        samples = self._samples = [*self._samples[1 - SAMPLES :], take_sample(self.pid)]
-        if len(samples) < SAMPLES or not all(sample.threads for sample in samples):
-            return ""
-        if all(thread.state == "T" for sample in samples for thread in sample.threads):
-            return "it is stopped by a signal"
-        return "all its threads wait for each other" if self._is_deadlocked(samples) else ""
+    def _is_locked(self, sample: Sample) -> bool:
+        unusual = [thread for thread in sample.threads if thread.place not in self._usual]
+        blocked = [one for one in unusual if "futex" in one.waits_in and not one.has_timeout]
+        is_inside = ("futex" in one.waits_in or "sleep" in one.waits_in for one in unusual)
+        return len(blocked) > 1 and all(is_inside)
 
-    def _is_deadlocked(self, samples: Sequence[Sample]) -> bool:
-        if not self._usual or samples[-1].ticks - samples[0].ticks > BUSY_TICKS:
-            return False
-        if not all(self._is_idle(thread) for sample in samples for thread in sample.threads):
-            return False
-        return bool(set.intersection(*map(self._blocked, samples)))
 
-    def _is_idle(self, thread: Thread) -> bool:
-        is_inside = "futex" in thread.waits_in or "sleep" in thread.waits_in
-        return thread.state == "S" and (is_inside or thread.place in self._usual)
+def _states(samples: list[Sample]) -> set[str]:
+    return {thread.state for sample in samples for thread in sample.threads}
 
-    def _blocked(self, sample: Sample) -> set[Place]:
-        """Return the points in the code at which threads in `sample` wait for a lock without a time
-        limit.
 
-        A point is left out if threads usually waited there while the scheduler still answered.
-        """
-        waiting = (one for one in sample.threads if "futex" in one.waits_in and not one.has_timeout)
-        return {thread.place for thread in waiting} - self._usual
+def _rests(samples: list[Sample]) -> bool:
+    first, last = samples[0], samples[-1]
+    return (
+        last.ticks - first.ticks <= BUSY_TICKS and last.bytes_read - first.bytes_read <= BUSY_BYTES
+    )

@@ -8,9 +8,8 @@ No function here waits or does I/O. A query is a request to the scheduler, as a 
 2. If only one standby gets no answer, the fault is assumed to be on that standby. If the leader
    gets no answer either, or if two members get none, the standby is judged by its local checks
    alone.
-3. The leader hands over if its own machine cannot serve users. It also hands over if it gets
-   answers while two other members get none. A scheduler that answers nobody is not moved, because
-   the probe restarts it.
+3. The leader hands over if its own machine cannot serve users. It also hands over if only it
+   gets answers, and two other members get none. hangs.py is about a scheduler that answers nobody.
 4. A standby that has just started is not ready until it has had an answer, and its set-up equals
    the leader's. So a primary that returns with an old configuration does not take the scheduler
    back.
@@ -82,6 +81,25 @@ def unserved_peers(rules: Rules, state: State) -> list[Name]:
     return [
         name for name, one in reports.items() if one and one.unserved and one.term == state.term
     ]
+
+
+def served_peers(rules: Rules, state: State) -> list[Name]:
+    """Return the other members that the scheduler may have answered lately."""
+    reports = {name: report_of(rules, state, name) for name in rules.others}
+    # A head node of release 0.4.0 reports only that it gets no answer.
+    return [
+        name
+        for name, one in reports.items()
+        if one and not one.unserved and (one.is_served or name in rules.identity.members)
+    ]
+
+
+def blames_leader(rules: Rules, state: State) -> bool:
+    """Return whether two other members get no answer, and no other member gets one.
+
+    If one does, the fault is something that those two share.
+    """
+    return len(unserved_peers(rules, state)) >= AGREEING and not served_peers(rules, state)
 
 
 def cannot_reach(leader: Name | None, because: str) -> str:

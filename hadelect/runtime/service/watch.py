@@ -9,7 +9,6 @@
 
 import asyncio
 import contextlib
-import os
 import time
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
@@ -19,7 +18,6 @@ from hadelect.config.model import Config
 from hadelect.core.events import (
     MakeWay,
     ReadinessChanged,
-    SchedulerStuck,
     ServiceChanged,
     ServiceLogged,
 )
@@ -33,12 +31,13 @@ from hadelect.core.vocabulary import ActionKind, ControlleeState, Name, Outcome
 from hadelect.runtime.driver import Driver, Observer
 from hadelect.runtime.service.actions import ActionDeps, ServiceActions, Supervisor, call
 from hadelect.runtime.service.findings import Comparison, Findings, Match, Timing
+from hadelect.runtime.service.hangs import HangWatch
 from hadelect.runtime.service.ledger import MENTIONED_SECONDS, Ledger
 from hadelect.runtime.service.saved_jobs import SavedJobs
-from hadelect.runtime.service.stuck import ThreadWatch
 from hadelect.runtime.service.verdict import (
     AGREEING,
     UNPROVED,
+    blames_leader,
     cannot_reach,
     report_of,
     unserved_peers,
@@ -46,7 +45,6 @@ from hadelect.runtime.service.verdict import (
 )
 from hadelect.runtime.telemetry import history
 from hadelect.schedulers.service import Answer, Obstacle, Service, Severity
-from hadelect.supervisor import linux
 
 CHECK_SECONDS = 5.0  # A query before a planned move may take this long.
 RECENT_SECONDS = 600  # The harm of a loss may show this late.
@@ -86,8 +84,8 @@ class ServiceWatch(Observer):
     """A ServiceWatch queries the scheduler and checks this machine,
     and tells the core what it finds.
 
-    On the leader, it also hands over if this machine cannot serve users, reports a stuck scheduler,
-    and cleans up after a crash. It must be created inside a running event loop.
+    On the leader, it also hands over if this machine cannot serve users, watches for a hang,
+    and cleans up after a loss. It must be created inside a running event loop.
     """
 
     def __init__(self, service: Service, deps: WatchDeps) -> None:
@@ -99,8 +97,7 @@ class ServiceWatch(Observer):
         self.actions: ServiceActions | None = None
         self._runs_on: Name | None = None  # The scheduler runs on this member, as far as we know.
         self._of_run: list[asyncio.Task[None]] = []  # These tasks end when that scheduler stops.
-        self._killing: asyncio.Task[None] | None = None
-        self._threads = ThreadWatch(0)
+        self._hangs = HangWatch(service, deps.driver, deps.config, deps.timing)
         self._left_over = ""  # What the last clean-up has left for the administrator.
         self._findings = Findings(deps.timing)
         # `_leaders` has the last known leader and its facts. It stays while no leader is reachable.
@@ -140,8 +137,9 @@ class ServiceWatch(Observer):
                 self._check_again_and_again(), self._name_lost_jobs(), self.ledger.keep()
             )
         finally:
-            for task in (*self._of_run, *filter(None, [self._killing])):
+            for task in self._of_run:
                 task.cancel()
+            self._hangs.close()
             if self.actions is not None:
                 self.actions.close()
 
@@ -158,7 +156,7 @@ class ServiceWatch(Observer):
         The report says whether the scheduler answers here, which faults were found, and which job
         ids are used. The core sends it to the peers.
         """
-        self._report = replace(self._report, ids=self.ledger.newest)
+        self._report = replace(self._report, ids=self.ledger.newest, remedies=self._hangs.remedies)
         if self._report != self._published:
             self._published = self._report
             self._driver.hear(ServiceChanged(self._report))
@@ -166,6 +164,8 @@ class ServiceWatch(Observer):
     def stepped(self, old: State, new: State) -> None:
         for peer in new.peers if new.peers is not old.peers else ():
             report = peer.peer_state.service if peer.peer_state else None
+            if report is not None and peer.name == new.leader:
+                self._hangs.remedies = report.remedies
             if report is not None and self.ledger.hear(report.ids):
                 self._publish()
         self._service.pid = new.controllee.pid
@@ -191,10 +191,11 @@ class ServiceWatch(Observer):
             task.cancel()
         self._runs_on, self._left_over = runs_on, ""
         self._findings.begin_run(time.monotonic(), runs=runs_on is not None)
+        self._hangs.begin_run()
         self._has_news.set()
         parts: list[Coroutine[Any, Any, None]] = [self._ask_again_and_again()] if runs_on else []
         if runs_on == self._driver.rules.me:
-            parts += [self._end_if_stuck(), self._clean_up(), self._tend()]
+            parts += [self._hangs.keep(self._is_served), self._clean_up(), self._tend()]
         self._of_run = [asyncio.get_running_loop().create_task(part) for part in parts]
 
     # --- Are users served? ---
@@ -222,8 +223,8 @@ class ServiceWatch(Observer):
                     name = self._driver.rules.identity.controllee
                     self._driver.hear(ServiceLogged(logged(Kind.SERVES, scheduler=name)))
                 has_served = True
-                if self._leads:
-                    await call(self._thread_watch().note_answer)
+            if self._leads:
+                await self._hangs.note(answer)
             await asyncio.sleep(self._timing.ask if self._is_served() else self._timing.local_check)
 
     def _is_served(self) -> bool:
@@ -303,10 +304,9 @@ class ServiceWatch(Observer):
         over.
         """
         rules, state = self._driver.rules, self._driver.state
-        others = len(unserved_peers(rules, state)) >= AGREEING
-        now = time.monotonic()
+        obstacles = (*checked.obstacles, *filter(None, [self._hangs.obstacle]))
         confirmed = self._findings.confirmed(
-            now, checked.obstacles, checked.comparison, others=others
+            time.monotonic(), obstacles, checked.comparison, others=blames_leader(rules, state)
         )
         verdict = verdict_on(rules, state, confirmed)
         self._report = replace(
@@ -316,6 +316,7 @@ class ServiceWatch(Observer):
             term=state.term if verdict.unserved else ServiceReport().term,
             faults=verdict.faults,
             warnings=verdict.warnings,
+            is_served=confirmed.was_served and not confirmed.unserved,
         )
         self._publish()
         gravest = verdict.gravest or Obstacle(Severity.WARNING, "")
@@ -430,48 +431,3 @@ class ServiceWatch(Observer):
                 clean_up = partial(self._service.clean_up, lost_at)
                 self._left_over = str(await call(clean_up, seconds=None))
                 is_done = not self._left_over
-
-    def _thread_watch(self) -> ThreadWatch:
-        """Return the ThreadWatch for the scheduler's present process,
-        making a new one if the pid changed.
-
-        A scheduler that reads its configuration again may go on in a new process.
-        """
-        if self._threads.pid != (pid := self._driver.state.controllee.pid):
-            self._threads = ThreadWatch(pid)
-        return self._threads
-
-    async def _end_if_stuck(self) -> None:
-        """Watch for a stuck scheduler until cancelled, and tell the core if one is found.
-
-        A scheduler is stuck if it does not answer, and is deadlocked or stopped by a signal.
-        Nothing is done while the pool is paused. Nothing is done either if the administrator has
-        set a probe or changed the probe's limits, because those settings take precedence.
-        """
-        while True:
-            await asyncio.sleep(self._timing.local_check)
-            if self._is_served() or self._has_own_probe() or self._deps.config().check.is_tuned:
-                continue
-            state, watch = self._driver.state, self._thread_watch()
-            because = await call(watch.why_stuck)
-            answer = self._findings.answer
-            is_silent = answer is None or answer.outcome is not Outcome.UNKNOWN
-            if isinstance(because, str) and because and is_silent and not self._driver.rules.paused:
-                self._killing = asyncio.get_running_loop().create_task(self._kill_if_stuck(watch))
-                self._driver.hear(SchedulerStuck(state.term, because))
-
-    async def _kill_if_stuck(self, watch: ThreadWatch) -> None:
-        """Kill the scheduler with SIGKILL if it is still stuck while the core tries to stop it.
-
-        A deadlocked scheduler does not exit on SIGTERM, so it is useless to wait for
-        <X>_STOP_TIMEOUT.
-        """
-        with contextlib.suppress(OSError), contextlib.ExitStack() as opened:
-            process = linux.pidfd_open(watch.pid)
-            opened.callback(os.close, process)
-            await asyncio.sleep(self._timing.local_check)
-            while self._driver.state.check.hung:
-                await asyncio.sleep(self._timing.local_check)
-                because = await call(watch.why_stuck)
-                if isinstance(because, str) and because:
-                    linux.kill(process)

@@ -54,6 +54,8 @@ QUERY = ("squeue", "--local", "--noheader", "--me", "--format=%i")
 RELEASE, NEEDS = "release", "needs "
 # A Slurm command says one of these if slurmctld refuses the connection, or is silent.
 NO_ANSWER = re.compile(r"connect failure|timed out|Connection (refused|reset)|Zero Bytes")
+TIMEOUTS = (("messagetimeout", 10), ("slurmctldtimeout", 120))  # With their defaults.
+CONNECTION_TIMEOUT = re.compile(r"conmgr_\w+_timeout=(\d+)", re.IGNORECASE)
 REFUSE = "tcp flags & (syn | ack) == syn reject with tcp reset"
 
 
@@ -145,7 +147,7 @@ class SlurmService(Service):
         """
         conf, check = self._last_conf(), self._config().check
         patience = number_in(conf.values, "messagetimeout", 10) + 10 if conf else 0
-        seconds = check.timeout if check.is_tuned else max(check.timeout, patience)
+        seconds = max(check.timeout, patience) if check.is_built_in else check.timeout
         ran = self._run(*QUERY, seconds=seconds, leads=leads)
         if ran.code == 0:
             self._answered_with = conf
@@ -160,6 +162,16 @@ class SlurmService(Service):
         if conf and known and conf.address_lines() != known.address_lines():
             return Answer(Outcome.UNKNOWN, f"{because}; {conf.path} names another host or port now")
         return Answer(Outcome.FAILED, because)
+
+    def patience(self) -> float:
+        """Return the longest of Slurm's own limits for a controller or a connection that is silent.
+
+        A reconfiguration waits twice MessageTimeout for a slow client.
+        """
+        values = conf.values if (conf := self._last_conf()) else {}
+        own = CONNECTION_TIMEOUT.findall(values.get("slurmctldparameters", ""))
+        message, backup = (number_in(values, *one) for one in TIMEOUTS)
+        return max(2 * message, backup, *map(int, own))
 
     # --- Could this member serve? ---
 

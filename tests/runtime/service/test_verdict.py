@@ -3,8 +3,13 @@
 import pytest
 
 from hadelect.core.messages import Report, ServiceReport
-from hadelect.core.vocabulary import Term
-from hadelect.runtime.service.verdict import ConfirmedFindings, unserved_peers, verdict_on
+from hadelect.core.vocabulary import Name, Term
+from hadelect.runtime.service.verdict import (
+    ConfirmedFindings,
+    blames_leader,
+    unserved_peers,
+    verdict_on,
+)
 from hadelect.schedulers.service import Obstacle, Severity
 from tests.core.member import A, B, C, Member, ack, leader_of, peer_state, rules_of, say_alive
 
@@ -93,3 +98,16 @@ def test_a_head_without_the_line_is_named():
     ack(leader, B, service=WELL)
     (warning,) = verdict_on(leader.rules, leader.state, ConfirmedFindings()).warnings
     assert warning.startswith(f"{C} runs without HAD_SCHEDULER")
+
+
+@pytest.mark.parametrize(
+    ("third", "is_blamed"),
+    [(ServiceReport(is_served=True), False), (WELL, True)],
+    ids=["served", "no tools"],
+)
+def test_a_member_that_is_answered_clears_the_leader(third, is_blamed):
+    witness = Name("login")
+    leader = leader_of(rules_of(witnesses=(witness,)), B, C)
+    for name, service in ((B, UNSERVED), (C, UNSERVED), (witness, third)):
+        ack(leader, name, service=service)
+    assert blames_leader(leader.rules, leader.state) is is_blamed
