@@ -31,6 +31,7 @@ from hadelect.core.frozen import frozen_struct
 from hadelect.runtime.address_place import trouble_with
 from hadelect.runtime.membership import Membership, in_force, proposed
 from hadelect.runtime.net import tls
+from hadelect.runtime.service.ledger import Ledger
 from hadelect.runtime.store import Store, StoreError, preview
 from hadelect.runtime.telemetry import history
 from hadelect.schedulers.state_faults import crowded_state, scheduler_faults
@@ -336,8 +337,10 @@ def obstacles_to_serving(subject: Subject) -> Iterable[str]:
     config = subject.config
     is_usable = subject.is_here and not any(wrong_module(config))
     service = service_of(lambda: config) if is_usable else None
-    found = service.obstacles(leads=False, in_doubt=False) if service else ()
-    return [one.text for one in found]
+    if service is None:
+        return []
+    service.is_misread = Ledger(config.state_dir, warn=lambda _: None).newest.is_misread
+    return [one.text for one in service.obstacles(leads=False, in_doubt=False)]
 
 
 def conflicts_of_scheduler(subject: Subject) -> Iterable[str]:

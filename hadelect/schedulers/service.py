@@ -5,9 +5,9 @@ HAD_SCHEDULER selects the subclass. Its methods answer these questions:
 | question | methods |
 |---|---|
 | Are users served now? | `ask`, `patience`, `tend` |
-| Could this member serve users if it led now? | `obstacles`, `facts`, `difference` |
+| Could this member take over? | `obstacles`, `facts`, `difference`, `conversion` |
 | How is the scheduler stopped? | `before_stop`, `shut_down`, `after_stop` |
-| Which job ids were given? | `counter`, `later_id` |
+| Which job ids were given? | `counter`, `confirms_counter`, `later_id` |
 | What must be repaired after an unplanned end? | `plan_start`, `clean_up` |
 | Which jobs were lost? | `plan_start`, `lost_in` |
 
@@ -89,7 +89,7 @@ class Obstacle:
 class Counter:
     """A Counter has the next job id that is stored in the state, and the time of that save."""
 
-    next_id: int
+    next_id: int  # It is 0 if the state has an unknown format.
     # `saved_at` is when the scheduler wrote `next_id` to disk, in seconds since 1970.
     saved_at: float
     # `all_saved_at` is when the scheduler last saved all its files, as it does when it shuts down.
@@ -154,6 +154,7 @@ class Service(ABC):
         # `is_in_daemon` is False in `hadelect check config`. That command must change nothing, and
         # does not know which member leads.
         self.is_in_daemon = False
+        self.is_misread = False  # See `confirms_counter`.
 
     def environment(self) -> dict[str, str]:
         """Return the environment variables that the scheduler gets unless the administrator has set
@@ -258,6 +259,16 @@ class Service(ABC):
            difference or an error makes the leader stay.
         """
 
+    def conversion(self, own: Facts, leaders: Facts) -> str:
+        """Say why `leaders` could not read the state after a start with `own`, or return "".
+
+        Both are results of `facts`. Compare only the arguments. The default returns "".
+
+        A standby for which this is not "" is not ready, so that only an operator or a failure
+        moves the scheduler there. Before such a start, HAD saves a copy of the state.
+        """
+        return ""
+
     def before_stop(self) -> None:  # noqa: B027 - Most schedulers need nothing.
         """Prepare for a planned stop, while the scheduler still runs. The default does nothing.
 
@@ -306,6 +317,14 @@ class Service(ABC):
         2. After a planned stop or a clean exit, the head node on which the scheduler ran calls it,
            and waits 10 s. Unless the id was saved during that stop, the next start assumes that
            jobs may be lost.
+        """
+        return None
+
+    def confirms_counter(self) -> bool | None:
+        """Return whether the running scheduler agrees with the id that `counter` reads.
+
+        Return None, as the default does, if that cannot be told now. The leader calls this before
+        each `tend`. After False, HAD sets `is_misread` on all members, until the result is True.
         """
         return None
 

@@ -83,6 +83,7 @@ def test_an_older_state_goes_on_above_what_the_pool_remembers(state, is_unplanne
     [
         ({"maxjobcount": "2k"}, 2048),
         ({"minjobage": "2"}, 150_000),
+        ({"maxjobcount": "1000000", "minjobage": "2"}, 150_000),
         ({"minjobage": "0"}, 10_000),
         ({"firstjobid": "1000", "maxjobid": "0x1388"}, 1000),
     ],
@@ -122,7 +123,8 @@ def test_ids_are_skipped_with_any_release(state, protocol):
 )
 def test_a_file_of_an_unknown_format_is_not_edited(state, content):
     (state.path / "job_state").write_bytes(content)
-    assert "format" in state.start(100).warning
+    plan = state.start(100)
+    assert ("format" in plan.warning, plan.is_lossy) == (True, True)
     assert (state.path / "job_state").read_bytes() == content
 
 

@@ -150,12 +150,13 @@ def test_a_leader_that_cannot_read_its_files_keeps_the_last_comparison(head, lea
     assert not head.differs_from(leader)
 
 
-def test_the_release_that_runs_counts_until_the_next_start(head, leader):
+def test_the_release_that_runs_counts_until_the_next_process(head, leader):
+    leader.service.pid = 7
     assert not head.differs_from(leader)
     leader.tool("slurmctld", "")
     leader.tool("squeue", "echo slurm 25.05.1")
     assert not head.differs_from(leader)
-    leader.service.plan_start(0, is_unplanned=False)
+    leader.service.pid = 8
     assert "24.11 cannot read the state that Slurm 25.05 writes" in head.differs_from(leader)
     (head.home / "slurmctld").unlink()
     assert "slurmctld is missing" in head.differs_from(leader)
@@ -353,3 +354,16 @@ def test_no_slurmctld_starts_while_its_scripts_are_closed_to_it(head):
 def test_hadelect_waits_as_long_as_slurm(head, line, seconds):
     head.write("slurm.conf", f"{CONF}{line}\n")
     assert head.service.patience() == seconds
+
+
+def test_only_a_newer_release_converts_the_state(head, leader):
+    def converts(one, other):
+        return one.service.conversion(
+            one.service.facts(leads=False), other.service.facts(leads=True)
+        )
+
+    head.tool("slurmctld", "")  # The packages are installed one after the other.
+    assert not converts(head, leader)
+    head.tool("squeue", "echo slurm 26.05.5")
+    assert converts(head, leader) == "Slurm 26.05 writes a state that Slurm 24.11 cannot read"
+    assert not converts(leader, head)

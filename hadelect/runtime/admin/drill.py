@@ -24,9 +24,9 @@ from hadelect.core.state import Decision, State
 from hadelect.core.texts.sentences import held
 from hadelect.core.vocabulary import ActionKind, Cause, ControlleeState
 from hadelect.pb.control_pb2 import CommandReply, DrillRequest, HandoverRequest
-from hadelect.runtime.admin.drill_copy import save_copy
 from hadelect.runtime.admin.drill_results import DrillResults
 from hadelect.runtime.driver import Driver, Observer
+from hadelect.runtime.state_copy import save_before_drill
 
 LONGEST_SECONDS = 3600.0  # No step may ask for a longer time than this.
 # After an interrupted drill, the head node that led before tries this long to get the scheduler
@@ -102,7 +102,7 @@ class Drill(Observer):
                 self._join(request.id, request.home, seconds)
                 return CommandReply(ok=True)
             case DrillRequest.SAVE:
-                return await save_copy(self._deps.config(), request.operator, seconds)
+                return await save_before_drill(self._deps.config(), request.operator, seconds)
             case DrillRequest.RUNS:
                 return await self._wait_for(self._runs, seconds)
             case DrillRequest.IS_WELL:

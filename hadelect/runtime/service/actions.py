@@ -13,7 +13,7 @@ import asyncio
 import contextlib
 import os
 import time
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
@@ -103,6 +103,8 @@ class ActionDeps:
     publish: Callable[[], None]  # `publish` sends the ledger's newest entry to the other members.
     history: Path
     has_own_probe: Callable[[], bool]  # This returns whether the administrator has set <X>_CHECK.
+    # Saves a copy if the start would convert the state, and returns a line for the log, or "".
+    before_conversion: Callable[[], Awaitable[str]]
 
 
 class ServiceActions:
@@ -118,6 +120,7 @@ class ServiceActions:
         self._supervisor = supervisor
         # `_in_hook` has the running hooks that a step of the module will follow, by their id.
         self._in_hook: dict[int, Run] = {}
+        self._starting = 0  # The id of the last HAD_PRE_START, unless that was cancelled.
         self._tasks: set[asyncio.Task[None]] = set()
         # `_stopped_at` is when the present planned stop began, or None if none is under way.
         self._stopped_at: float | None = None
@@ -143,6 +146,8 @@ class ServiceActions:
 
     def cancel(self, effect: Cancel) -> None:
         self._in_hook.pop(effect.id, None)
+        if effect.id == self._starting:
+            self._starting = 0
         self._supervisor.actions.cancel(effect)
 
     def takes(self, ran: ActionFinished) -> bool:
@@ -156,6 +161,7 @@ class ServiceActions:
         if run is not None and run.action is ActionKind.PRE_STOP:
             self._spawn(self._before_stop(ran))
         elif run is not None and ran.outcome is Outcome.DONE:
+            self._starting = run.id
             self._spawn(self._before_start(run, ran))
         else:
             return False
@@ -241,7 +247,7 @@ class ServiceActions:
         never_answered = 0 < self.unanswered == ledger.newest.serial and not self.unrepaired
         if saved or (never_answered and was_short):
             known = ledger.newest.next_id
-            next_id = service.later_id(saved.next_id, known) if saved else known
+            next_id = service.later_id(saved.next_id, known) if saved and saved.next_id else known
             ledger.add(replace(ledger.newest, next_id=next_id, is_closed=True))
             self._deps.publish()
         self._supervisor.actions.run(run)
@@ -266,8 +272,13 @@ class ServiceActions:
     # --- A start ---
 
     async def _before_start(self, run: Run, ran: ActionFinished) -> None:
-        ledger = self._deps.ledger
-        known, self._has_ended = ledger.newest, asyncio.Event()
+        ledger, self._has_ended = self._deps.ledger, asyncio.Event()
+        if saved := await self._deps.before_conversion():
+            self._log(Kind.SERVICE_WARNING, because=saved)
+        if run.id != self._starting:  # The leadership has ended during the copy.
+            self._deps.hear(ran)
+            return
+        known = ledger.newest
         is_open = known.serial != 0 and not known.is_closed
         follows_crash = is_open or run.cause in CRASHES or bool(self.unrepaired)
         plan = await self._plan(known.next_id, follows_crash=follows_crash)

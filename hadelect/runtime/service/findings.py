@@ -66,6 +66,7 @@ class Comparison:
     match: Match = Match.NOT_COMPARED
     # `difference` describes what differs. It is empty unless `match` is DIFFERENT.
     difference: str = ""
+    conversion: str = ""  # The result of `Service.conversion`.
 
 
 class Findings:
@@ -146,6 +147,7 @@ class Findings:
             self.unserved(now),
             tuple([one for one in obstacles if one.severity.name in lasting]),
             comparison.difference if DIFFERENCE in lasting else "",
+            conversion=comparison.conversion,
             serves_only_here=DISAGREEMENT in lasting,
             was_served=self._was_served,
             has_fitted=self._has_fitted,

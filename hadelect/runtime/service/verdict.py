@@ -13,6 +13,8 @@ No function here waits or does I/O. A query is a request to the scheduler, as a 
 4. A standby that has just started is not ready until it has had an answer, and its set-up equals
    the leader's. So a primary that returns with an old configuration does not take the scheduler
    back.
+5. A standby with a newer release of the scheduler is not ready, because a move there cannot be
+   undone. That ends if the leader cannot serve users, and no member gets an answer.
 """
 
 from collections.abc import Iterable
@@ -21,6 +23,7 @@ from hadelect.core.frozen import frozen_struct
 from hadelect.core.messages import ServiceReport
 from hadelect.core.queries import reaches
 from hadelect.core.state import State
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Name, Rules
 from hadelect.schedulers.service import Obstacle, Severity
 
@@ -40,6 +43,7 @@ class ConfirmedFindings:
     unserved: str = ""  # `unserved` says why the scheduler does not answer this member.
     obstacles: tuple[Obstacle, ...] = ()
     difference: str = ""  # `difference` says how this member's set-up differs from the leader's.
+    conversion: str = ""  # Why the leader could not read the state after a start here.
     serves_only_here: bool = False  # This member gets answers, and two others get none.
     was_served: bool = True  # The scheduler has answered this member since the daemon's start.
     # After that answer, a comparison with the leader has found no difference.
@@ -143,6 +147,9 @@ def verdict_on(rules: Rules, state: State, confirmed: ConfirmedFindings) -> Verd
 
 def _standby_obstacles(rules: Rules, state: State, confirmed: ConfirmedFindings) -> list[Obstacle]:
     found = [Obstacle(Severity.UNABLE, confirmed.difference)] if confirmed.difference else []
+    if confirmed.conversion and not _needs_relief(rules, state, confirmed):
+        text = f"its {confirmed.conversion}; to upgrade the pool, run `{HADELECT} handover`"
+        found.append(Obstacle(Severity.NOT_READY, text))
     leaders = report_of(rules, state, state.leader)
     agreeing = bool(confirmed.unserved) + len(unserved_peers(rules, state))
     if (leaders and leaders.unserved) or agreeing >= AGREEING:
@@ -150,6 +157,13 @@ def _standby_obstacles(rules: Rules, state: State, confirmed: ConfirmedFindings)
     if confirmed.unserved and leaders:
         found.append(Obstacle(Severity.UNABLE, cannot_reach(state.leader, confirmed.unserved)))
     return found if confirmed.has_fitted else [*found, UNPROVED]
+
+
+def _needs_relief(rules: Rules, state: State, confirmed: ConfirmedFindings) -> bool:
+    """Return whether the leader wants to hand over, and no member gets an answer."""
+    leaders = report_of(rules, state, state.leader)
+    says = state.peer(state.leader).peer_state if leaders and state.leader else None
+    return bool(says and says.is_unable and confirmed.unserved and not served_peers(rules, state))
 
 
 def _leader_obstacles(rules: Rules, state: State, confirmed: ConfirmedFindings) -> list[Obstacle]:

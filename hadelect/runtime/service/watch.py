@@ -43,6 +43,7 @@ from hadelect.runtime.service.verdict import (
     unserved_peers,
     verdict_on,
 )
+from hadelect.runtime.state_copy import save_before_upgrade
 from hadelect.runtime.telemetry import history
 from hadelect.schedulers.service import Answer, Obstacle, Service, Severity
 
@@ -102,6 +103,7 @@ class ServiceWatch(Observer):
         self._findings = Findings(deps.timing)
         # `_leaders` has the last known leader and its facts. It stays while no leader is reachable.
         self._leaders: tuple[Name, Facts] | None = None
+        self._ran_with: Facts = ()  # The facts of the member on which a scheduler ran last.
         self._has_news = asyncio.Event()  # Setting this starts the next local check at once.
         self._report = ServiceReport()
         self._published: ServiceReport | None = None
@@ -119,6 +121,7 @@ class ServiceWatch(Observer):
             self._publish,
             self._deps.config().state_dir / history.FILE,
             self._has_own_probe,
+            self._before_conversion,
         )
         self.actions = ServiceActions(deps, supervisor)
         self._publish()
@@ -156,6 +159,7 @@ class ServiceWatch(Observer):
         The report says whether the scheduler answers here, which faults were found, and which job
         ids are used. The core sends it to the peers.
         """
+        self._service.is_misread = self.ledger.newest.is_misread
         self._report = replace(self._report, ids=self.ledger.newest, remedies=self._hangs.remedies)
         if self._report != self._published:
             self._published = self._report
@@ -239,6 +243,8 @@ class ServiceWatch(Observer):
             if state.leader and (report := report_of(self._driver.rules, state, state.leader)):
                 self._leaders = (state.leader, report.facts)
             self._leaders = None if self._leads else self._leaders
+            if runs_on and self._leaders and self._leaders[0] == runs_on:
+                self._ran_with = self._leaders[1]
             checking = asyncio.ensure_future(call(self._check_locally, seconds=None))
             while not (await asyncio.wait([checking], timeout=self._timing.unserved))[0]:
                 hangs = "its checks of the scheduler's files hang; does that disk answer?"
@@ -246,6 +252,8 @@ class ServiceWatch(Observer):
             checked = checking.result()
             if isinstance(checked, Exception):
                 checked = self._failed_check(f"its checks have failed: {checked}")
+            if self._runs_on == runs_on == self._driver.rules.me:
+                self._ran_with = checked.facts
             await self._judge(self._with_ids(checked) if self._runs_on == runs_on else checked)
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(self._timing.local_check):
@@ -263,10 +271,13 @@ class ServiceWatch(Observer):
         facts = service.facts(leads=self._leads)
         counter = service.counter() if runs_on == self._driver.rules.me else None
         difference = service.difference(facts, leaders[1], leaders[0]) if leaders else ""
+        conversion = service.conversion(facts, leaders[1]) if leaders else ""
         # While a scheduler runs, the set-up also matches if there are no facts to compare with:
         # this member leads, or the leader reports no facts.
         match_if_equal = Match.SAME if runs_on else Match.NOT_COMPARED
-        comparison = Comparison(Match.DIFFERENT if difference else match_if_equal, difference)
+        comparison = Comparison(
+            Match.DIFFERENT if difference else match_if_equal, difference, conversion
+        )
         next_id = counter.next_id if counter else 0
         return LocalCheck(obstacles, facts, comparison, next_id)
 
@@ -355,6 +366,17 @@ class ServiceWatch(Observer):
                 jobs = await call(partial(saved.new_in, loss), seconds=None)
                 self.actions.log_lost_jobs(() if isinstance(jobs, Exception) else jobs)
 
+    async def _before_conversion(self) -> str:
+        """Save a copy of the state if the last scheduler could not read it after our start."""
+        own = await call(partial(self._service.facts, leads=False), CHECK_SECONDS)
+        if isinstance(own, Exception):
+            own = self._report.facts
+        because = await call(partial(self._service.conversion, own, self._ran_with))
+        if isinstance(because, Exception) or not because:
+            return ""
+        self._ran_with = own
+        return f"{because}; {(await save_before_upgrade(self._deps.config(), because)).text}"
+
     # --- Before a planned move ---
 
     async def own_facts(self) -> Facts:
@@ -414,6 +436,11 @@ class ServiceWatch(Observer):
         while True:
             is_served = self._is_served()
             if is_served:
+                agrees, known = await call(self._service.confirms_counter), self.ledger.newest
+                if isinstance(agrees, bool) and agrees is known.is_misread:
+                    # The ids that were read so far mean nothing.
+                    self.ledger.add(replace(known, next_id=0, is_misread=not agrees))
+                    self._publish()
                 await call(self._service.tend, seconds=None)
             await asyncio.sleep(self._timing.tend if is_served else self._timing.local_check / 5)
 

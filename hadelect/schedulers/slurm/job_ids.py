@@ -5,8 +5,8 @@ slurmctld answers `sbatch` up to 5 s before it saves job_state, whose header has
 1. Before a start that may lack the last jobs, the next id is raised above all ids that may have
    been given.
 2. At most MaxJobCount jobs exist at one time, and each exists for at least MinJobAge. That limits
-   how many ids slurmctld can give before any other member learns of them. Each task of an array is
-   one job in this sum.
+   how many ids slurmctld can give before any other member learns of them, and so does its speed.
+   Each task of an array is one job in this sum.
 3. slurmctld writes a job's directory before it answers, and deletes unknown directories when it
    starts. So a new directory with an id that job_state has not reached belongs to a lost job.
 """
@@ -32,6 +32,7 @@ T = TypeVar("T")
 # The pool may not know the ids that slurmctld gave in so many seconds before a crash. These are
 # Slurm's 5 s, and the time until the other members learn of a save.
 UNKNOWN_SECONDS = 30
+IDS_PER_SECOND = 5_000  # Slurm's guide to high throughput names a tenth of this.
 MOST_NAMED = 500  # The history has room for this many lost jobs.
 KEPT_SECONDS = 30 * 86_400  # Our copies of the scripts are deleted after this time.
 # On a slow disk, the search for lost jobs must not delay the start for longer than this.
@@ -50,17 +51,18 @@ def id_range_of(settings: Mapping[str, str]) -> IdRange:
     age = number_in(settings, "minjobage", 300)  # 0 means that jobs are kept for ever.
     turnovers = math.ceil(UNKNOWN_SECONDS / age) if age else 1
     margin = number_in(settings, "maxjobcount", 10_000) * turnovers
-    return IdRange(first, size, min(margin, size // 4))
+    return IdRange(first, size, min(margin, IDS_PER_SECOND * UNKNOWN_SECONDS, size // 4))
 
 
-def counter_in(path: Path) -> Counter | None:
-    """Return the next job id in the job_state file at `path`, and when the file was saved.
-
-    Return None if the format is unknown. Raises OSError.
-    """
+def counter_in(path: Path) -> Counter:
+    """Return the next job id in this job_state, or 0 if the format is unknown. Raises OSError."""
     with path.open("rb") as file:
         next_id = repair.next_id_in(file.read(repair.HEADER.size))
-        return None if next_id is None else Counter(next_id, os.fstat(file.fileno()).st_mtime)
+        return Counter(next_id or 0, os.fstat(file.fileno()).st_mtime)
+
+
+def unknown_format(path: Path) -> str:
+    return f"the format of {path} is unknown, so a crash may give job ids twice; upgrade hadelect"
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,6 +76,7 @@ class Planner:
     copies: Path  # The scripts of lost jobs are copied to this directory.
     # If `owner` is set, the repair must give the directories of the jobs back to this uid.
     owner: int | None = None
+    is_misread: bool = False  # slurmctld has contradicted the header, so the format is unknown.
 
     def plan(self, given: int, *, is_unplanned: bool) -> StartPlan:
         """Return how to repair the state before slurmctld starts, and which jobs are lost.
@@ -85,9 +88,15 @@ class Planner:
         unfinished = repair.unfinished_saves(self.state)
         path = unfinished.get(self.state / repair.JOB_STATE, self.state / repair.JOB_STATE)
         finish = self._command(0, 0) if unfinished or self.owner is not None else ()
-        counter = counter_in(path) if path.exists() else None
-        if counter is None:
-            return StartPlan(given, finish, warning=self._warning(path, given, is_unplanned))
+        if not path.exists():
+            warning = (
+                f"{path} is missing, so job ids are given again; set FirstJobId={given} or higher"
+            )
+            return StartPlan(given, finish, warning=warning * bool(given), is_lossy=bool(given))
+        counter = counter_in(path)
+        if not counter.next_id or self.is_misread:
+            warning = unknown_format(path) if is_unplanned else ""
+            return StartPlan(given, finish, warning=warning, is_lossy=is_unplanned)
         saved = max(counter.next_id, self.ids.first)
         used = self.ids.later(saved, given)
         has_given = (self.state / f"hash.{saved % 10}/job.{saved}").exists()
@@ -103,13 +112,6 @@ class Planner:
         new = self.ids.plus(used, self.ids.margin)
         void = (saved, self.ids.plus(new, -1))
         return StartPlan(new, self._command(counter.next_id, new), void, self._save(jobs, deadline))
-
-    def _warning(self, path: Path, given: int, is_unplanned: bool) -> str:
-        if not path.exists():
-            remedy = f"set FirstJobId={given} or higher"
-            return f"{path} is missing, so job ids are given again; {remedy}" if given else ""
-        risk = "job ids of the last seconds may be given again; upgrade hadelect"
-        return f"the format of {path} is unknown, so {risk}" if is_unplanned else ""
 
     def _command(self, old_id: int, new_id: int) -> tuple[str, ...]:
         python = (sys.executable, "-I", "-S", repair.__file__)

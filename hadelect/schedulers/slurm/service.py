@@ -36,7 +36,8 @@ from hadelect.schedulers.slurm.fitness import (
     unwritable_state,
     usable_files,
 )
-from hadelect.schedulers.slurm.job_ids import Planner, counter_in, id_range_of
+from hadelect.schedulers.slurm.header_check import HeaderCheck
+from hadelect.schedulers.slurm.job_ids import Planner, counter_in, id_range_of, unknown_format
 from hadelect.schedulers.slurm.program import Slurmctld
 from hadelect.schedulers.slurm.repair import JOB_STATE
 
@@ -77,8 +78,10 @@ class SlurmService(Service):
         self._answered_with: SlurmConf | None = None
         # `_has_served` is True once the slurmctld that this member started last has answered.
         self._has_served = False
-        # `_release` has the inode and ctime of slurmctld's file, and the release of that file.
-        self._release = ((0, 0), "")
+        # The ctimes of slurmctld and squeue, and the release that they had then.
+        self._installed: tuple[list[int], str] = ([], "")
+        self._running = (0, "")  # The pid of this member's slurmctld, and its release.
+        self._header = HeaderCheck(self._run)
         self._nft_lock = threading.Lock()
         # An earlier HAD may have left the nftables table of `before_stop` behind.
         self._table_may_exist = True
@@ -132,9 +135,12 @@ class SlurmService(Service):
         environ["SLURM_TIME_FORMAT"] = "%s"
         if leads:
             environ["SLURM_CONF"] = str(self._conf_path())
-        named = shutil.which(tool, path=dict(program.spec.environment).get("PATH", ""))
-        found = find_tool(tool, program.argv[0])
-        return run_tool((named or found or tool, *words), seconds, environ, user=program.spec.user)
+        return run_tool((self._tool(tool), *words), seconds, environ, user=program.spec.user)
+
+    def _tool(self, name: str) -> str:
+        program = self._program
+        named = shutil.which(name, path=dict(program.spec.environment).get("PATH", ""))
+        return named or find_tool(name, program.argv[0]) or name
 
     # --- Are users served? ---
 
@@ -201,6 +207,8 @@ class SlurmService(Service):
             # A slurmctld that has served users has not read the wrong line, so it may stay.
             role = Severity.UNABLE if in_doubt and not self._has_served else grave
             found += [Obstacle(role, text) for text in not_primary_here(conf)]
+            if (counter := self.counter()) and not counter.next_id:
+                found.append(Obstacle(Severity.WARNING, unknown_format(state / JOB_STATE)))
             if state.is_dir():
                 found += disk_obstacles(
                     state, sum(one.stat().st_size for one in state.glob("*_state"))
@@ -230,10 +238,8 @@ class SlurmService(Service):
         the one that was started, even if another one has been installed since.
         """
         conf = self._last_conf() if leads else self._conf_or_none()
-        # An upgrade under a running slurmctld does not change the format that it writes.
-        if not (leads and self._release[1]):
-            self._read_release()
-        release = ((RELEASE, self._release[1]),) if self._release[1] else ()
+        name = self._running_release() if leads and self.pid else self._installed_release()
+        release = ((RELEASE, name),) if name else ()
         if conf is None:
             return release
         files = itertools.islice(usable_files(conf), MOST_FILES)
@@ -245,21 +251,30 @@ class SlurmService(Service):
         except (OSError, ValueError):
             return None
 
-    def _read_release(self) -> None:
-        """Cache the installed release of Slurm, such as "24.05", if the program slurmctld has
-        changed on disk.
+    def _running_release(self) -> str:
+        """An upgrade takes effect only in a new process, as after `scontrol reconfigure`."""
+        if (pid := self.pid) != self._running[0] or not self._running[1]:
+            self._running = (pid, self._installed_release())
+        return self._running[1]
 
-        This asks the `squeue` beside slurmctld, because `slurmctld -V` would look like a second
-        scheduler.
+    def _installed_release(self) -> str:
+        """Return the release of Slurm on the disk, such as "24.05", or "" if it is unknown.
+
+        This asks `squeue`, because `slurmctld -V` would look like a second scheduler.
         """
-        try:
-            found = Path(self._program.argv[0]).stat()
-        except OSError:
-            self._release = ((0, 0), NOT_INSTALLED)
-            return
-        if (identity := (found.st_ino, found.st_ctime_ns)) != self._release[0]:
+        programs = (Path(self._program.argv[0]), Path(self._tool("squeue")))
+        if not programs[0].exists():
+            return NOT_INSTALLED
+        changed = [path.stat().st_ctime_ns for path in programs if path.exists()]
+        if changed != self._installed[0] or not self._installed[1]:
             named = re.search(r"\d\d\.\d\d", self._run("squeue", "--version").output)
-            self._release = (identity, named[0]) if named else ((0, 0), "")
+            self._installed = (changed, named[0] if named else "")
+        return self._installed[1]
+
+    def conversion(self, own: Facts, leaders: Facts) -> str:
+        ours, theirs = (dict(facts).get(RELEASE, "") for facts in (own, leaders))
+        is_newer = ours[:1].isdigit() and theirs[:1].isdigit() and ours > theirs
+        return f"Slurm {ours} writes a state that Slurm {theirs} cannot read" if is_newer else ""
 
     def difference(self, own: Facts, leaders: Facts, leader: str) -> str:
         ours, theirs = (
@@ -338,25 +353,28 @@ class SlurmService(Service):
             counter = counter_in(self._state(conf) / JOB_STATE)
         except OSError:  # job_state is missing for a moment during each save.
             return None
-        if counter is None:
-            return None
         all_saved_at = 0.0
         with contextlib.suppress(OSError):
             all_saved_at = min(counter.saved_at, (self._state(conf) / RARELY_SAVED).stat().st_mtime)
-        next_id = max(counter.next_id, id_range_of(conf.values).first)
+        is_known = counter.next_id and not self.is_misread
+        next_id = max(counter.next_id, id_range_of(conf.values).first) if is_known else 0
         return Counter(next_id, counter.saved_at, all_saved_at)
+
+    def confirms_counter(self) -> bool | None:
+        conf = self._read_conf()
+        return self._header.agrees(self._state(conf) / JOB_STATE, id_range_of(conf.values))
 
     def later_id(self, one: int, other: int) -> int:
         return id_range_of(self._conf.values if self._conf else {}).later(one, other)
 
     def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
-        self._has_served = False
-        self._release = ((0, 0), "")  # `facts` reads the release of the program that starts now.
+        self._has_served, self._header = False, HeaderCheck(self._run)
         conf = self._last_conf()
         if conf is None:
             return StartPlan(given)  # slurmctld will say what is wrong with the file.
         state, copies = self._state(conf), self._config().state_dir / LOST_JOBS
-        planner = Planner(state, id_range_of(conf.values), copies, locked_out_user(conf, state))
+        owner = locked_out_user(conf, state)
+        planner = Planner(state, id_range_of(conf.values), copies, owner, self.is_misread)
         return planner.plan(given, is_unplanned=is_unplanned)
 
     def clean_up(self, lost_at: float) -> str:

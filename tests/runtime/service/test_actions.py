@@ -1,12 +1,13 @@
 """Which ends of slurmctld make its next start skip job ids. Its tools are stand-ins."""
 
+import asyncio
 import math
 import os
 from types import SimpleNamespace
 
 import pytest
 
-from hadelect.core.effects import Run
+from hadelect.core.effects import Cancel, Run
 from hadelect.core.events import ActionFinished
 from hadelect.core.vocabulary import ActionKind, Cause, Outcome, Term
 from hadelect.runtime.service import actions
@@ -33,9 +34,12 @@ class Leader:
             publish=lambda: None,
             history=home / "history",
             has_own_probe=lambda: False,
+            before_conversion=lambda: asyncio.sleep(0, ""),
         )
         self.supervisor = SimpleNamespace(
-            prelude=(), has_exited_cleanly=False, actions=SimpleNamespace(run=self._ran.append)
+            prelude=(),
+            has_exited_cleanly=False,
+            actions=SimpleNamespace(run=self._ran.append, cancel=lambda _: None),
         )
         self.actions = ServiceActions(deps, self.supervisor)
 
@@ -133,3 +137,22 @@ async def test_a_loss_is_recorded_although_the_repair_has_failed(leader):
     jobs.mkdir()
     await leader.has_skipped()
     assert "job ids may be given again" in leader.ledger.notes(leader.ledger.newest.lost_at)[0]
+
+
+@pytest.mark.parametrize("is_planned", [True, False])
+async def test_with_an_unknown_format_only_a_crash_is_a_loss(leader, is_planned):
+    if is_planned:
+        await leader.hook(ActionKind.PRE_STOP)
+    (leader.state.path / "job_state").write_bytes(b"a format of the future")
+    os.utime(leader.state.path / "job_state", (2**32, 2**32))
+    assert not await leader.has_skipped()
+    assert bool(leader.ledger.newest.lost_at) is not is_planned
+
+
+async def test_a_start_that_is_cancelled_during_the_copy_records_no_loss(leader):
+    run, known = Run(9, ActionKind.PRE_START, Term(64), Cause.SILENCE), leader.ledger.newest
+    leader.actions.run(run)
+    leader.actions.takes(done := ActionFinished(run.id, Outcome.DONE))
+    leader.actions.cancel(Cancel(run.id))
+    await until(lambda: done in leader.heard)
+    assert leader.ledger.newest == known

@@ -111,3 +111,19 @@ def test_a_member_that_is_answered_clears_the_leader(third, is_blamed):
     for name, service in ((B, UNSERVED), (C, UNSERVED), (witness, third)):
         ack(leader, name, service=service)
     assert blames_leader(leader.rules, leader.state) is is_blamed
+
+
+@pytest.mark.parametrize(
+    ("leaders", "is_unable", "witnesses", "found"),
+    [
+        (WELL, True, UNSERVED, Severity.NOT_READY),
+        (UNSERVED, False, UNSERVED, Severity.NOT_READY),
+        (UNSERVED, True, ServiceReport(is_served=True), Severity.NOT_READY),
+        (UNSERVED, True, UNSERVED, None),
+    ],
+    ids=["two have new commands", "all have new commands", "one is served", "the leader is broken"],
+)
+def test_a_newer_release_is_ready_only_if_nobody_is_served(leaders, is_unable, witnesses, found):
+    standby = follower(B, leaders, witnesses)
+    standby.hear(A, say_alive(A, 64, service=leaders, is_unable=is_unable))
+    assert severity(standby, ConfirmedFindings("authentication error", conversion="newer")) is found

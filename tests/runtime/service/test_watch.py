@@ -14,7 +14,7 @@ from hadelect.runtime.service.watch import WatchDeps
 from hadelect.schedulers.service import Answer, Counter, Service, StartPlan
 from tests.runtime.members import led, pool_of, until
 
-FAST = Timing(ask=0.05, local_check=0.02, clean_up=0.02)
+FAST = Timing(ask=0.05, local_check=0.02, clean_up=0.02, tend=0.02)
 
 
 class Module(Service):
@@ -22,7 +22,8 @@ class Module(Service):
         super().__init__(lambda: None)
         self.answers, self.left_over, self.next_id = [], "", 100
         self.clean_ups = []
-        self.error = None
+        self.error = self.agrees = None
+        self.release = "old"
 
     def ask(self, *, leads):
         return self.answers.pop(0) if self.answers else Answer(Outcome.DONE)
@@ -33,7 +34,13 @@ class Module(Service):
         return []
 
     def facts(self, *, leads):
-        return ()
+        return (("release", self.release),)
+
+    def conversion(self, own, leaders):
+        return "it converts" if leaders and own != leaders else ""
+
+    def confirms_counter(self):
+        return self.agrees
 
     def difference(self, own, leaders, leader):
         return ""
@@ -125,3 +132,24 @@ async def test_an_error_without_a_message_is_not_taken_for_success(module, leade
     monkeypatch.setattr(module, "difference", fails)
     lacks, _ = await leader.member._service.examine("cm2", ())
     assert "AssertionError" in lacks
+
+
+async def test_a_contradiction_is_remembered_until_it_is_refuted(module, leader):
+    module.agrees = False
+    await until(lambda: report(leader).ids.is_misread and module.is_misread)
+    module.agrees = True
+    await until(lambda: not (report(leader).ids.is_misread or module.is_misread))
+
+
+async def test_a_copy_is_saved_once_before_a_start_that_converts_the_state(
+    module, leader, tmp_path
+):
+    (tmp_path / "queue").write_text("jobs")
+    in_force, watch = leader.member.in_force, leader.member._service
+    in_force.config = replace(in_force.config, state_files=(tmp_path / "queue",))
+    assert not await watch._before_conversion()
+    watch._begin_run(None)
+    module.release = "new"
+    assert "a copy of the state is in" in await watch._before_conversion()
+    assert b"jobs" in (leader.config.state_dir / "upgrade.tar").read_bytes()
+    assert not await watch._before_conversion()

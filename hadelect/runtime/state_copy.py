@@ -1,4 +1,4 @@
-"""Saves a copy of the scheduler's state on the leader before a drill begins."""
+"""Saves a copy of the scheduler's state on the leader, before a drill or an upgrade."""
 
 import shutil
 import subprocess
@@ -13,7 +13,9 @@ from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.runtime.net.transport import reason
 from hadelect.runtime.threads import in_a_daemon_thread
 
-ARCHIVE = "drill.tar"  # This file in HAD_STATE_DIR is the copy of a state that is not replicated.
+# These files in HAD_STATE_DIR are the copies of a state that is not replicated.
+DRILL_ARCHIVE, UPGRADE_ARCHIVE = "drill.tar", "upgrade.tar"
+UPGRADE_SECONDS = 300.0  # After this time, the scheduler starts without a copy.
 # So many bytes must stay free, because the member stores its votes on the same disk.
 RESERVE = 16 << 20
 # GNU tar exits with this code if files changed while it read them. The archive is still complete.
@@ -22,29 +24,36 @@ RESERVE = 16 << 20
 FILES_CHANGED = 1
 
 
-async def save_copy(config: Config, operator: str, seconds: float) -> CommandReply:
-    """Save a copy of the scheduler's state before a drill, and return the reply for the operator.
+async def save_before_drill(config: Config, operator: str, seconds: float) -> CommandReply:
+    return await _save(config, SaveRequest(operator=operator), DRILL_ARCHIVE, seconds)
 
-    If the state is replicated, the replication daemon saves the copy, and is told which `operator`
-    has asked for it. Otherwise the copy is a tar archive in HAD_STATE_DIR. `seconds` is the time
-    limit for the daemon, or for each program that is run.
+
+async def save_before_upgrade(config: Config, because: str) -> CommandReply:
+    request = SaveRequest(operator="hadelect", reason=f"saved before an upgrade: {because}")
+    return await _save(config, request, UPGRADE_ARCHIVE, UPGRADE_SECONDS)
+
+
+async def _save(config: Config, request: SaveRequest, name: str, seconds: float) -> CommandReply:
+    """Have the replication daemon save a copy, or else write the archive `name`.
+
+    `seconds` is the time limit for the daemon, or for each program that is run.
     """
     if config.replication is not None:
-        return await _save_version(config.replication_socket, operator, seconds)
+        return await _save_version(config.replication_socket, request, seconds)
     if not config.state_files:
         return CommandReply(ok=True, text="no copy is saved: STATE_FILE is not set")
-    archive = config.state_dir / ARCHIVE
+    archive = config.state_dir / name
     try:
-        await in_a_daemon_thread("drill", lambda: _archive(config.state_files, archive, seconds))
+        await in_a_daemon_thread("copy", lambda: _archive(config.state_files, archive, seconds))
     except (OSError, subprocess.TimeoutExpired) as error:
         return CommandReply(ok=False, text=f"no copy of the state can be saved: {error}")
     return CommandReply(ok=True, text=f"a copy of the state is in {archive}")
 
 
-async def _save_version(socket: Path, operator: str, seconds: float) -> CommandReply:
+async def _save_version(socket: Path, request: SaveRequest, seconds: float) -> CommandReply:
     try:
         async with grpc.aio.insecure_channel(f"unix:{socket}") as channel:
-            saved = await StateStub(channel).Save(SaveRequest(operator=operator), timeout=seconds)
+            saved = await StateStub(channel).Save(request, timeout=seconds)
     except grpc.aio.AioRpcError as error:
         text = f"the replication daemon has saved no copy ({reason(error)}): restart it"
         return CommandReply(ok=False, text=text)
@@ -54,7 +63,7 @@ async def _save_version(socket: Path, operator: str, seconds: float) -> CommandR
 def _archive(roots: tuple[Path, ...], archive: Path, seconds: float) -> None:
     """Write the files below `roots` into the tar file `archive`. Raises OSError or TimeoutExpired.
 
-    The previous drill's archive is kept too, because that drill may have damaged the state.
+    The previous archive is kept too, because the step after it may have damaged the state.
     """
     paths = [str(root.resolve(strict=True)) for root in roots]
     sizes = _output(["du", "-scB1", "--apparent-size", *paths], seconds).splitlines()

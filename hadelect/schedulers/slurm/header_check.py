@@ -1,0 +1,43 @@
+"""Compares the id in the header of job_state with the next job id that slurmctld itself names."""
+
+import re
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from hadelect.schedulers.id_range import IdRange
+from hadelect.schedulers.machine import ToolResult
+from hadelect.schedulers.slurm import repair
+
+NEXT_JOB_ID = re.compile(r"^NEXT_JOB_ID\s*= (\d+)$", re.MULTILINE)
+
+
+class HeaderCheck:
+    """What one slurmctld has said. The header may lag behind that, but only until the next save."""
+
+    def __init__(self, run: Callable[..., ToolResult]) -> None:
+        self._run = run
+        self._told = 0
+        # An id that slurmctld has given, and when we learned that. The next id that it names is no
+        # such bound, because it leaves out the ids of old jobs.
+        self._given: tuple[int, float] | None = None
+
+    def agrees(self, path: Path, ids: IdRange) -> bool | None:
+        """Return None if nothing can be told yet. Raises OSError."""
+        with path.open("rb") as file:
+            header = file.read(repair.HEADER.size)
+        saved = repair.next_id_in(header)
+        named = NEXT_JOB_ID.search(self._run("scontrol", "--local", "show", "config").output)
+        if saved is None or named is None:
+            return None
+        saved, told = max(saved, ids.first), int(named[1]) % repair.ID_LIMIT
+        if self._told and told != self._told and self._given is None:
+            self._given = (self._told, time.time())
+        self._told = told
+        if ids.steps(saved, told) > ids.size // 2:
+            return False
+        # slurmctld writes the time at which a save has begun.
+        if self._given is None or repair.HEADER.unpack(header)[2] <= self._given[1]:
+            return None
+        (given, _), self._given = self._given, None
+        return ids.steps(given, saved) <= ids.size // 2
