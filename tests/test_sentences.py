@@ -5,6 +5,7 @@ import importlib
 import re
 
 from hadelect.schedulers.htcondor.refusals import REFUSAL
+from hadelect.schedulers.slurm.false_drains import FALSE_DRAIN
 from tests.processes import ROOT
 
 # What other programs write, by the file that reads it.
@@ -17,10 +18,10 @@ FOREIGN = {
     "schedulers/htcondor/tools.py": {r"^Not defined: (\w+)$"},
     "schedulers/htcondor/schedd.py": {"Failed to connect"},  # condor_q
     "schedulers/htcondor/refusals.py": {REFUSAL.pattern},  # The collector's log.
-    "schedulers/slurm/service.py": {  # scontrol
+    "schedulers/slurm/service.py": {  # squeue
         "connect failure|timed out|Connection (refused|reset)|Zero Bytes",
-        "Duplicate job ?id",
     },
+    "schedulers/slurm/false_drains.py": {FALSE_DRAIN.pattern},  # scontrol
     "schedulers/torque/nodes.py": {"Connection reset"},  # momctl
     "schedulers/torque/service.py": {  # qstat
         "Unknown error",
