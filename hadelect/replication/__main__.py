@@ -38,6 +38,7 @@ from hadelect.runtime.net.ports import PortError
 from hadelect.runtime.stand_in import HAD_PID
 from hadelect.runtime.startup_checks import Arguments, UsageError, is_passing, parse
 from hadelect.schedulers.table import append_only_of
+from hadelect.supervisor.child_process import raise_fd_limit
 from hadelect.supervisor.linux import Notifier
 
 # This is EX_TEMPFAIL. It is used, for example, if no name server answers, if a disk is full, or if
@@ -71,6 +72,7 @@ def main(argv: list[str]) -> NoReturn:
         refuse([str(error)], USAGE)
     except ConfigError as error:
         refuse(error.lines, TRANSIENT if error.passing else CONFIGURATION)
+    raise_fd_limit()
     lower_priority()
     tune_malloc()
     started = (lambda: None) if had_pid else turn.give_back

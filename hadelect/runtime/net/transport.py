@@ -7,6 +7,7 @@ for those.
 import asyncio
 import contextlib
 import inspect
+import resource
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from typing import Any
@@ -230,10 +231,19 @@ Options = list[tuple[str, Any]]
 CLEAN_UP_MS = 20_000  # They only end forgotten connections. Heartbeats detect a silent peer.
 # This option controls the pings with which gRPC sizes its flow-control windows.
 PROBES = "grpc.http2.bdp_probe"
+# Anybody may connect to a port, and each connection takes a descriptor. So a port has a limited
+# number of connections, and a connection that is not used must give its place back.
+MOST_CONNECTIONS = 8192
+HANDSHAKE_MS = 10_000  # With TLS, a caller without a certificate never gets further.
+IDLE_MS = 60_000
 
 
 def server_options() -> Options:
+    open_files = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
     return [
+        ("grpc.max_allowed_incoming_connections", min(MOST_CONNECTIONS, open_files // 2)),
+        ("grpc.server_handshake_timeout_ms", HANDSHAKE_MS),
+        ("grpc.max_connection_idle_ms", IDLE_MS),
         ("grpc.so_reuseport", 0),  # A second daemon on this port must fail to start.
         ("grpc.http2.min_ping_interval_without_data_ms", 50),
         ("grpc.http2.max_ping_strikes", 0),

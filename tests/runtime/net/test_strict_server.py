@@ -1,6 +1,7 @@
 """What strangers call, and with what, ends no server; what is ours goes on."""
 
 import asyncio
+import contextlib
 import socket
 from collections.abc import AsyncIterator
 from dataclasses import dataclass, field
@@ -16,6 +17,7 @@ from hadelect.pb.control_pb2_grpc import ControlServicer, ControlStub, add_Contr
 from hadelect.runtime.net import transport
 from hadelect.runtime.net.transport import strict_server
 from tests.e2e import junk_bytes as junk
+from tests.runtime.members import until
 
 REPLY = StatusReply(answered_by="me")
 
@@ -98,3 +100,50 @@ async def test_a_request_that_is_none_is_refused(
     assert await asked(served) == [REPLY] * 3
     assert served.refused
     assert capfd.readouterr().err == ""
+
+
+@contextlib.asynccontextmanager
+async def idle_connections(
+    served: Served, count: int, says: bytes = b""
+) -> AsyncIterator[list[asyncio.Task[bytes]]]:
+    """Yield a task for each connection, which ends when the server has closed that connection."""
+    links = [await asyncio.open_connection("127.0.0.1", served.port) for _ in range(count)]
+    for _, writer in links:
+        writer.write(says)
+    ends = [asyncio.create_task(reader.read()) for reader, _ in links]
+    try:
+        yield ends
+    finally:
+        for _, writer in links:
+            writer.close()
+        await asyncio.gather(*ends, return_exceptions=True)
+
+
+@pytest.fixture
+def limits(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Only the limit that the test names is low."""
+    monkeypatch.setattr(transport, "HANDSHAKE_MS", 600_000)
+    monkeypatch.setattr(transport, *request.param)
+
+
+@pytest.mark.parametrize("limits", [("MOST_CONNECTIONS", 4)], indirect=True)
+async def test_idle_connections_take_only_some_descriptors(limits: None, served: Served) -> None:
+    """A caller that was connected before goes on."""
+    async with grpc.aio.insecure_channel(f"127.0.0.1:{served.port}") as channel:
+        await ControlStub(channel).Status(StatusRequest(), timeout=30)
+        async with idle_connections(served, 10) as ends:
+            await until(lambda: sum(end.done() for end in ends) >= 7, 30)
+            assert await ControlStub(channel).Status(StatusRequest(), timeout=30) == REPLY
+
+
+SETTINGS = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + bytes([0, 0, 0, 4, 0, 0, 0, 0, 0])
+
+
+@pytest.mark.parametrize(
+    ("limits", "says"),
+    [(("HANDSHAKE_MS", 50), b""), pytest.param(("IDLE_MS", 50), SETTINGS, marks=pytest.mark.full)],
+    indirect=["limits"],
+)
+async def test_an_idle_connection_is_closed(limits: None, served: Served, says: bytes) -> None:
+    async with idle_connections(served, 1, says) as (end,):
+        await until(end.done, 50)
