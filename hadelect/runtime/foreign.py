@@ -10,8 +10,8 @@ service. Or HTCondor's condor_had may run at a peer's address.
    schedulers of other members on this machine, and leftovers of an earlier run.
 3. A general program, such as a shell, Python or `sleep`, is taken for the scheduler only if it has
    the same arguments. A script is recognised by its own path.
-4. A process is foreign only if it belongs to root or to the scheduler's user, and if it may use
-   this pool's configuration or state (schedulers/instance.py).
+4. A process is foreign only if root or the scheduler's user has started it, and if it may use this
+   pool's configuration or state (schedulers/instance.py).
 5. A witness searches, too. It may be a former head node whose old service is still enabled.
 """
 
@@ -33,12 +33,14 @@ from hadelect.runtime.clock import boottime_ms
 from hadelect.runtime.driver import Observer
 from hadelect.runtime.threads import in_a_daemon_thread
 from hadelect.schedulers.instance import PoolScheduler, Process
+from hadelect.schedulers.owners import is_started_by
 from hadelect.schedulers.table import program_of
 from hadelect.supervisor.linux import start_time
 
 GENERAL = re.compile(
     r"(python|perl|ruby|node|java|php|lua|tclsh)[\d.]*"
-    r"|(ba|da|a|z|k|mk)?sh|busybox|coreutils|env|sleep|tail|cat|true|yes|sudo|timeout|nice|setpriv"
+    r"|(ba|da|a|z|k|mk)?sh|busybox|coreutils|env|sleep|tail|cat|true|yes|timeout|nice"
+    r"|sudo|su|runuser|setpriv"
 )
 
 
@@ -77,35 +79,39 @@ class Program:
         """Return whether the process `pid` runs this pool's scheduler,
         and hadelect did not start it.
 
-        The owner of the process is checked before any path that the process names is followed.
+        The owner of the process is checked before its memory is read or its paths are followed,
+        because a user can make both hang.
         """
         try:
-            if not self._has_command(pid) or is_ours(pid, supervisor):
+            if not self._has_executable(pid) or is_ours(pid, supervisor):
                 return False
-            owners = _owners(pid)
-            if 0 not in owners and owners.isdisjoint(self._users):
+            place = Path("/proc", pid)
+            if not (is_started_by(place, {0}) or is_started_by(place, self._users)):
+                return False
+            if not self._has_arguments(pid):
                 return False
             process = _process(pid)
         except OSError:  # The process has exited, is a kernel thread, or is hidden from this user.
             return False
-        if self._interpreter and not self._has_script(process):
+        if "HADELECT_MEMBER" in process.environ:
             return False
-        return self._scheduler.is_run_by(process)
+        is_other_script = self._interpreter and not self._has_script(process)
+        return not is_other_script and self._scheduler.is_run_by(process)
 
     @functools.cached_property
     def _users(self) -> set[int]:
         return self._scheduler.users()
 
-    def _has_command(self, pid: str) -> bool:
-        """Return whether the process `pid` runs the scheduler's executable. Raises OSError.
-
-        If the scheduler is a script, the process must run the same interpreter on a file of the
-        same name, in any directory. If it is a general program, such as Python or `sleep`, the
-        process must also have the same arguments.
-        """
+    def _has_executable(self, pid: str) -> bool:
         running = os.readlink(f"/proc/{pid}/exe").removesuffix(" (deleted)")
-        if running != (self._interpreter or self._path):
-            return False
+        return running == (self._interpreter or self._path)
+
+    def _has_arguments(self, pid: str) -> bool:
+        """Return whether the arguments of the process `pid` fit the scheduler. Raises OSError.
+
+        If the scheduler is a script, they must name a file of the same name, in any directory. If
+        it is a general program, such as Python or `sleep`, they must be the scheduler's arguments.
+        """
         if self._interpreter:
             return bool(self._scripts_in(_words(pid, "cmdline")))
         return not self._is_general or _words(pid, "cmdline")[1:] == self._scheduler.argv[1:]
@@ -129,14 +135,6 @@ class Program:
             for directory in process.directories
         )
         return Path(self._path) in process.open_files or self._path in named
-
-
-def _owners(pid: str) -> set[int]:
-    """Return the real and the effective uid of a process.
-    HTCondor changes only the effective one.
-    """
-    line = _read(pid, "status").partition(b"\nUid:")[2]
-    return set(map(int, line.split()[:2]))
 
 
 def _process(pid: str) -> Process:
@@ -180,14 +178,13 @@ def is_ours(pid: str, supervisor: int) -> bool:
     """Return whether the search for schedulers that hadelect did not start must skip the process
     `pid`.
 
-    That is so if hadelect has started the process, if it is in another PID namespace, or if it has
-    just exited. `supervisor` is the pid of this member's supervisor.
+    That is so if the process is in a cgroup of hadelect, descends from the process `supervisor`, is
+    in another PID namespace, or has just exited.
     """
     try:
         if os.readlink(f"/proc/{pid}/ns/pid") != os.readlink("/proc/self/ns/pid"):
             return True
-        marked = b"\0HADELECT_MEMBER=" in b"\0" + _read(pid, "environ")
-        return marked or b"/hadelect-" in _read(pid, "cgroup") or _is_below(int(pid), supervisor)
+        return b"/hadelect-" in _read(pid, "cgroup") or _is_below(int(pid), supervisor)
     except OSError:
         return True
 

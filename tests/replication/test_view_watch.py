@@ -1,6 +1,7 @@
 """A daemon whose scheduler sees other files warns, hinders moves, and saves what was written."""
 
 import math
+import os
 import subprocess
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -14,6 +15,7 @@ from hadelect.core.replication.events import Warned
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.daemon.view_watch import Timing
 from tests.mounting import bound
+from tests.ordinary_user import NOBODY, as_root, public_directory, users_container
 from tests.replication.daemons import Had, Running, addresses, config, running, until
 from tests.replication.shell_scheduler import Shell, scheduler
 
@@ -114,6 +116,20 @@ async def test_a_bind_mount_hinders_a_standby_but_not_a_leader(tmp_path: Path) -
             await until(lambda: (it := warned(one, "mounts")) and it.hinders and it.shown)
             await had.leads(7)
             await until(lambda: not warned(one, "mounts"))
+
+
+@as_root
+async def test_a_bind_mount_of_an_ordinary_user_hinders_nothing() -> None:
+    """It does if that user owns the state, and so may run the scheduler."""
+    with public_directory() as home:
+        async with running(alone(home)) as one, Had(one.daemon):
+            one.daemon.view.timing = replace(QUICK, mounts=0.0)
+            with users_container(f"mount --bind {one.root} /mnt"):
+                for _ in range(3):
+                    await one.daemon.view._check_mounts()
+                assert not warned(one, "mounts")
+                os.chown(one.root, NOBODY.pw_uid, -1)
+                await until(lambda: warned(one, "mounts"))
 
 
 @pytest.mark.full

@@ -16,6 +16,7 @@ from hadelect.config.load import load
 from hadelect.config.model import ControlleeSpec
 from hadelect.runtime import foreign
 from hadelect.runtime.foreign import ForeignWatch, find_foreign
+from tests.ordinary_user import set_uid_program, users_container, users_process
 from tests.processes import ROOT, configure
 from tests.runtime import members
 from tests.supervisor.harness import until
@@ -181,6 +182,19 @@ def test_only_of_root_or_the_schedulers_user(start: Start, public: Path) -> None
     (public / "slurm.conf").write_text("SlurmUser=nobody\n")
     assert found(slurmctld, "-f", public / "slurm.conf") == pids[0]
     assert found(negotiator, environment=(("CONDOR_IDS", f"{NOBODY}.1"),)) == pids[1]
+
+
+@as_root
+def test_not_a_set_uid_program_that_a_user_has_started(public: Path) -> None:
+    with users_process(*set_uid_program(public / "scheduler")):
+        assert found(public / "scheduler") == 0
+
+
+@as_root
+def test_not_of_a_user_who_is_root_in_a_namespace(public: Path) -> None:
+    slurmctld = shutil.copy("/bin/sh", public / "slurmctld")
+    with users_container(f"exec {slurmctld} -c 'echo; read _'"):
+        assert found(slurmctld) == 0
 
 
 def daemon(start: Start, path: Path, *arguments: str, first: str = ":", **more) -> int:

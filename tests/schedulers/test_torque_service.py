@@ -2,12 +2,10 @@
 
 import contextlib
 import ipaddress
-import os
 import shutil
 import signal
 import subprocess
 import sys
-import tempfile
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -24,6 +22,7 @@ from hadelect.schedulers.table import advice_on, service_of, wrong_module
 from hadelect.schedulers.torque import fitness, nodes, service
 from tests.configs import config_in
 from tests.e2e.lab import until
+from tests.ordinary_user import as_root, public_directory, set_uid_program, users_process
 from tests.schedulers import torque_stand_in
 
 ME = Address("localhost:1", "localhost", 1)
@@ -167,6 +166,30 @@ def test_pbs_sched_must_go_on_running(head, number):
     assert (obstacle.severity, obstacle.text[:22]) == (Severity.UNABLE, "pbs_sched does not run")
 
 
+@as_root
+@pytest.mark.parametrize("name", ["trqauthd", "pbs_sched", "maui", "moab"])
+def test_a_users_program_is_no_daemon_of_torque(name):
+    """Its end would be taken for a fault of the head node."""
+    with public_directory() as home:
+        with users_process(shutil.copy("/bin/sh", home / name), "-c", "echo; read _") as pid:
+            assert fitness.running_daemons([str(pid)]) == {}
+        with users_process(*set_uid_program(home / name)) as pid:
+            assert fitness.running_daemons([str(pid)]) == {}
+
+
+@pytest.mark.parametrize(
+    ("cgroup", "found"),
+    [("/system.slice/maui.service", {"maui": "7"}), ("/user.slice/system.slice/maui.service", {})],
+)
+def test_maui_may_have_its_own_user_in_its_unit(tmp_path, monkeypatch, cgroup, found):
+    monkeypatch.setattr(fitness, "PROCESSES", tmp_path)
+    (tmp_path / "7").mkdir()
+    files = {"stat": "7 (maui) S", "status": "Name:\tmaui\nUid:\t4711", "cgroup": f"0::{cgroup}"}
+    for name, text in files.items():
+        (tmp_path / "7" / name).write_text(f"{text}\n")
+    assert fitness.running_daemons() == found
+
+
 def test_jobs_may_be_started_from_another_host(head):
     """Unless a unit is enabled here, or the leader has such a daemon."""
     head.kill("pbs_sched")
@@ -264,10 +287,10 @@ def test_qterm_meets_only_this_members_server(head, servers, options, server):
     assert (head.home / "asked").read_text() == f"-t quick {server}\n"
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
+@as_root
 def test_the_commands_have_only_the_rights_of_the_scheduler():
-    with tempfile.TemporaryDirectory() as name:
-        head = Head(Path(name))
+    with public_directory() as home:
+        head = Head(home)
         shutil.chown(head.home, "nobody")
         (head.home / "bin/qterm").write_text(f"#!/bin/sh\nid -un > {head.home}/asked\n")
         spec = replace(head.config.controllee, user="nobody")

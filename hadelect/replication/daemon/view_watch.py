@@ -20,7 +20,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from hadelect.config.bind_mounts import bind_mounts, other_namespaces
+from hadelect.config.bind_mounts import BindMount, bind_mounts, other_namespaces
 from hadelect.config.model import Config
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.effects import Concern, Save
@@ -35,6 +35,7 @@ from hadelect.replication.watching.handles import Way
 from hadelect.replication.watching.open_files import Inode
 from hadelect.replication.watching.scheduler_processes import current_run, processes_of
 from hadelect.runtime.threads import NoThreadError, in_a_daemon_thread
+from hadelect.schedulers.owners import real_uid, users_of_state
 
 
 @frozen_struct
@@ -303,7 +304,7 @@ class ViewWatch:
         if not self._mounts and time.monotonic() < self._mounts_at + self.timing.mounts:
             return
         self._mounts_at, roots = time.monotonic(), self._roots
-        found = await in_a_daemon_thread("view", lambda: bind_mounts(roots, other_namespaces()))
+        found = await in_a_daemon_thread("view", lambda: _bind_mounts(roots))
         # Nothing is installed on a leader, so there a mount of the live files stays right.
         leads, before = self._deps.local.update.leads, self._mounts
         self._mounts = {one.point: one.fault for one in found if one.shows_second_copy or not leads}
@@ -319,6 +320,13 @@ class ViewWatch:
         for text in warned.texts if warned.shown else ():
             if not (before.shown and text in before.texts):
                 self._deps.warn(text)
+
+
+def _bind_mounts(roots: Sequence[Path]) -> list[BindMount]:
+    """Return the bind mounts of the state, but none that an ordinary user's container has."""
+    users = users_of_state(roots)
+    pids = [pid for pid in other_namespaces() if real_uid(Path(f"/proc/{pid}")) in users]
+    return bind_mounts(roots, pids)
 
 
 def _find(

@@ -9,11 +9,14 @@ import os
 import re
 import stat
 import time
+from pathlib import Path
 
 from hadelect.core.frozen import frozen_struct
+from hadelect.schedulers.owners import real_uid, users_of_state
 
-# This matches the device, inode and path of a shared, writable mapping in /proc/PID/maps.
-_SHARED = re.compile(rb" .w.s \w+ (\w+):(\w+) (\d+) +(/.*)")
+# This matches the device, inode and path of a shared, writable mapping in /proc/PID/maps. It
+# begins with the line, because any user can map a file whose name looks like these fields.
+_SHARED = re.compile(rb"^\S+ .w.s \w+ (\w+):(\w+) (\d+) +(/.*)", re.MULTILINE)
 
 Inode = tuple[int, int]  # An Inode is a device number and an inode number.
 
@@ -37,6 +40,7 @@ class Processes:
 
     def __init__(self, prefixes: tuple[bytes, ...]) -> None:
         self._prefixes = prefixes
+        self._namespace = _user_namespace("self")
         self._cpu_ns: dict[int, int] = {}
         # `_files` has only the processes that have such files.
         self._files: dict[int, OpenFiles] = {}
@@ -60,10 +64,28 @@ class Processes:
         """
         self._files.pop(pid, None)
         with contextlib.suppress(FileNotFoundError, ProcessLookupError, PermissionError):
+            if self._is_in_a_users_container(pid):
+                return
             opened = _opened(pid, self._prefixes)
             mapped = _mapped(pid)
             if opened or mapped:
                 self._files[pid] = OpenFiles(mapped, opened)
+
+    def _is_in_a_users_container(self, pid: int) -> bool:
+        """Return whether an ordinary user may have mounted other files at the paths of the state.
+
+        We would read our own files of those names again at each check.
+        """
+        if _user_namespace(pid) == self._namespace:
+            return False
+        return real_uid(Path(f"/proc/{pid}")) not in users_of_state(self._prefixes)
+
+
+def _user_namespace(pid: int | str) -> str:
+    try:
+        return os.readlink(f"/proc/{pid}/ns/user")  # noqa: PTH115 - Path costs much more
+    except OSError:  # The kernel has no user namespaces, or we may not inspect the process.
+        return ""
 
 
 def _cpu_times() -> dict[int, int]:

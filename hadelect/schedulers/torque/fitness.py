@@ -5,6 +5,7 @@ import fnmatch
 import functools
 import ipaddress
 import os
+import re
 import socket
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
@@ -12,6 +13,7 @@ from pathlib import Path
 
 from hadelect.config.own_entry import own_addresses, resolve_within_limit
 from hadelect.schedulers import machine
+from hadelect.schedulers.owners import is_started_by
 from hadelect.schedulers.recipe import host_in
 from hadelect.schedulers.service import Obstacle, Severity
 
@@ -34,18 +36,21 @@ def running_daemons(pids: Iterable[str] | None = None) -> dict[str, str]:
                 (PROCESSES / pid / "stat").read_text(errors="replace").rpartition(")")
             )
             name, runs = before.partition("(")[2], after[1:2] not in "TZ"
-            if name in (AUTHORIZER, *JOB_STARTERS) and runs and _is_of_root(name, pid):
+            if name in (AUTHORIZER, *JOB_STARTERS) and runs and _is_genuine(name, PROCESSES / pid):
                 found[name] = pid
     return found
 
 
-def _is_of_root(name: str, pid: str) -> bool:
-    """Return whether the process `pid`, whose program is `name`, belongs to root or to hadelect's
-    user.
+def _is_genuine(name: str, process: Path) -> bool:
+    """Return whether root, hadelect's user or the system's unit `name` has started the process.
 
-    The answer is always True for Maui and Moab, which may have a user of their own.
+    Maui and Moab may have a user of their own. Raises OSError.
     """
-    return name in JOB_STARTERS[1:] or (PROCESSES / pid).stat().st_uid in (0, os.geteuid())
+    if is_started_by(process, {0, os.geteuid()}):
+        return True
+    in_unit = rf"^\d+:(name=systemd)?:/system\.slice/{name}\.service(/|$)"
+    cgroups = (process / "cgroup").read_text(errors="replace")
+    return re.search(in_unit, cgroups, re.MULTILINE) is not None
 
 
 class Daemons:

@@ -1,0 +1,29 @@
+"""An ordinary user's process cannot pass its own files off as those of the state."""
+
+import mmap
+import os
+from pathlib import Path
+
+from hadelect.replication.watching.open_files import Processes, _mapped
+from tests.ordinary_user import NOBODY, as_root, public_directory, users_container
+
+
+def test_a_name_that_looks_like_a_line_of_the_maps(tmp_path: Path) -> None:
+    """With letters in place of its numbers, such a name raised ValueError."""
+    path = tmp_path / "x rw-s 0 0:0 1 " / "journal"
+    path.parent.mkdir()
+    path.write_text("x")
+    with path.open("rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ):
+        assert b"/journal" not in dict(_mapped(os.getpid()))
+
+
+@as_root
+def test_files_that_a_user_has_mounted_over_the_state() -> None:
+    """They are the state if that user owns it, as in a container without root."""
+    with (
+        public_directory() as state,
+        users_container(f"mount -t tmpfs x {state}; exec 3>{state}/j"),
+    ):
+        assert not Processes((bytes(state),)).open_files().opened
+        os.chown(state, NOBODY.pw_uid, -1)
+        assert Processes((bytes(state),)).open_files().opened == {bytes(state / "j")}
