@@ -12,6 +12,8 @@ import subprocess
 import threading
 import time
 from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
 
 from hadelect import __version__
 from hadelect.config.errors import printable
@@ -19,6 +21,7 @@ from hadelect.config.model import Address, Config
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.texts.pool_name import SUFFIX
 from hadelect.core.vocabulary import Rules
+from hadelect.schedulers.machine import account_of
 from hadelect.supervisor.spec import NOT_FOR_CONTROLLEES
 
 UPDATE, WITHDRAW = "UPDATE_HAD_AD", "INVALIDATE_HAD_ADS"  # These are commands of condor_advertise.
@@ -45,6 +48,20 @@ class Identity:
     machine: str
     address: str  # `address` has the form <IP:PORT>, or is "" if it is unknown.
     condor_version: str
+
+
+def _rights_for(config: Config) -> dict[str, Any]:
+    """Return the options of `subprocess` that run condor_advertise as <X>_USER, who may own it.
+
+    There are none for another scheduler than HTCondor's, whose user has nothing to do with the ad.
+    """
+    spec, argv = config.controllee, config.witnessed_argv or config.controllee.argv
+    is_condor = any(Path(word).name.startswith("condor_") for word in argv[:1])
+    account = account_of(spec.user) if spec.user and is_condor and os.geteuid() == 0 else None
+    if account is None:
+        return {}
+    groups = os.getgrouplist(account.pw_name, account.pw_gid)
+    return {"user": account.pw_uid, "group": account.pw_gid, "extra_groups": groups}
 
 
 class CollectorAd:
@@ -100,6 +117,7 @@ class CollectorAd:
             env={k: v for k, v in environment.items() if k not in NOT_FOR_CONTROLLEES},
             text=True,
             errors="replace",
+            **_rights_for(config),
         ) as process:
             self._process = process
             try:

@@ -76,7 +76,8 @@ class CondorRecipe(Recipe):
             if not (name in ours and name.upper().startswith("_CONDOR_"))
         }
         try:
-            self._settings = Tools([program], environ).settings(*SETTINGS)
+            tools = Tools([program], environ, spec.user if spec else "")
+            self._settings = tools.settings(*SETTINGS)
         except OSError as error:
             remedy = "correct it, or set CONDOR_CONFIG"
             raise SetupError(

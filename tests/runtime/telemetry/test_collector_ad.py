@@ -4,22 +4,27 @@ import ast
 import contextlib
 import os
 import re
+import shutil
 import signal
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from hadelect.config.model import Config
+from hadelect.config.model import Config, ControlleeSpec
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Name
 from hadelect.schedulers.htcondor.collector_ad import (
+    CollectorAd,
     Identity,
     had_ad,
     identity_of,
     text_of,
     withdrawal,
 )
+from tests.configs import config_in
+from tests.core.member import rules_of
 from tests.runtime.members import addresses, led, pool_of, until
 
 # As condor_advertise: the command, then an ad on stdin. The collector is a directory here, with one
@@ -159,3 +164,16 @@ def test_text_stays_text() -> None:
     text = text_of({"Name": f'{me.name}"\nHadIsActive = true', "HadIndex": 0, "MyAddress": ""})
     assert text == f'Name = "{me.name}\\"\\nHadIsActive = true"\nHadIndex = 0\n'
     assert withdrawal("had@cm1").endswith('Requirements = TARGET.Name == "had@cm1"\n')
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
+def test_condor_advertise_has_only_the_rights_of_the_scheduler() -> None:
+    with tempfile.TemporaryDirectory() as home:
+        collector, members = Collector(Path(home)), addresses(1)
+        for directory in (collector.home, collector.home / "ads"):
+            shutil.chown(directory, "nobody")
+        spec = ControlleeSpec("NEGOTIATOR", ("/usr/sbin/condor_negotiator",), user="nobody")
+        config = replace(config_in(collector.home, members[0], members), controllee=spec)
+        me = Name(members[0].name)
+        CollectorAd().send(collector.used(config), rules_of(me, members=(me,)), leads=True)
+        assert [ad.owner() for ad in (collector.home / "ads").iterdir()] == ["nobody"]
