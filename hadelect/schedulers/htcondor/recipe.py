@@ -330,9 +330,8 @@ SCHEDD_STOP_TIMEOUT = 120
             lines = " ".join(f"'{name} = \"{value}\"'" for name, value in known.items())
             version = '"CondorVersion = \\"$(condor_version | head -n 1)\\""'
             write = f"printf '%s\\n' {lines} {version} > {self._ad}"
-            steps.append(
-                Step("On every machine where users submit, describe the schedd:", (write,))
-            )
+            where = "On every machine where users submit, and on the head nodes,"
+            steps.append(Step(f"{where} describe the schedd:", (write,)))
             text = (
                 "Each user needs a token from `condor_token_create -identity USER@UID_DOMAIN` in"
                 " ~/.condor/tokens.d/, and this line in the shell's profile:"
