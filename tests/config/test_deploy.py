@@ -87,14 +87,14 @@ def test_an_interrupted_save_of_slurmctld(tmp_path: Path, before: list[str], aft
 
 
 @pytest.mark.parametrize(
-    ("name", "script", "passes"),
+    ("name", "script", "code"),
     [
-        ("condor_negotiator", "while :; do :; done", True),
-        ("condor_negotiator", "kill -STOP $$", False),
-        ("a_wrapper", "kill -STOP $$", True),
+        ("condor_negotiator", "while :; do :; done", 0),
+        ("condor_negotiator", "kill -STOP $$", 1),
+        ("a_wrapper", "kill -STOP $$", 0),
     ],
 )
-def test_the_negotiators_probe(tmp_path: Path, name: str, script: str, *, passes: bool) -> None:
+def test_the_negotiators_probe(tmp_path: Path, name: str, script: str, code: int) -> None:
     """Here `sleep` waits for a line, and ends the probe with SIGKILL after the last."""
     (tmp_path / "sleep").write_text("#!/bin/sh\nread line || kill -9 $PPID\n")
     (tmp_path / "sleep").chmod(0o755)
@@ -102,10 +102,10 @@ def test_the_negotiators_probe(tmp_path: Path, name: str, script: str, *, passes
         if "STOP" in script:
             os.waitpid(negotiator.pid, os.WUNTRACED)
         given = {"HADELECT_PID": str(negotiator.pid), "PATH": f"{tmp_path}:/usr/bin:/bin"}
-        rounds = b"\n" * (10_000 if passes else 20)
+        rounds = b"\n" * 10_000
         probe = subprocess.run(NEGOTIATOR_PROBE.argv, env=given, input=rounds, check=False)
         negotiator.kill()
-    assert probe.returncode == (0 if passes else -9)
+    assert probe.returncode == code
 
 
 def test_htcondor(tmp_path: Path) -> None:

@@ -1,6 +1,9 @@
 """The schedd gives no cluster id twice, and the clusters that were lost are named."""
 
 import ipaddress
+import math
+import os
+import shutil
 import socket
 import subprocess
 from pathlib import Path
@@ -16,7 +19,7 @@ from hadelect.core.vocabulary import Outcome
 from hadelect.runtime.service.saved_jobs import SavedJobs
 from hadelect.schedulers.htcondor import job_log
 from hadelect.schedulers.instance import PoolScheduler, Process
-from hadelect.schedulers.service import LostJob
+from hadelect.schedulers.service import LostJob, Severity, StartPlan
 from tests.configs import replicating
 from tests.schedulers.condor_tools import install
 from tests.schedulers.test_negotiator import Head
@@ -50,15 +53,14 @@ def start(head, given, *, is_unplanned):
     "end",
     [
         *("", submitted(3)[:-5], submitted(3)[:-1], "103 1.0 Job", "\0" * 9),
-        submitted(3)[:-5] + submitted(4)[:-5],
         submitted(3)[:-1] + "# a comment without its newline",
     ],
 )
 def test_ids_are_skipped_behind_the_last_whole_transaction_and_no_byte_is_lost(head, end):
     whole, head.config = head.queue.read_text(), replicating(head.config)
     head.queue.write_text(whole + end)
-    assert start(head, 3, is_unplanned=True).void == (3, 10_002)
-    assert head.queue.read_text() == f"{whole}103 0.0 NextClusterNum 10003\n{end}"
+    assert start(head, 3, is_unplanned=True).void == (3, 30_002)
+    assert head.queue.read_text() == f"{whole}103 0.0 NextClusterNum 30003\n{end}"
 
 
 @pytest.mark.parametrize(
@@ -84,9 +86,9 @@ def test_transactions_are_read_as_htcondor_reads_them(head, monkeypatch, begin, 
 
 def test_a_shared_spool_loses_nothing_unless_it_is_old_or_not_synced(head):
     assert start(head, 3, is_unplanned=True).void is None
-    assert start(head, 50, is_unplanned=False).void == (3, 10_049)
+    assert start(head, 50, is_unplanned=False).void == (3, 30_049)
     head.configure("CONDOR_FSYNC = False")
-    assert start(head, 10_050, is_unplanned=True).void == (10_050, 20_049)
+    assert start(head, 30_050, is_unplanned=True).void == (30_050, 60_049)
 
 
 def test_the_settings_for_ids_are_respected(head):
@@ -95,11 +97,59 @@ def test_the_settings_for_ids_are_respected(head):
     assert start(head, 911, is_unplanned=True).next_id == 161
 
 
-@pytest.mark.parametrize("content", ["", "another format\n103 0.0 NextClusterNum 5\n"])
-def test_an_unknown_format_is_not_edited(head, content):
-    head.queue.write_text(content)
-    assert "INITIAL_VALUE = 10050" in start(head, 50, is_unplanned=True).warning
-    assert head.queue.read_text() == content
+def warnings_of(head, *, leads):
+    found = head.service.obstacles(leads=leads, in_doubt=False)
+    return [one.text for one in found if one.severity is Severity.WARNING and "format" in one.text]
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        "another format\n103 0.0 NextClusterNum 5\n",
+        START.replace("NextClusterNum", "AnotherName"),
+        START + (submitted(1) + submitted(2)).replace("106 ", "108 another commit"),
+    ],
+    ids=["header", "counter", "commit"],
+)
+def test_an_unknown_format_is_told_at_once_and_is_not_edited(head, content):
+    assert not warnings_of(head, leads=True)
+    head.queue.write_text(content.replace("107 1", "107 2"))
+    before, head.config = head.queue.read_text(), replicating(head.config)
+    assert warnings_of(head, leads=True)
+    head.service.is_in_daemon = False
+    assert warnings_of(head, leads=False), "`check config`"
+    assert start(head, 50, is_unplanned=False) == StartPlan(50)
+    assert start(head, 50, is_unplanned=True).is_lossy
+    assert head.queue.read_text() == before
+
+
+def test_an_empty_queue_is_a_loss_unless_the_pool_is_new(head):
+    head.queue.write_text("")
+    assert not warnings_of(head, leads=True)
+    assert start(head, 0, is_unplanned=False) == StartPlan(0)
+    plan = start(head, 50, is_unplanned=True)
+    assert plan.is_lossy
+    assert "INITIAL_VALUE = 30050" in plan.warning
+
+
+def test_a_big_queue_moves_no_schedd(head):
+    os.truncate(head.queue, shutil.disk_usage(head.home).free)
+    found = head.service.obstacles(leads=True, in_doubt=True)
+    assert [one.severity for one in found if "disk" in one.text] == [Severity.WARNING]
+
+
+@pytest.mark.parametrize(
+    ("lines", "seconds"),
+    [
+        ((), 3600),
+        (("NOT_RESPONDING_TIMEOUT = 7200",), 7200),
+        (("NOT_RESPONDING_TIMEOUT = 7200", "SCHEDD_NOT_RESPONDING_TIMEOUT = 600"), 600),
+        (("NOT_RESPONDING_TIMEOUT = 2 * 3600",), math.inf),
+    ],
+)
+def test_we_are_as_patient_as_condor_master(head, lines, seconds):
+    head.configure(*lines)
+    assert head.service.patience() == seconds
 
 
 def test_the_counter_follows_appends_and_rotations(head):
@@ -174,16 +224,19 @@ def test_a_schedd_that_no_collector_knows_starts_no_job(serving):
     assert texts_with("<10.0.0.100:9615?addrs=10.0.0.100-9615>") == []
 
 
-def test_a_standby_needs_the_port(head):
-    with socket.create_server(("127.0.0.1", 0)) as other:
+@pytest.mark.parametrize("ip", ["127.0.0.1", "127.0.0.2"])
+def test_a_standby_needs_the_port_only_at_the_service_address(head, ip):
+    address = ServiceAddress(ipaddress.ip_interface("127.0.0.1/8"), "")
+    with socket.create_server((ip, 0)) as other:
         argv = (head.config.controllee.argv[0], "-p", str(other.getsockname()[1]))
-        head.config = replace(head.config, controllee=replace(head.config.controllee, argv=argv))
+        controllee = replace(head.config.controllee, argv=argv)
+        head.config = replace(head.config, controllee=controllee, service_address=address)
         texts = [
             str(head.service.obstacles(leads=leads, in_doubt=False)) for leads in (False, True)
         ]
         head.service.is_in_daemon = False  # The port may then be that of our own schedd.
         texts.append(str(head.service.obstacles(leads=False, in_doubt=False)))
-    assert ["has the schedd's port" in text for text in texts] == [True, False, False]
+    assert ["has the schedd's port" in text for text in texts] == [ip == "127.0.0.1", False, False]
 
 
 @pytest.mark.parametrize("is_replicated", [False, True])

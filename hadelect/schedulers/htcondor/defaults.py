@@ -20,16 +20,27 @@ FOR_NEGOTIATORS = {
     "_CONDOR_TOUCH_LOG_INTERVAL": "5",
 }
 
-# This probe for condor_negotiator succeeds as soon as the kernel has run that process. The probe
-# sends no request, because a healthy negotiator answers none during a long cycle. An idle
-# negotiator wakes up every 5 s (FOR_NEGOTIATORS). A wrapper script only waits, so it always passes.
+NOT_RESPONDING_TIMEOUT = 3600  # By default, condor_master ends a daemon that is silent this long.
+
+# This probe for condor_negotiator succeeds as soon as the kernel has run that process, and fails at
+# once if the process is stopped by a signal. It sends no request, because a healthy negotiator
+# answers none during a long cycle. An idle negotiator wakes up every 5 s (FOR_NEGOTIATORS). A
+# wrapper script only waits, so it always passes.
 NEGOTIATOR_RUNS = """
 cd "/proc/$HADELECT_PID" || exit 3
 head -zn 1 cmdline | grep -qz 'condor_negotiator$' || exit 0
 usage() { grep ctxt_switches status; cut -d ' ' -f 14,15 stat; }
 before=$(usage)
-while sleep 5 && [ "$(usage)" = "$before" ]; do :; done
+until grep -q '^State:.T' status; do
+    [ "$(usage)" = "$before" ] || exit 0
+    sleep 2
+done
+echo it is stopped by a signal
+exit 1
 """
-# Three failed probes take longer than the negotiator's longest wait for a collector (60 s).
-NEGOTIATOR_PROBE = ActionSpec("the built-in probe", ("/bin/sh", "-c", NEGOTIATOR_RUNS), 30)
 NEGOTIATOR_CHECKS = CheckSpec(interval=10, failures=3)
+NEGOTIATOR_PROBE = ActionSpec(
+    "the built-in probe",
+    ("/bin/sh", "-c", NEGOTIATOR_RUNS),
+    NOT_RESPONDING_TIMEOUT / NEGOTIATOR_CHECKS.failures,
+)

@@ -23,6 +23,10 @@ OVERLAP = 1024  # Room for a begin or a commit that starts in one chunk and ends
 LONGEST_NUMBER = 12
 
 
+class UnknownFormatError(OSError):
+    """The file is not as the known releases of HTCondor write it."""
+
+
 def rfind(fd: int, text: bytes, end: int, start: int = 0) -> int:
     """Return the offset of the last `text` in the file between `start` and `end`, or -1 if none."""
     while end - start >= len(text):
@@ -48,22 +52,27 @@ def committed_end(fd: int, start: int = 0) -> int:
     """Return the offset in job_queue.log at which the valid records end.
 
     An unfinished line or a transaction without a commit is not valid. The search begins at `start`,
-    which must not be inside a transaction.
+    which must not be inside a transaction. Raises UnknownFormatError.
     """
+    if not HEADER.match(os.pread(fd, 80, 0)):
+        raise UnknownFormatError
     end = rfind(fd, b"\n", os.fstat(fd).st_size) + 1
-    return min(_open_begins(fd, start, end), default=end)
+    begins = _open_begins(fd, start, end)
+    last = next(begins, end)
+    # HTCondor nests no transactions, so there must be a commit that we do not understand.
+    if any(begin < last for begin in begins):
+        raise UnknownFormatError
+    return last
 
 
 def next_cluster(fd: int, end: int, start: int = 0) -> int | None:
-    """Return the last NextClusterNum that job_queue.log has between the offsets `start` and `end`.
-
-    Return None if there is no such record, or if the format is unknown.
-    """
-    found = rfind(fd, NEXT_CLUSTER, end, start) if HEADER.match(os.pread(fd, 80, 0)) else -1
-    if found < 0:
+    """Return the last NextClusterNum between the offsets `start` and `end`, if there is one."""
+    if (found := rfind(fd, NEXT_CLUSTER, end, start)) < 0:
         return None
     digits = os.pread(fd, LONGEST_NUMBER, found + len(NEXT_CLUSTER)).partition(b"\n")[0]
-    return int(digits) if digits.isdigit() else None
+    if not digits.isdigit():
+        raise UnknownFormatError
+    return int(digits)
 
 
 def raise_next_cluster(path: str, old: int, new: int) -> None:

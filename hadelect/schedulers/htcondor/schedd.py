@@ -8,9 +8,11 @@ starts on another copy of job_queue.log. An id here is a cluster id, and stands 
 """
 
 import contextlib
+import errno
 import os
 import re
 import shlex
+import socket
 import sys
 import time
 from collections import defaultdict
@@ -24,15 +26,15 @@ from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.htcondor import job_log
 from hadelect.schedulers.htcondor.machines import host_of
 from hadelect.schedulers.htcondor.program import JOB_LOG, SCHEDD, port_in
-from hadelect.schedulers.htcondor.service import CondorService
+from hadelect.schedulers.htcondor.service import CondorService, room_obstacles
 from hadelect.schedulers.id_range import IdRange
-from hadelect.schedulers.machine import closed_directory, disk_obstacles, listening_ports
+from hadelect.schedulers.machine import closed_directory
 from hadelect.schedulers.recipe import short_name
 from hadelect.schedulers.service import Answer, Counter, LostJob, Obstacle, Severity, StartPlan
 
-# A start skips so many ids. A schedd makes fewer clusters in the half minute before a failure,
-# whose ids the other members may not have learned.
-MARGIN = 10_000
+CLUSTERS_PER_SECOND = 1_000  # A schedd has one thread, and needed 3 ms for a cluster in our trial.
+UNKNOWN_SECONDS = 30  # The other members may not have learned the ids of this time before a crash.
+MARGIN = CLUSTERS_PER_SECOND * UNKNOWN_SECONDS
 HIGHEST_ID = 2**31 - 1
 # Lost jobs are searched in so many bytes at the end of a saved copy's job_queue.log.
 LAST_BYTES = 16 * 2**20
@@ -49,6 +51,7 @@ UNKNOWN_TIMES = 3
 # Without this setting a tool exits after 20 s, with a message that does not tell silence from a
 # refusal.
 PATIENT = {"TOOL_TIMEOUT_MULTIPLIER": "100"}
+IP_FREEBIND = 15  # Linux's option for binding to an address that the machine does not have yet.
 
 
 class ScheddService(CondorService):
@@ -186,13 +189,14 @@ class ScheddService(CondorService):
         if not log.parent.is_dir():
             remedy = f"run `install -d -o condor -g condor {log.parent}`, or mount it"
             return [Obstacle(grave, f"the spool {log.parent} is missing; {remedy}")]
-        found = list(disk_obstacles(log.parent, log.stat().st_size if log.exists() else 0))
+        found = room_obstacles(log)
+        # A standby reads only the header, because each new copy would have to be searched anew.
+        if self._has_unknown_format(log, whole=(leads and not in_doubt) or not self.is_in_daemon):
+            found.append(Obstacle(Severity.WARNING, _unknown_format(log)))
         if leads and self._times_unknown >= UNKNOWN_TIMES:
             found.append(Obstacle(Severity.NOT_READY, NOT_ADVERTISED))
-        may_be_ours = leads or self.pid or not self.is_in_daemon
-        for port in () if may_be_ours else listening_ports().intersection(port_in(self._argv)):
-            text = f"another program has the schedd's port; see `ss -ltnp sport = {port}`"
-            found.append(Obstacle(Severity.UNABLE, text))
+        if self.is_in_daemon and not leads and not self.pid:
+            found += self._port_obstacles()
         state = self._config().state_paths
         if state and not any(log.resolve().is_relative_to(one.resolve()) for one in state):
             text = f"STATE_FILE does not contain {log}, so the next leader would have another queue"
@@ -202,6 +206,23 @@ class ScheddService(CondorService):
             text = f"the schedd cannot save its queue, because {closed} is closed to condor"
             found.append(Obstacle(grave, f"{text}; run `{remedy}`"))
         return found
+
+    def _port_obstacles(self) -> Iterator[Obstacle]:
+        """Yield a fault if the kernel would refuse the schedd its address and port."""
+        address = self._config().service_address
+        for port in port_in(self._argv):
+            if address and _is_taken(str(address.interface.ip), port):
+                text = f"another program has the schedd's port; see `ss -ltnp sport = {port}`"
+                yield Obstacle(Severity.UNABLE, text)
+
+    def _has_unknown_format(self, log: Path, *, whole: bool) -> bool:
+        if whole:
+            counter = self.counter()
+            return counter is not None and not counter.next_id
+        with contextlib.suppress(OSError), log.open("rb") as file:
+            header = file.readline(80)
+            return bool(header) and not job_log.HEADER.match(header)
+        return False
 
     # --- After an unplanned end ---
 
@@ -218,21 +239,31 @@ class ScheddService(CondorService):
     def counter(self) -> Counter | None:
         """Return the next cluster id in job_queue.log, or None if it cannot be read.
 
-        Only the part of the log that is new since the last call is read. The time of the save is
-        given as now, because the schedd writes each change before it answers.
+        The time of the save is given as now, because the schedd writes each change before it
+        answers.
         """
         try:
-            with Path(self._last_settings()["JOB_QUEUE_LOG"]).open("rb") as file:
-                header, (known, start, next_id) = file.readline(80), self._read
-                if header != known or start > os.fstat(file.fileno()).st_size:
-                    start, next_id = 0, 0
-                end = job_log.committed_end(file.fileno(), start)
-                next_id = job_log.next_cluster(file.fileno(), end, start) or next_id
+            log = Path(self._last_settings()["JOB_QUEUE_LOG"])
+            if not log.stat().st_size:
+                return None
+            next_id = self._next_id(log)
+        except job_log.UnknownFormatError:
+            next_id = 0
         except OSError:
             return None
+        return Counter(next_id, time.time(), time.time())
+
+    def _next_id(self, log: Path) -> int:
+        """Read what is new in the log, and return its next cluster id or 0. Raises OSError."""
+        with log.open("rb") as file:
+            header, (known, start, next_id) = file.readline(80), self._read
+            if header != known or start > os.fstat(file.fileno()).st_size:
+                start, next_id = 0, 0
+            end = job_log.committed_end(file.fileno(), start)
+            next_id = job_log.next_cluster(file.fileno(), end, start) or next_id
         # The next search begins at the last newline, because the pattern of a record includes it.
         self._read = (header, max(0, end - 1), next_id)
-        return Counter(next_id, time.time(), time.time()) if next_id else None
+        return next_id
 
     def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
         """Return a plan that skips cluster ids at the schedd's start if job_queue.log may lack
@@ -249,12 +280,14 @@ class ScheddService(CondorService):
         log, counter, ids = settings["JOB_QUEUE_LOG"], self.counter(), self._ids()
         is_synced = settings["CONDOR_FSYNC"].lower() in {"", *parser.TRUE}
         may_lack = is_unplanned and (self._config().replication is not None or not is_synced)
+        if counter and not counter.next_id:
+            return StartPlan(given, warning=_unknown_format(log) * may_lack, is_lossy=may_lack)
         if counter is None:
             text = (
-                f"{log} is missing or has an unknown format, so cluster ids may be given again; for"
-                f" a new queue, set SCHEDD_CLUSTER_INITIAL_VALUE = {ids.plus(given, ids.margin)}"
+                f"{log} is missing or cannot be read, so cluster ids may be given again; for a new"
+                f" queue, set SCHEDD_CLUSTER_INITIAL_VALUE = {ids.plus(given, ids.margin)}"
             )
-            return StartPlan(given, warning=text if given else "")
+            return StartPlan(given, warning=text * bool(given), is_lossy=bool(given))
         saved = counter.next_id
         used = ids.later(saved, given)
         if used == saved and not may_lack:
@@ -272,6 +305,22 @@ class ScheddService(CondorService):
                         clusters[int(number)][name] = value
         for number, found in sorted(clusters.items()):
             yield LostJob(number, *(found.get(name, "") for name in ("Owner", "Iwd", "Cmd")))
+
+
+def _unknown_format(log: Path | str) -> str:
+    return f"the format of {log} is unknown, so a crash may give ids twice; upgrade hadelect"
+
+
+def _is_taken(ip: str, port: int) -> bool:
+    """Return whether a listener is in the way. The trial keeps no schedd from binding."""
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in ip else socket.AF_INET) as trial:
+            trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            trial.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
+            trial.bind((ip, port))
+    except OSError as error:
+        return error.errno == errno.EADDRINUSE
+    return False
 
 
 def _committed_tail(log: Path) -> str:

@@ -1,14 +1,21 @@
-"""Compares HTCondor's settings between the head nodes, for the negotiator and for the schedd."""
+"""What the checks of the negotiator and of the schedd have in common."""
 
 import hashlib
+import math
 import os
 import re
+import shutil
 from collections import defaultdict
+from pathlib import Path
 from typing import ClassVar
 
 from hadelect.core.messages import Facts
+from hadelect.schedulers.htcondor.defaults import NOT_RESPONDING_TIMEOUT
 from hadelect.schedulers.htcondor.tools import Tools
-from hadelect.schedulers.service import Service
+from hadelect.schedulers.machine import disk_obstacles
+from hadelect.schedulers.service import Obstacle, Service, Severity
+
+COPIES = 3  # Room for so many further copies of a journal lets it be compacted and replicated.
 
 
 class CondorService(Service):
@@ -23,6 +30,10 @@ class CondorService(Service):
     compared: ClassVar[dict[str, str]]
 
     @property
+    def _subsystem(self) -> str:
+        return self.program.removeprefix("condor_").upper()
+
+    @property
     def _argv(self) -> tuple[str, ...]:
         config = self._config()
         return config.witnessed_argv or config.controllee.argv or (self.program,)
@@ -31,6 +42,15 @@ class CondorService(Service):
     def _tools(self) -> Tools:
         spec = self._config().controllee
         return Tools(self._argv, {**os.environ, **dict(spec.environment)}, spec.user)
+
+    def patience(self) -> float:
+        """Return how long condor_master would bear a silent daemon, or infinity if that is unclear.
+
+        Each daemon has one thread. A user's slow transaction or a slow server keeps it silent.
+        """
+        names = (f"{self._subsystem}_NOT_RESPONDING_TIMEOUT", "NOT_RESPONDING_TIMEOUT")
+        text = next(filter(None, self._tools.settings(*names).values()), NOT_RESPONDING_TIMEOUT)
+        return int(text) if str(text).isdecimal() else math.inf
 
     def facts(self, *, leads: bool) -> Facts:
         """Return checksums of the HTCondor settings that must be equal on all head nodes.
@@ -43,7 +63,7 @@ class CondorService(Service):
             changed = sorted(self._tools.changed_settings())
         except OSError:
             return ()
-        own_prefix = f"{self.program.removeprefix('condor_').upper()}."
+        own_prefix = f"{self._subsystem}."
         lines = defaultdict[str, list[str]](list)
         for name, value in changed:
             for family, pattern in self.compared.items():
@@ -60,6 +80,19 @@ class CondorService(Service):
             f"its {differing} differs from that of {leader}; compare `condor_config_val -summary`"
             " on both, and give all head nodes the same values"
         )
+
+
+def room_obstacles(journal: Path) -> list[Obstacle]:
+    """Return the faults of the disk that has this journal. Raises OSError.
+
+    A daemon that cannot compact its journal goes on appending, so the size causes only a warning.
+    """
+    found = list(disk_obstacles(journal.parent, 0))
+    size = journal.stat().st_size if journal.exists() else 0
+    if not found and shutil.disk_usage(journal.parent).free < COPIES * size:
+        text = f"the disk of {journal} has no room for {COPIES} more copies of that file; make room"
+        found.append(Obstacle(Severity.WARNING, text))
+    return found
 
 
 def _digest(lines: list[str]) -> str:
