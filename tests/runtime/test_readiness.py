@@ -137,12 +137,12 @@ EMPTY = "the collector on cm1 knows no slots or no idle jobs, and another does"
 @pytest.mark.parametrize(
     ("known", "expected"),
     [
-        ({"cm1": (9, 0), "cm2": (9, 1), "cm3": (9, 1)}, [EMPTY, "cm2:51450", "cm3:51450"]),
-        ({"cm3": (9, 1)}, [EMPTY, "cm3:51450"]),
+        ({"cm1": (0, 1), "cm2": (9, 1), "cm3": (9, 1)}, [EMPTY, "cm2:51450", "cm3:51450"]),
+        ({"cm3": (9, 1)}, ["", ""]),
         ({"cm1": (1, 1), "cm3": (9, 9)}, ["", ""]),
         ({"cm1": (0, 0), "cm3": (9, 0)}, ["", ""]),
     ],
-    ids=["no queue", "no collector", "it can match", "nobody could"],
+    ids=["no slots", "a silent collector", "it can match", "nobody could"],
 )
 def test_a_negotiator_leaves_a_collector_that_sees_no_work(condor, monkeypatch, known, expected):
     condor(**known)

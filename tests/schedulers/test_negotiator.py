@@ -1,7 +1,9 @@
 """What the negotiator's module makes of what stand-ins for HTCondor's tools print."""
 
 import os
+import shutil
 import signal
+import socket
 import subprocess
 import time
 
@@ -14,7 +16,7 @@ from hadelect.schedulers.htcondor import startds
 from hadelect.schedulers.htcondor.accounting import ads_in
 from hadelect.schedulers.htcondor.tools import Tools, collector_entry
 from hadelect.schedulers.service import Severity
-from hadelect.schedulers.table import default_environment, service_of, wrong_module
+from hadelect.schedulers.table import default_environment, program_of, service_of, wrong_module
 from tests.configs import config_in
 from tests.schedulers.condor_tools import CONFIG_VAL, install
 
@@ -50,7 +52,7 @@ class Head:
             file.write(f"{stamp} {line}\n" * times)
 
     def knows(self, master="", slots=""):
-        cases = f"*-master*) echo '{master}' ;; *SlotID*) echo '{slots}' ;; *) echo cm1 ;;"
+        cases = f"*-master*) echo '{master}' ;; *SlotID*|*-limit*) echo '{slots}' ;; *) echo cm1 ;;"
         install(self.home, "condor_status", f'case "$*" in {cases} esac')
 
     def severities(self):
@@ -92,11 +94,38 @@ def test_a_standby_asks_every_collector_at_its_port(head, script, because):
     assert because in answer.because
 
 
-def test_a_dead_collector_and_a_negotiator_of_the_master_are_obstacles(head):
+def test_a_negotiator_of_the_master_is_an_obstacle(head):
     assert head.severities() == []
     head.configure("DAEMON_LIST = MASTER, Negotiator")
+    assert head.severities() == [Severity.NOT_READY]
+
+
+def test_a_silent_collector_moves_the_negotiator_only_if_its_port_is_closed(head):
     install(head.home, "condor_status", "exit 1")
-    assert head.severities() == [Severity.NOT_READY, Severity.UNABLE]
+    with socket.create_server(("127.0.0.1", 0)) as collector:
+        head.configure(f"COLLECTOR_HOST = cm1:{collector.getsockname()[1]}?sock=c")
+        assert head.severities() == [Severity.NOT_READY]
+        (of_standby,) = head.service.obstacles(leads=False, in_doubt=False)
+        assert of_standby.severity is Severity.UNABLE
+    assert head.severities() == [Severity.UNABLE]
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
+@pytest.mark.parametrize(("user", "expected"), [(0, Severity.UNABLE), (65534, Severity.NOT_READY)])
+def test_a_stopped_collector_moves_the_negotiator_unless_it_is_a_users(head, user, expected):
+    install(head.home, "condor_status", "exit 1")
+    program = os.open(shutil.copy("/bin/sh", head.home / "condor_collector"), os.O_RDONLY)
+    argv = (f"/proc/self/fd/{program}", "-c", "kill -STOP $$")
+    with (
+        socket.create_server(("127.0.0.1", 0)) as port,
+        subprocess.Popen(argv, user=user, pass_fds=[program]) as collector,
+    ):
+        os.close(program)
+        head.configure(f"COLLECTOR_HOST = cm1:{port.getsockname()[1]}")
+        os.waitid(os.P_PID, collector.pid, os.WSTOPPED)
+        found = head.severities()
+        collector.kill()
+    assert found == [expected]
 
 
 @pytest.mark.parametrize("line", [REFUSED, DENIED])
@@ -108,7 +137,9 @@ def test_refused_machines_count_until_they_are_heard(head, line):
     assert head.severities() == [], "one mistake of a user"
     head.log(line, times=1)
     head.knows(master="<10.0.0.3:9618?sock=m> 5", slots="<10.0.0.3:9618> 5")
-    assert head.severities() == [Severity.NOT_READY], "only ads from before the refusal"
+    assert head.severities() == [Severity.WARNING], "a user on that node can write these lines"
+    head.knows()
+    assert head.severities() == [Severity.NOT_READY]
     head.knows(slots="<10.0.0.4:9618> 5")
     assert head.severities() == [Severity.WARNING]
     head.knows(master=f"<10.0.0.3:9618?sock=m> {2**32}")
@@ -272,3 +303,15 @@ def test_the_line_fits_only_the_negotiator(head):
     assert "_CONDOR_NEGOTIATOR_UPDATE_INTERVAL" not in default_environment(without)
     master = replace(head.config, controllee=ControlleeSpec("X", ("/usr/sbin/condor_master",)))
     assert "must start condor_negotiator itself" in next(wrong_module(master))
+
+
+@pytest.mark.parametrize(("age", "moves"), [(5, True), (700, False)])
+def test_only_a_new_collector_is_left_for_its_lack_of_idle_jobs(head, age, moves):
+    """Otherwise the other collector may only be ahead or behind with a user's jobs."""
+    started = head.home / ".collector_address"
+    started.touch()
+    os.utime(started, (time.time() - age,) * 2)
+    head.configure(f"COLLECTOR_ADDRESS_FILE = {started}")
+    install(head.home, "condor_status", '[ "$2$3" = cm1:9619-submitters ] || echo one')
+    better, _ = program_of(head.config.controllee).warmer_members(MEMBERS[0], MEMBERS)
+    assert better == [MEMBERS[1]] * moves

@@ -8,10 +8,13 @@ All functions block. If condor_status is missing, no collector answers, and no f
 
 import contextlib
 import shlex
+import time
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from threading import Thread
 
 from hadelect.config.model import Address
+from hadelect.schedulers.htcondor.startds import FILLING_SECONDS, start_of
 from hadelect.schedulers.htcondor.tools import Tools
 
 ENOUGH = 0.8  # A collector is full enough with this share of the fullest collector's ads.
@@ -57,14 +60,25 @@ def lacks_ads(tools: Tools, me: Address, members: Sequence[Address]) -> str:
 def could_match_instead(tools: Tools, me: Address, members: Sequence[Address]) -> list[Address]:
     """Return the other head nodes whose collectors know both slots and idle jobs.
 
-    Return [] if the collector of `me` knows both, too.
+    Return [] unless the collector of `me` says that it knows no slots, or has just started and
+    knows no idle jobs. Silence proves nothing, because users' queries can cause it, and because the
+    negotiator then asks another collector.
     """
     collectors = tools.collectors_of([me.host, *(member.host for member in members)])
-    if _can_match(_ask(tools, collectors.pop(me.host), "-limit", "1")):
+    own = collectors.pop(me.host)
+    ours = _ask(tools, own, "-limit", "1")
+    if ours is None or _can_match(ours) or (ours["slots"] and not _is_filling(tools, own)):
         return []
     others = [member for member in members if member.host != me.host]
     counts = _ask_all(tools, collectors, "-limit", "1")
     return [member for member in others if _can_match(counts[member.host])]
+
+
+def _is_filling(tools: Tools, collector: str) -> bool:
+    with contextlib.suppress(OSError):
+        if file := tools.settings("COLLECTOR_ADDRESS_FILE")["COLLECTOR_ADDRESS_FILE"]:
+            return time.time() - start_of(tools, collector, Path(file)) < FILLING_SECONDS
+    return False
 
 
 def _can_match(counts: Counts | None) -> bool:

@@ -5,6 +5,8 @@ behaviour for administrators.
 """
 
 import contextlib
+import os
+import re
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -16,18 +18,19 @@ from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.htcondor import accounting
 from hadelect.schedulers.htcondor.program import NEGOTIATOR
 from hadelect.schedulers.htcondor.refusals import Refusals
-from hadelect.schedulers.htcondor.service import CondorService
+from hadelect.schedulers.htcondor.service import CondorService, room_obstacles
 from hadelect.schedulers.htcondor.startds import Startds
 from hadelect.schedulers.htcondor.tools import Tools, collector_entry
-from hadelect.schedulers.machine import ToolResult, disk_obstacles
+from hadelect.schedulers.machine import ToolResult, listening_ports
 from hadelect.schedulers.service import Answer, Obstacle, Severity
 
 # condor_master must not start these daemons, because hadelect runs or replaces them.
 NOT_FOR_THE_MASTER = ("NEGOTIATOR", "HAD", "REPLICATION")
 SETTINGS = (
     *("DAEMON_LIST", "ACCOUNTANT_DATABASE_FILE"),
-    *("COLLECTOR_HOST", "COLLECTOR_LOG", "COLLECTOR_ADDRESS_FILE"),
+    *("COLLECTOR_HOST", "COLLECTOR_PORT", "COLLECTOR_LOG", "COLLECTOR_ADDRESS_FILE"),
 )
+COLLECTOR, COLLECTOR_PORT = "condor_collector", 9618
 POLL_SECONDS = 0.25
 REPORT_SECONDS = 15.0  # A new negotiator has sent its ad to the collector twice within this time.
 ONLY_ONE = "COLLECTOR_ALLOW_ONLY_ONE_NEGOTIATOR"
@@ -146,9 +149,14 @@ class NegotiatorService(CondorService):
         own = collector_entry(host, list(values.entries(settings["COLLECTOR_HOST"])))
         found = list(_daemons_of_the_master(settings["DAEMON_LIST"]))
         if (log := Path(settings["ACCOUNTANT_DATABASE_FILE"])).is_absolute():
-            found += disk_obstacles(log.parent, log.stat().st_size if log.exists() else 0)
+            found += room_obstacles(log)
         if (in_doubt or not leads) and (ran := _negotiators(tools, own)).code != 0:
-            return [*found, Obstacle(Severity.UNABLE, _silent(host, ran))]
+            # Users' queries can keep a collector busy, and the negotiator then asks another one.
+            # Only the kernel can show that HTCondor is off here, or that the collector is stopped.
+            is_on = _port_of(own, settings["COLLECTOR_PORT"]) in listening_ports()
+            stays = leads and is_on and not _is_stopped(COLLECTOR)
+            severity = Severity.NOT_READY if stays else Severity.UNABLE
+            return [*found, Obstacle(severity, _silent(host, ran))]
         found += self._refusals.obstacles(tools, own, Path(settings["COLLECTOR_LOG"]))
         if self.is_in_daemon and (address_file := settings["COLLECTOR_ADDRESS_FILE"]):
             found += self._startds.obstacles(tools, own, Path(address_file), config.state_dir)
@@ -157,6 +165,22 @@ class NegotiatorService(CondorService):
 
 def _negotiators(tools: Tools, collector: str) -> ToolResult:
     return tools.run("condor_status", "-pool", collector, "-negotiator", "-af", "Name")
+
+
+def _port_of(collector: str, default: str) -> int:
+    found = re.search(r":(\d+)(?:\?.*|>)?$", collector)
+    return int(found[1] if found else default if default.isdecimal() else COLLECTOR_PORT)
+
+
+def _is_stopped(program: str) -> bool:
+    """Return whether this program is stopped by a signal, in a process that no user has started."""
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            if (process / "exe").readlink().name == program:
+                status = (process / "status").read_text(errors="replace")
+                if "\nState:\tT" in status and f"\nUid:\t{os.getuid()}\t" in status:
+                    return True
+    return False
 
 
 def _silent(host: str, ran: ToolResult) -> str:

@@ -4,6 +4,9 @@ Only the collector's log shows a refusal. An address is taken for refused if the
 one refusal of it, and the collector has had no ad from that machine since then. If the log says
 that slots were refused, only an ad of a slot shows that all is well again. Refusals from before the
 collector's last start are ignored.
+
+Any user's failed command leaves the same lines. So they only explain a fault that the collector
+itself shows, namely that it knows no slot. Otherwise they cause a warning.
 """
 
 import contextlib
@@ -17,8 +20,9 @@ from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.service import Obstacle, Severity
 
 REFUSAL = re.compile(
-    r"^(\S+ \S+) .*?(?:required authentication of (\S+) failed"
-    r"|PERMISSION DENIED to \S+ (?:user )?from host (\S+) for command \d+ \(UPDATE_(STARTD)?)",
+    r"^(\S+ \S+) .*?(?:required authentication of ([\da-fA-F.:]+) failed"
+    r"|PERMISSION DENIED to \S+ (?:user )?from host ([\da-fA-F.:]+)"
+    r" for command \d+ \(UPDATE_(STARTD)?)",
     re.MULTILINE,
 )
 ADDRESS = re.compile(r"^<\[?([\da-fA-F.:]+?)\]?:\d+\S* (\d+)$", re.MULTILINE)
@@ -43,8 +47,8 @@ class Refusals:
         """Yield a fault if `log`, the log of this collector, shows that it keeps refusing some
         machines.
 
-        The fault is only a warning if the collector knows slots of other machines. Otherwise it
-        degrades the pool, and makes a standby not ready.
+        If the collector knows no slot at all, the fault degrades the pool, and makes a standby not
+        ready.
         """
         with contextlib.suppress(OSError):
             self._follow(log)
@@ -60,11 +64,12 @@ class Refusals:
             if max(heard[one].get(address, 0) for one in (kind, SLOTS)) > times[-1]:
                 del self._times[address, kind]
         if refused := sorted({one for (one, _), times in self._times.items() if len(times) > 1}):
-            has_slots = bool(heard[SLOTS].keys() - refused)
+            slots = tools.run("condor_status", "-pool", collector, "-limit", "1", "-af", "Name")
+            has_slots = slots.code != 0 or bool(slots.output.strip())
             named = ", ".join(refused[:SHOWN]) + " and others" * (len(refused) > SHOWN)
             yield Obstacle(
                 Severity.WARNING if has_slots else Severity.NOT_READY,
-                f"the collector refuses {named}{'' if has_slots else ', and knows no other slots'};"
+                f"the collector refuses {named}{'' if has_slots else ', and knows no slots'};"
                 f" see {log}, and compare the tokens and TRUST_DOMAIN of the machines",
             )
 

@@ -22,7 +22,7 @@ from hadelect.schedulers.service import Obstacle, Severity
 FILE = "startds"  # This file in HAD_STATE_DIR has one address on each line.
 FILLING_SECONDS = 660  # After this time, every startd that lives has reported to a new collector.
 ENOUGH = 0.8  # A new collector is full when it knows this share of the earlier number.
-AGAIN_SECONDS = 30.0  # While all is well, the collector is asked only this often.
+AGAIN_SECONDS = 30.0  # Unless slots are missing, the collector is asked only this often.
 # A collector's ad about itself has no DaemonStartTime, but its statistics begin at its start.
 STARTED_AT = "StatsLastUpdateTime - StatsLifetime"
 # A line with a slot's address and its TotalSlots. xargs passes such an address on unchanged.
@@ -35,7 +35,7 @@ class Startds:
     """
 
     def __init__(self) -> None:
-        self._well_at = -math.inf
+        self._asked_at = -math.inf
 
     def obstacles(
         self, tools: Tools, collector: str, its_address_file: Path, state_dir: Path
@@ -45,15 +45,17 @@ class Startds:
         If there is no fault, the collector's nodes are stored in `state_dir` for the next
         comparison. `its_address_file` is the collector's COLLECTOR_ADDRESS_FILE.
         """
-        if time.monotonic() - self._well_at < AGAIN_SECONDS:
+        if time.monotonic() - self._asked_at < AGAIN_SECONDS:
             return
         ran = tools.run("condor_status", "-pool", collector, "-af", "MyAddress", "TotalSlots")
+        if ran.code is None:  # A list that is too long for us must not keep the collector busy.
+            self._asked_at = time.monotonic()
         if ran.code != 0:
             return
         file, slots = state_dir / FILE, _slots_by_node(ran.output)
         known = "".join(f"{address}\n" for address in sorted(slots))
         with contextlib.suppress(OSError):
-            started_at, kept = _start_of(tools, collector, its_address_file), _text_of(file)
+            started_at, kept = start_of(tools, collector, its_address_file), _text_of(file)
             is_older = bool(kept) and file.stat().st_mtime < started_at
             is_filling = is_older and time.time() - started_at < FILLING_SECONDS
             if is_filling and (missing := _missing(slots, kept.count("\n"), file)):
@@ -61,10 +63,10 @@ class Startds:
                 return
             if is_older or known != kept:
                 _replace(file, known)
-        self._well_at = time.monotonic()
+        self._asked_at = time.monotonic()
 
 
-def _start_of(tools: Tools, collector: str, its_address_file: Path) -> float:
+def start_of(tools: Tools, collector: str, its_address_file: Path) -> float:
     """Return when the collector has started, in seconds since 1970. Raises OSError.
 
     The time is taken from the collector's own ad. Without that ad, return the time of the address
