@@ -234,7 +234,7 @@ PROBES = "grpc.http2.bdp_probe"
 # Anybody may connect to a port, and each connection takes a descriptor. So a port has a limited
 # number of connections, and a connection that is not used must give its place back.
 MOST_CONNECTIONS = 8192
-HANDSHAKE_MS = 10_000  # With TLS, a caller without a certificate never gets further.
+HANDSHAKE_MS = 5_000  # With TLS, a caller without a certificate never gets further.
 IDLE_MS = 60_000
 
 
