@@ -24,6 +24,7 @@ UNITS = Path("/etc/systemd/system")
 SOCKETS = Path("/proc/net")
 LISTENS = re.compile(r"^ *\d+: \w+:(\w+) \S+ 0A ", re.MULTILINE)
 LONGEST_COMPLAINT = 200
+NOT_STARTED = 127  # The exit code of a tool that could not be started, as in a shell.
 LONGEST_FILE = 16 * MB  # `read_below` refuses a job's script or environment that is larger.
 
 
@@ -31,7 +32,7 @@ LONGEST_FILE = 16 * MB  # `read_below` refuses a job's script or environment tha
 class ToolResult:
     """A ToolResult has the exit code and the output of a command that `run_tool` has run."""
 
-    # `code` is None if the tool did not exit in time, and 127 if it could not be started.
+    # `code` is None if the tool did not exit in time, and NOT_STARTED if it could not be run.
     code: int | None
     output: str = ""
     # `complaint` is the tool's last line on stderr, or says why the tool has given no exit code.
@@ -59,12 +60,12 @@ def run_tool(
     """Run a command, kill it after `seconds`, and return its exit code and its output.
 
     `given` is the command's standard input. If `user` is set and this process is root, the command
-    runs as that user. A command that cannot be started raises no error, but has the exit code 127.
+    runs as that user. A command that cannot be started raises no error, but gives NOT_STARTED.
     """
     rights: dict[str, Any] = {}
     if user and os.geteuid() == 0:
         if (account := account_of(user)) is None:
-            return ToolResult(127, complaint=f"there is no user {user}")
+            return ToolResult(NOT_STARTED, complaint=f"there is no user {user}")
         rights, environ = _rights_of(account), {**(environ or os.environ), "HOME": account.pw_dir}
     try:
         done = subprocess.run(
@@ -81,7 +82,7 @@ def run_tool(
     except subprocess.TimeoutExpired:
         return ToolResult(None, complaint=f"{Path(argv[0]).name} did not end within {seconds:g} s")
     except OSError as error:
-        return ToolResult(127, complaint=f"{argv[0]}: {error.strerror}")
+        return ToolResult(NOT_STARTED, complaint=f"{argv[0]}: {error.strerror}")
     last = done.stderr.strip().rpartition("\n")[2]
     return ToolResult(
         done.returncode, done.stdout, printable(last)[:LONGEST_COMPLAINT], done.stderr

@@ -15,6 +15,7 @@ from hadelect.core.vocabulary import Outcome
 from hadelect.runtime.net.wire import put_facts, take_facts
 from hadelect.schedulers import machine
 from hadelect.schedulers.service import Severity
+from hadelect.schedulers.slurm import service as slurm_service
 from hadelect.schedulers.slurm.service import can_read
 from hadelect.schedulers.table import advice_on, service_of, wrong_module
 from tests.configs import config_in
@@ -192,6 +193,18 @@ def test_munge_is_tried_only_in_doubt(head):
     assert not [
         one for one in head.service.obstacles(leads=False, in_doubt=True) if "munge" in one.text
     ]
+
+
+def test_a_slow_munge_is_a_fault_only_after_a_failed_query(head, monkeypatch):
+    def is_blamed():
+        return "munge" in str(head.service.obstacles(leads=True, in_doubt=True))
+
+    monkeypatch.setattr(slurm_service, "TOOL_SECONDS", 0.01)
+    head.tool("munge", "exec tail -f /dev/null")
+    assert not is_blamed()
+    head.tool("squeue", "exit 1")
+    head.service.ask(leads=True)
+    assert is_blamed()
 
 
 def test_the_warning_about_room_comes_long_before_the_disk_is_full(tmp_path):

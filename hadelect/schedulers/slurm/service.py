@@ -21,6 +21,7 @@ from hadelect.core.messages import Facts
 from hadelect.core.texts.pool_name import SUFFIX
 from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.machine import (
+    NOT_STARTED,
     ToolResult,
     disk_obstacles,
     enabled_unit_obstacles,
@@ -78,6 +79,7 @@ class SlurmService(Service):
         self._answered_with: SlurmConf | None = None
         # `_has_served` is True once the slurmctld that this member started last has answered.
         self._has_served = False
+        self._has_failed = False  # The last `squeue` that has ended got no answer.
         # The ctimes of slurmctld and squeue, and the release that they had then.
         self._installed: tuple[list[int], str] = ([], "")
         self._running = (0, "")  # The pid of this member's slurmctld, and its release.
@@ -155,6 +157,7 @@ class SlurmService(Service):
         patience = number_in(conf.values, "messagetimeout", 10) + 10 if conf else 0
         seconds = max(check.timeout, patience) if check.is_built_in else check.timeout
         ran = self._run(*QUERY, seconds=seconds, leads=leads)
+        self._has_failed = ran.code != 0
         if ran.code == 0:
             self._answered_with = conf
             self._has_served |= leads
@@ -226,7 +229,8 @@ class SlurmService(Service):
         socket = _munge_socket(conf)
         argv = (tool, "--no-input", *(["--socket", socket] if socket else []))
         ran = run_tool(argv, TOOL_SECONDS, user=self._program.spec.user)
-        if ran.code != 0:
+        # A slow munge may only show a busy machine, and one that cannot be run shows nothing.
+        if self._has_failed if ran.code is None else ran.code not in {0, NOT_STARTED}:
             remedy = "see `systemctl status munge`"
             yield Obstacle(Severity.UNABLE, f"munge does not work ({ran.complaint}); {remedy}")
 
