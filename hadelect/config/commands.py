@@ -332,7 +332,7 @@ def _slice_directory(slice_name: str) -> str:
 def _cgroup_mount() -> str | None:
     """Return the mount point of cgroup v2, or None if it is not mounted."""
     try:
-        lines = Path("/proc/self/mountinfo").read_text(encoding="utf-8").splitlines()
+        lines = os.fsdecode(Path("/proc/self/mountinfo").read_bytes()).split("\n")
     except OSError:
         return None
     return next((line.split()[4] for line in lines if " - cgroup2 " in line), None)

@@ -18,6 +18,7 @@ import fcntl
 import hashlib
 import os
 import queue
+import secrets
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -32,6 +33,7 @@ from hadelect.supervisor.double_slot_file import Slot
 from hadelect.supervisor.linux import boot_id
 
 LAST_SECONDS = 5.0  # This is long enough to close a store whose thread has nothing to write.
+LOCK = "opening.lock"
 
 
 # LastWrite uses /dev/shm, because that place is the same however hadelect is started. /run would
@@ -144,13 +146,16 @@ class LastWrite:
             self._fd = -1
 
     def _open(self) -> int:
-        flags = os.O_RDWR | os.O_CLOEXEC | os.O_NOFOLLOW
+        flags = os.O_RDWR | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK
         with contextlib.suppress(OSError):
             fd = os.open(self.path, flags)
             if os.fstat(fd).st_uid == os.geteuid():
                 return fd
             os.close(fd)  # The file belongs to another user. Anybody may write to /dev/shm.
-        self.path.unlink(missing_ok=True)
+        try:
+            self.path.unlink(missing_ok=True)
+        except IsADirectoryError:
+            self.path.rename(self.path.with_name(f"not-{PREFIX}{secrets.token_hex(8)}"))
         return os.open(self.path, flags | os.O_CREAT | os.O_EXCL, 0o600)
 
     def _put(self) -> None:
@@ -443,18 +448,18 @@ def _locked(directory: Path) -> Iterator[None]:
     """Lock the state directory, so that only one process opens,
     creates or replaces the record's file.
 
-    Raises StoreError if another process has the lock, or OSError.
+    The lock is a file of its own, because every user could lock the directory itself. Raises
+    StoreError if another process has the lock.
     """
-    fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        with contextlib.suppress(OSError):  # Some file systems cannot lock directories.
+    with contextlib.ExitStack() as opened:
+        with contextlib.suppress(OSError):  # A full disk must not prevent the start.
+            fd = os.open(directory / LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+            opened.callback(os.close, fd)
             try:
                 fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
                 raise _in_use(directory) from None
         yield
-    finally:
-        os.close(fd)
 
 
 def _in_use(directory: Path) -> StoreError:
@@ -473,14 +478,19 @@ def _is_in_memory(directory: str) -> bool:
     device = Path(directory).stat().st_dev
     number = f"{os.major(device)}:{os.minor(device)}"
     table = Path("/proc/self/mountinfo").read_text(encoding="utf-8", errors="replace")
-    mounts = (line.split(" - ") for line in table.splitlines())
+    mounts = (line.split(" - ", 1) for line in table.split("\n") if line)
     return any(of.split()[2] == number and kind.startswith("tmpfs ") for of, kind in mounts)
 
 
 def _remove_orphans() -> None:
-    """Remove the checksum files in /dev/shm whose state directory no longer exists."""
+    """Remove the checksum files in /dev/shm whose state directory no longer exists.
+
+    Those of other users are not even read, because they may be pipes that block for ever.
+    """
     for path in Path(IN_MEMORY).glob(f"{PREFIX}*"):
         with contextlib.suppress(OSError):
+            if path.lstat().st_uid != os.geteuid():
+                continue
             directory = os.fsdecode(path.read_bytes()[2 * SUM :])
             if directory and not Path(directory).exists():
                 path.unlink()

@@ -1,11 +1,13 @@
 """The store: what was said to be on disk is there after any crash, and damage is never a reset."""
 
 import contextlib
+import fcntl
 import os
 import queue
 import shutil
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -269,6 +271,25 @@ def test_another_users_word_is_not_believed(tmp_path: Path) -> None:
     assert not is_current(tmp_path)
     lived(tmp_path, 2)
     assert is_current(tmp_path)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root: a file is given to another user")
+@pytest.mark.parametrize("make", [os.mkdir, os.mkfifo])
+def test_what_a_user_puts_into_memory_changes_nothing(tmp_path: Path, monkeypatch, make) -> None:
+    """A pipe blocked the start for ever, and a directory cost the vote after each restart."""
+    with tempfile.TemporaryDirectory(dir=store.IN_MEMORY) as memory:
+        monkeypatch.setattr(store, "IN_MEMORY", memory)
+        make(memory_of(tmp_path))
+        os.chown(memory_of(tmp_path), 65534, 65534)
+        lived(tmp_path, 1)
+        assert is_current(tmp_path)
+
+
+def test_a_reader_of_the_directory_cannot_prevent_the_start(tmp_path: Path) -> None:
+    reader = os.open(tmp_path, os.O_RDONLY)
+    fcntl.flock(reader, fcntl.LOCK_EX)
+    lived(tmp_path, 1)
+    os.close(reader)
 
 
 def test_no_word_outlives_its_directory(tmp_path: Path) -> None:
