@@ -11,6 +11,7 @@ import grpc.aio
 import pytest
 
 from hadelect.core.frozen import replace
+from hadelect.core.replication.room import Series
 from hadelect.core.replication.versions import continued
 from hadelect.core.vocabulary import Term
 from hadelect.pb import replication_pb2 as pb
@@ -64,7 +65,7 @@ async def take_version(one: Running, *, saved: bool = False) -> str:
 
     def take() -> str:
         lineage = one.store.adopt(lambda digest: continued(None, Term(1), digest, one.store.number))
-        copy = one.store.save_for_drill("a test") if saved else None
+        copy = one.store.save_held("a test", Series.DRILL) if saved else None
         return copy.name if copy else str(lineage.version)
 
     return await one.daemon._worker.do(take)

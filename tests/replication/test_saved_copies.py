@@ -8,7 +8,7 @@ import time
 import pytest
 
 from hadelect.core.frozen import replace
-from hadelect.core.replication.room import NEWEST_KEPT
+from hadelect.core.replication.room import NEWEST_KEPT, Series
 from hadelect.core.replication.versions import BreakCause, Version
 from hadelect.core.vocabulary import Millis
 from hadelect.replication.files.disk import EmptyStateError, GoneError, LockedError, StoreError
@@ -85,9 +85,18 @@ def test_the_copies_of_three_drills_are_kept(source: Member) -> None:
         write(source, b"%d" % number)
         wanted = files_of(source)
         source.queue.write_bytes(b"later")
-        copy = source.store.save_for_drill("a drill")
+        copy = source.store.save_held("a drill", Series.DRILL)
         assert saved_files(source, copy.name) == wanted
     assert concerns(source) == dict.fromkeys(("drill-1.2", "drill-1.3", "drill-1.4"), "kept")
+
+
+def test_drills_do_not_delete_the_copy_before_an_upgrade(source: Member) -> None:
+    write(source, b"old format")
+    wanted, copy = files_of(source), source.store.save_held("an upgrade", None)
+    for number in range(4):
+        write(source, b"%d" % number)
+        source.store.save_held("a drill", Series.DRILL)
+    assert saved_files(source, copy.name) == wanted
 
 
 def test_the_copy_of_a_drill_does_not_stand_in_for_the_copy_before_a_restore(
@@ -97,11 +106,11 @@ def test_the_copy_of_a_drill_does_not_stand_in_for_the_copy_before_a_restore(
     write(source, b"old")
     write(source, b"new")
     replaced = files_of(source)
-    source.store.save_for_drill("a drill")
+    source.store.save_held("a drill", Series.DRILL)
     source.store.restore(source.store.source_named("1.1"), source.lineage_of(2))
     name = source.store.just_saved[0].name
     for _ in range(3):
-        source.store.save_for_drill("another drill")
+        source.store.save_held("another drill", Series.DRILL)
     assert name in concerns(source)
     assert saved_files(source, name) == replaced
 

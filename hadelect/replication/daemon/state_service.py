@@ -14,6 +14,7 @@ import grpc
 from hadelect.config.errors import printable
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Accept, Advert, AskRestore
+from hadelect.core.replication.room import Series
 from hadelect.core.replication.versions import BreakCause, Replica, Version
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.vocabulary import Name
@@ -443,9 +444,10 @@ class StateService(StateServicer):
 
     async def Save(self, request: pb.SaveRequest, context: Any) -> pb.OrderReply:  # noqa: N802
         await _require_socket(context)
-        because = reason("saved before a drill", request.operator)
+        because = reason(request.reason or "saved before a drill", request.operator)
+        series = None if request.reason else Series.DRILL
         try:
-            copy = await self._worker.do(lambda: self._store.save_for_drill(because))
+            copy = await self._worker.do(lambda: self._store.save_held(because, series))
         except StoreError as error:
             return pb.OrderReply(ok=False, text=str(error))
         await self._view.refreshed()

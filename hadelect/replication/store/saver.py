@@ -145,13 +145,13 @@ class Saver:
         if dirty:
             self.live(how, others=(self._parts.catalog.live_number if is_saved else NOTHING,))
 
-    def for_drill(self, version: VersionRow, because: str) -> SavedCopy:
-        """Make a saved copy of this version before a drill, and return that copy.
+    def on_request(self, version: VersionRow, because: str, series: Series | None) -> SavedCopy:
+        """Make a saved copy of this version, and return that copy.
 
-        `because` is the reason that operators see with the copy. Only the copies of the newest
-        three drills are kept. Raises GoneError if this disk has lost content of the version.
+        `because` is the reason that operators see with the copy. Of a `series`, only the newest
+        copies are kept. Raises GoneError if this disk has lost content of the version.
         """
-        copy = self._copies.save(self._source(version, Series.DRILL), Save(because, Concern.KEPT))
+        copy = self._copies.save(self._source(version, series), Save(because, Concern.KEPT))
         self._copies.forget_surplus([copy])
         return copy
 

@@ -30,6 +30,7 @@ from hadelect.config.replication import never
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.effects import Save
 from hadelect.core.replication.records import Provenance
+from hadelect.core.replication.room import Series
 from hadelect.core.replication.versions import BreakCause, Lineage, Version, as_break, newer
 from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import BlockCache, EarlyCopies, Packs, Reader
@@ -842,8 +843,8 @@ class Store:
         self._note_directory(for_good=True)
         return lineage
 
-    def save_for_drill(self, because: str) -> SavedCopy | None:
-        """Make a saved copy of the held version before a drill, and return that copy.
+    def save_held(self, because: str, series: Series | None) -> SavedCopy | None:
+        """Make a saved copy of the held version, as before a drill, and return that copy.
 
         `because` is the reason that operators see with the copy. Return None if there is no held
         version, or if it is empty. Raises GoneError if this disk has lost content of the version,
@@ -853,7 +854,7 @@ class Store:
         if held is None or not held.size:
             return None
         with store_errors("the saved copy"):
-            return self._saver.for_drill(held, because)
+            return self._saver.on_request(held, because, series)
 
     def second_copy_was_written(self) -> bool:
         """Return whether another process has written new content into the shadow copy.
