@@ -42,7 +42,10 @@ class State:
         return plan
 
     def names(self):
-        return sorted(path.name for path in self.jobs.iterdir())
+        return sorted(path.name for path in self.jobs.glob("[0-9]*"))
+
+    def kept(self):
+        return [path.read_text() for path in self.jobs.glob("hadelect-*.BD")]
 
 
 @pytest.fixture
@@ -111,6 +114,11 @@ def test_damaged_jobs_are_named(state):
     ]
 
 
+def test_a_job_in_another_format_is_not_called_lost(state):
+    state.job(98, text="\0\3\2\0binary")
+    assert not state.start().lost
+
+
 def test_an_old_script_without_a_job_is_no_loss(state):
     (state.jobs / "5.head1.SC").write_text("echo\n")
     os.utime(state.jobs / "5.head1.SC", (1, 1))
@@ -148,6 +156,7 @@ def test_an_interrupted_save_is_completed(state, files, after, is_unplanned):
     assert not state.start(100, is_unplanned=is_unplanned).lost
     assert state.names()[:-2] == sorted([f"5.head1.{after}", "5.head1.SC"])
     assert (state.jobs / f"5.head1.{after}").read_text().endswith("</job>\n")
+    assert state.kept() == [text for text in files.values() if not text.endswith("</job>\n")]
 
 
 def test_a_task_of_an_array_in_a_subdirectory(state):
@@ -163,6 +172,7 @@ def test_the_copy_of_a_purged_job_does_not_bring_it_back(state):
     (state.jobs / "5.head1.JC").write_text(JOB.format(5))
     state.start()
     assert state.names() == ["99.head1.JB", "99.head1.SC"]
+    assert state.kept() == [JOB.format(5)]
 
 
 @pytest.mark.parametrize("content", [b"\0\0\0\5binary", SERVERDB.format(100)[:-5].encode(), b""])

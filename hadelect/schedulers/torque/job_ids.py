@@ -161,7 +161,7 @@ class Planner:
                 elif path.suffix == SCRIPT and is_recent:
                     by_id.scripts[number] = path
                 elif path.suffix in (JOB, ARRAY):
-                    is_cut = is_recent and not repair.is_whole(read_below(self.state, path))
+                    is_cut = is_recent and repair.is_cut(read_below(self.state, path))
                     if is_cut or (has_time and entry.stat().st_size == 0):
                         by_id.damaged[number] = path
                     else:

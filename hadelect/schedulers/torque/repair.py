@@ -9,6 +9,7 @@ import contextlib
 import os
 import re
 import sys
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -30,6 +31,11 @@ def next_id_in(serverdb: bytes) -> int | None:
 def is_whole(job: bytes) -> bool:
     """Return whether this content of a job's file was written up to its closing tag."""
     return job.rstrip().endswith(b"</job>")
+
+
+def is_cut(job: bytes) -> bool:
+    """Return whether this content of a job's file is damaged. Another format than XML is not."""
+    return not is_whole(job) and (job.startswith(b"<") or not job.strip(b"\0"))
 
 
 def job_files(state: Path) -> Iterator[os.DirEntry[str]]:
@@ -59,14 +65,22 @@ def file_replaced_by(copy: Path) -> Path | None:
 def finish_saves(state: Path) -> None:
     """Complete each interrupted save of a job, by renaming its temporary `.JC` file.
 
-    A `.JC` file of no use is deleted, so that it cannot bring its job back at a later start.
+    A `.JC` file of no use is set aside, so that it cannot bring its job back at a later start.
     """
     for copy in [Path(entry) for entry in job_files(state) if entry.name.endswith(COPY)]:
         if place := file_replaced_by(copy):
             sys.stdout.write(f"pbs_server was interrupted while it saved {place}: taking {copy}\n")
+            if place.exists():
+                set_aside(place)
             copy.rename(place)
         else:
-            copy.unlink()
+            set_aside(copy)
+
+
+def set_aside(path: Path) -> None:
+    """Give the file the suffix of TORQUE's own bad job files, which pbs_server never reads."""
+    kept = path.rename(path.with_name(f"hadelect-{time.time_ns()}-{path.name}.BD"))
+    sys.stdout.write(f"{path} is of no use to pbs_server: kept as {kept.name}\n")
 
 
 def skip_ids(state: Path, old_id: int, new_id: int) -> None:
@@ -84,6 +98,7 @@ def skip_ids(state: Path, old_id: int, new_id: int) -> None:
         file.flush()
         os.fsync(file.fileno())
     new.rename(path)
+    sys.stdout.write(f"{path}: the next job id was {old_id}, and is {new_id} now\n")
 
 
 def repair(state: Path, old_id: int, new_id: int) -> None:
