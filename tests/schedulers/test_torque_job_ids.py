@@ -179,13 +179,16 @@ def test_the_copy_of_a_purged_job_does_not_bring_it_back(state):
 def test_an_unknown_format_is_never_edited(state, content):
     (state.path / "serverdb").write_bytes(content)
     plan = state.start(120)
-    assert (plan.next_id, plan.repair, counter_in(state.path)) == (120, (), None)
+    assert (plan.next_id, plan.repair, counter_in(state.path).next_id) == (120, (), 0)
     assert "is unknown" in plan.warning
+    assert plan.is_lossy
+    assert not state.start(120, is_unplanned=False).is_lossy
 
 
 def test_a_missing_serverdb(state):
     (state.path / "serverdb").unlink()
     assert f"next_job_number = {120 + MARGIN}" in state.start(120).warning
+    assert (state.start(120).is_lossy, state.start(0).is_lossy) == (True, False)
 
 
 def test_a_state_that_has_changed_since_the_plan_is_left_alone(state):

@@ -264,6 +264,13 @@ def test_what_must_fit_the_leader(head, facts, text):
     assert bool(text) == bool(difference)
 
 
+def test_an_unknown_format_is_named_before_any_crash(head):
+    (head.state / "serverdb").write_bytes(b"\0\0\0\5binary")
+    for leads in (True, False):
+        (obstacle,) = head.obstacles(leads=leads)
+        assert (obstacle.severity, "is unknown" in obstacle.text) == (Severity.WARNING, True)
+
+
 def test_a_standby_without_torque(head):
     (head.home / "bin/pbs_server").unlink()
     assert "is missing" in head.differs_from(release="6.1.3")

@@ -33,8 +33,8 @@ from hadelect.schedulers.torque.repair import ARRAY, COPY, JOB, SCRIPT, SERVERDB
 T = TypeVar("T")
 # After so many ids, the ids begin again at 0, unless TORQUE was built with maxint-jobids.
 IDS = 100_000_000
-# A start skips so many ids. This allows 300 jobs a second in the half minute before a failure,
-# whose ids the other members may not have learned.
+# A start skips so many ids. The other members may not have learned the ids of the half minute
+# before a failure. This allows 300 ids a second, and pbs_server saves serverdb for each of them.
 MARGIN = 10_000
 # A file that is more than so many seconds older than serverdb was not being written at the failure.
 RECENT_SECONDS = 60
@@ -65,14 +65,25 @@ def plus(start: int, steps: int) -> int:
     return (start + steps) % IDS if start < IDS else start + steps
 
 
-def counter_in(state: Path) -> Counter | None:
+def counter_in(state: Path) -> Counter:
     """Return the next job id in the serverdb of this directory, and when that file was saved.
 
-    Return None if the format is unknown. Raises OSError.
+    The id is 0 if the format is unknown. Raises OSError.
     """
     with (state / SERVERDB).open("rb") as file:
         next_id, saved_at = repair.next_id_in(file.read()), os.fstat(file.fileno()).st_mtime
-    return None if next_id is None else Counter(next_id, saved_at, saved_at)
+    return Counter(next_id or 0, saved_at, saved_at)
+
+
+def unknown_format(state: Path) -> str:
+    """Return a warning if the next job id cannot be read in serverdb, or "". Raises OSError."""
+    path = state / SERVERDB
+    if repair.next_id_in(path.read_bytes()) is not None:
+        return ""
+    return (
+        f"the format of {path} is unknown, so the job ids that a crash loses are given again; after"
+        f" a crash, raise next_job_number by {MARGIN} with `qmgr`"
+    )
 
 
 @dataclass(slots=True)
@@ -107,9 +118,12 @@ class Planner:
         """
         deadline, files = time.monotonic() + NAMING_SECONDS, list(repair.job_files(self.state))
         finish = self._command(0, 0) if any(one.name.endswith(COPY) for one in files) else ()
-        counter = counter_in(self.state) if (self.state / SERVERDB).exists() else None
-        if counter is None:
-            return StartPlan(given, finish, warning=self._warning(given, is_unplanned))
+        if not (self.state / SERVERDB).exists():
+            return StartPlan(given, finish, warning=self._missing(given), is_lossy=given > 0)
+        if unknown := unknown_format(self.state):
+            warning = unknown if is_unplanned else ""
+            return StartPlan(given, finish, warning=warning, is_lossy=is_unplanned)
+        counter = counter_in(self.state)
         saved = counter.next_id
         numbered = [(int(found[0]), one) for one in files if (found := NUMBER.match(one.name))]
         used = later(saved, given)
@@ -127,13 +141,10 @@ class Planner:
             new, self._command(saved, new), void, self._lost_jobs(lost, by_id, deadline)
         )
 
-    def _warning(self, given: int, is_unplanned: bool) -> str:
-        path = self.state / SERVERDB
+    def _missing(self, given: int) -> str:
         remedy = f"run `qmgr -c 'set server next_job_number = {plus(given, MARGIN)}'`"
-        if not path.exists():
-            return f"{path} is missing, so job ids are given again; {remedy}" if given else ""
-        risk = "job ids of the last seconds may be given again"
-        return f"the format of {path} is unknown, so {risk}" if is_unplanned else ""
+        text = f"{self.state / SERVERDB} is missing, so job ids are given again; {remedy}"
+        return text if given else ""
 
     def _command(self, old_id: int, new_id: int) -> tuple[str, ...]:
         python = (sys.executable, "-I", "-S", repair.__file__)

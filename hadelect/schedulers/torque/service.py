@@ -204,6 +204,9 @@ class TorqueService(Service):
         found += self._unknown_to_clients(Severity.NOT_READY if leads else Severity.UNABLE)
         with contextlib.suppress(FileNotFoundError):
             found += disk_obstacles(state, (state / SERVERDB).stat().st_size)
+        with contextlib.suppress(OSError):
+            if unknown := job_ids.unknown_format(state):
+                found.append(Obstacle(Severity.WARNING, unknown))
         if leads:
             return [*found, *self._nodes.silence_obstacles(), *self._refused_starter()]
         return [*found, *self._nodes.refusal_obstacles(in_doubt=in_doubt)]
