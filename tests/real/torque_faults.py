@@ -34,6 +34,7 @@ def follow_the_steps(cluster: Cluster, command: str) -> None:
 
     if "--address" in command:
         step([first], "qmgr")
+    first.sh(manual.typed("torque.md", "qmgr -c 'set server scheduler_iteration = 30'"))
     step([login], "sed", "pkill -HUP", "printf")
     name_servers, _ = [one for one in printed if one.startswith("echo")]
     on_all(cluster.heads, name_servers)
@@ -75,8 +76,8 @@ FAULTS = Faults()
 fault = FAULTS.fault
 
 
-def ends(head: Machine, pids: list[int]) -> None:
-    until(lambda: not {*pids} & {*head.pids_of("pbs_server")}, 75, lambda: "it does not end")
+def ends(head: Machine, pids: list[int], seconds: float = 75) -> None:
+    until(lambda: not {*pids} & {*head.pids_of("pbs_server")}, seconds, lambda: "it does not end")
 
 
 def advice_in(machine: Machine, beginning: str) -> str:
@@ -147,7 +148,7 @@ def stopped_by_a_signal(judge, leader, standby):
     judge.is_served_again()
 
 
-@fault(within=60)
+@fault(within=720)
 def deadlock(judge, leader, standby):
     """The list of jobs begins with its mutex, which we lock for ever. `qstat -B` still works.
 
@@ -165,7 +166,7 @@ def deadlock(judge, leader, standby):
         return leader.tried("timeout 3 qstat 0@localhost").returncode == 124
 
     until(is_locked, 30, lambda: "its jobs are not locked")
-    ends(leader, pids)
+    ends(leader, pids, 720)  # tcp_incoming_timeout is 600 s.
     judge.is_served_again()
 
 

@@ -42,7 +42,7 @@ class Head:
             (home / "bin" / name).write_text(text)
             (home / "bin" / name).chmod(0o755)
         files = {"server_name": "localhost\n", "nodes": "n1  free\n", "managers": ""}
-        files |= {"running": "", "refusing": "", "cycles": ""}
+        files |= {"running": "", "refusing": "", "ordered": "", "settings": ""}
         for name, text in files.items():
             (home / name).write_text(text)
         (self.state / "serverdb").write_text(torque_stand_in.SERVERDB.format(100))
@@ -72,6 +72,11 @@ class Head:
 
     def obstacles(self, *, leads=True):
         return self.service.obstacles(leads=leads, in_doubt=False)
+
+    def has_settings(self, **settings):
+        lines = (f"    {name} = {value}\n" for name, value in settings.items())
+        (self.home / "settings").write_text("".join(lines))
+        assert self.service.ask(leads=True).outcome is Outcome.DONE
 
     def differs_from(self, **facts):
         own = self.service.facts(leads=False)
@@ -335,15 +340,20 @@ def test_the_wrapper_of_earlier_releases_gets_only_advice(head):
     assert not list(advice_on(head.config))
 
 
-def test_a_cycle_begins_when_more_nodes_report_unless_scheduling_is_off(head, monkeypatch):
-    def cycles_with(listed):
-        (head.home / "nodes").write_text(listed)
-        head.service.ask(leads=True)
-        head.service.tend()
-        return (head.home / "cycles").read_text().count("set server scheduling = True")
+def test_only_the_administrator_begins_a_cycle(head):
+    """Our command would undo a `scheduling = false` that is typed at the same moment."""
+    waiting = {"scheduling": True, "state_count": "Transit:0 Queued:2", "scheduler_iteration": 600}
+    head.has_settings(**waiting)
+    head.service.tend()
+    assert not (head.home / "ordered").read_text()
+    (obstacle,) = head.obstacles()
+    assert (obstacle.severity, "scheduling = true" in obstacle.text) == (Severity.WARNING, True)
+    for change in ({"scheduling": False}, {"state_count": "Queued:0"}, {"scheduler_iteration": 30}):
+        head.has_settings(**waiting | change)
+        assert not head.obstacles()
 
-    monkeypatch.setattr(nodes, "AGAIN_SECONDS", 0)
-    lists = ("a down\nb down\n", "a free\nb down\n", "a free\nb down\n", "a free\nb free\n")
-    assert [cycles_with(listed) for listed in lists] == [0, 1, 1, 2]
-    (head.home / "no-scheduling").touch()
-    assert cycles_with("a free\nb free\nc free\n") == 2
+
+def test_a_request_may_wait_as_long_as_pbs_server_waits_for_others(head):
+    assert head.service.patience() == 300
+    head.has_settings(tcp_timeout=300, tcp_incoming_timeout=600)
+    assert head.service.patience() == 600

@@ -12,7 +12,7 @@ The programs lie in `bin` of TORQUE's home, and meet at Unix sockets in that hom
 - While the file `deadlock` exists, `qstat -B` works, and `qstat` for a job hangs.
 - The file `nodes` has what `pbsnodes -l all` prints. The nodes in the file `refusing` do not know
   this head node, and reset the connection of `momctl`.
-- Setting `scheduling` by qmgr begins a cycle of pbs_sched. The file `cycles` has a line for each.
+- The file `settings` has further lines of `qstat -B -f`. The file `ordered` has those for qmgr.
 """
 
 import contextlib
@@ -153,11 +153,11 @@ def client(name):
         fail(153, "qstat: Unknown Job Id Error 0.head1")
     elif name == "qstat":
         print(f"Server: head1\n    server_state = {answer}\n    pbs_version = 6.1.3")
-        print(f"    scheduling = {not (HOME / 'no-scheduling').exists()}")
+        print((HOME / "settings").read_text())
         print(f"    managers = root@head1,\n\t{(HOME / 'managers').read_text()}")
     elif name == "qmgr":
-        with (HOME / "cycles").open("a") as cycles:
-            cycles.write(f"{sys.argv[2]}\n")
+        with (HOME / "ordered").open("a") as ordered:
+            ordered.write(f"{sys.argv[2]}\n")
     else:
         print((HOME / "nodes").read_text() if name == "pbsnodes" else answer)
 

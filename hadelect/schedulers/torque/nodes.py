@@ -36,8 +36,7 @@ class Nodes:
         commands.
         """
         self._run = run
-        self.count = 0  # `count` is the number of nodes that report to pbs_server.
-        # `_reporting` has the names of at most SAMPLE of these nodes.
+        # The names of at most SAMPLE nodes that report to pbs_server.
         self._reporting: list[str] = []
         self._silent_since: float | None = None
         self._listed_at = self._accepted_at = -math.inf
@@ -57,7 +56,6 @@ class Nodes:
         nodes = [node for node in NODE_STATE.findall(ran.output) if "offline" not in node[1]]
         reporting = [name for name, state in nodes if not re.search("down|unknown", state)]
         self._reporting, self._listed_at = reporting[:SAMPLE], time.monotonic()
-        self.count = len(reporting)
         if reporting or not nodes:
             self._silent_since = None
         elif self._silent_since is None:

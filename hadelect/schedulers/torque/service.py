@@ -42,13 +42,15 @@ from hadelect.schedulers.torque.repair import SERVERDB
 TOOL_SECONDS = 5.0
 LISTEN_SECONDS, RETRY_SECONDS = 30.0, 0.3  # pbs_server listens only when it has read all jobs.
 NAMES_SECONDS = 60.0  # The hosts of server_name are resolved again after this time.
-CYCLE_SECONDS = 600.0  # pbs_sched begins a cycle this often, by the default of scheduler_iteration.
+TCP_SECONDS = 300  # The default of tcp_timeout.
+PROMPT_CYCLE_SECONDS = 60  # With a longer scheduler_iteration, jobs may wait long after a start.
 LOST_JOBS = "lost-jobs"  # This directory in HAD_STATE_DIR gets the scripts of lost jobs.
 # RELEASE and STARTER are names in the result of `facts`. NOT_INSTALLED is a value of RELEASE.
 RELEASE, STARTER, NOT_INSTALLED = "release", "starter", "none"
 REFUSED = re.compile(r"errno=111\b")
 # A command says one of these if pbs_server refuses the connection, or is silent.
 NO_ANSWER = re.compile(rf"{REFUSED.pattern}|[Tt]imed? out|Connection reset|End of File")
+QUEUED = re.compile(r"Queued:[1-9]")
 SETTING = re.compile(r"^\s+(\w+) = (.*)$", re.MULTILINE)
 
 
@@ -71,8 +73,7 @@ class TorqueService(Service):
         self._has_served = False
         self._settings: dict[str, str] = {}
         self._nodes = Nodes(self._run)
-        # `_offered` is how many nodes reported when `tend` last began a cycle of pbs_sched.
-        self._began_at, self._offered = time.monotonic(), 0
+        self._began_at = time.monotonic()
 
     # --- TORQUE's files and tools ---
 
@@ -179,20 +180,14 @@ class TorqueService(Service):
         because = f"`qstat -B`: {ran.complaint.removeprefix('qstat: ') or f'exit code {ran.code}'}"
         return Answer(Outcome.FAILED if is_silent else Outcome.UNKNOWN, because)
 
-    def tend(self) -> None:
-        """Make pbs_sched begin a cycle when more nodes have reported to a new pbs_server.
+    def patience(self) -> float:
+        """Return how long pbs_server waits for a silent node or client, perhaps with a lock."""
+        limits = (self._number(name) for name in ("tcp_timeout", "tcp_incoming_timeout"))
+        return max(limits) or TCP_SECONDS
 
-        The first cycle finds the nodes down, and in a quiet cluster the next cycle is ten minutes
-        later. Only setting `scheduling` to True begins a cycle. That setting is read just before,
-        so that scheduling stays off if the administrator has switched it off.
-        """
-        server, reporting = self._own_server(), self._nodes.count
-        is_young = time.monotonic() - self._began_at < CYCLE_SECONDS
-        if not is_young or reporting <= self._offered or "pbs_sched" not in self._daemons.running():
-            return
-        if dict(SETTING.findall(self._stat(server).output)).get("scheduling") == "True":
-            ran = self._run("qmgr", "-c", "set server scheduling = True", server)
-            self._offered = reporting if ran.code == 0 else self._offered
+    def _number(self, setting: str) -> int:
+        text = self._settings.get(setting, "")
+        return int(text) if text.isdecimal() else 0
 
     # --- Could this member serve? ---
 
@@ -208,7 +203,8 @@ class TorqueService(Service):
             if unknown := job_ids.unknown_format(state):
                 found.append(Obstacle(Severity.WARNING, unknown))
         if leads:
-            return [*found, *self._nodes.silence_obstacles(), *self._refused_starter()]
+            found += self._nodes.silence_obstacles()
+            return [*found, *self._refused_starter(), *self._late_cycle()]
         return [*found, *self._nodes.refusal_obstacles(in_doubt=in_doubt)]
 
     def _destination(self) -> fitness.Destination:
@@ -244,6 +240,25 @@ class TorqueService(Service):
                 Severity.NOT_READY,
                 f"pbs_server refuses {starter} at the service address, so no job starts; run"
                 f" `qmgr -c 'set server managers += root@{name}' localhost` there",
+            )
+
+    def _late_cycle(self) -> Iterator[Obstacle]:
+        """Yield a warning while jobs may wait for the second cycle of pbs_sched after a start.
+
+        The first cycle finds the nodes down. Only setting `scheduling` begins a cycle. That is left
+        to the administrator, who may be switching scheduling off at the same moment.
+        """
+        seconds, settings = self._number("scheduler_iteration"), self._settings
+        is_due = seconds > PROMPT_CYCLE_SECONDS and time.monotonic() - self._began_at < seconds
+        has_work = settings.get("scheduling") == "True" and QUEUED.search(
+            settings.get("state_count", "")
+        )
+        if is_due and has_work and "pbs_sched" in self._daemons.running():
+            yield Obstacle(
+                Severity.WARNING,
+                f"after this start, jobs may wait {seconds} s for pbs_sched; to begin a cycle now,"
+                " run `qmgr -c 'set server scheduling = true'`; to avoid such waits, run"
+                " `qmgr -c 'set server scheduler_iteration = 30'`",
             )
 
     def facts(self, *, leads: bool) -> Facts:
