@@ -138,6 +138,12 @@ def test_a_terminating_server_serves_nobody_although_qstat_succeeds(head):
     assert (answer.outcome, answer.is_ending) == (Outcome.FAILED, True)
 
 
+def test_a_server_that_was_told_to_wait_for_its_jobs_is_not_stopped(head):
+    (head.home / "settings").write_text("    server_state = Terminating_Delay\n")
+    answer = head.service.ask(leads=True)
+    assert (answer.outcome, answer.is_ending) == (Outcome.UNKNOWN, False)
+
+
 def test_a_server_whose_jobs_are_locked_has_failed(head):
     head.config = replace(head.config, check=CheckSpec(timeout=2))
     (head.home / "deadlock").touch()
@@ -151,6 +157,12 @@ def test_pbs_server_is_not_blamed_for_trqauthd(head):
     assert obstacle.severity is Severity.UNABLE
     assert "systemctl restart trqauthd" in obstacle.text
     assert head.service.shut_down(), "another attempt would only delay the stop"
+
+
+def test_a_leader_whose_jobs_are_started_elsewhere_needs_no_trqauthd(head):
+    head.kill("trqauthd", "pbs_sched")
+    assert [one.severity for one in head.obstacles()] == [Severity.NOT_READY]
+    assert [one.severity for one in head.obstacles(leads=False)] == [Severity.UNABLE]
 
 
 def test_a_standby_looks_for_the_server_as_its_users_do(head):
@@ -267,6 +279,15 @@ def test_what_must_fit_the_leader(head, facts, text):
     difference = head.differs_from(**facts)
     assert text in difference
     assert bool(text) == bool(difference)
+
+
+@pytest.mark.parametrize(
+    ("own", "converts"), [("7.0.1", True), ("6.1.9", False), ("5.1.3", False), ("none", False)]
+)
+def test_a_newer_series_converts_the_state(own, converts):
+    torque = service.TorqueService(lambda: None)
+    assert bool(torque.conversion((("release", own),), (("release", "6.1.3"),))) is converts
+    assert not torque.conversion((("release", own),), ())
 
 
 def test_an_unknown_format_is_named_before_any_crash(head):

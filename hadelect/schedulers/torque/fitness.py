@@ -75,19 +75,23 @@ class Daemons:
         self._running, self._last_starter = running, starter_among(running) or self._last_starter
         return running
 
-    def obstacles(self) -> Iterator[Obstacle]:
+    def obstacles(self, *, leads: bool) -> Iterator[Obstacle]:
         """Yield a fault if trqauthd, or the daemon that starts jobs, does not run on this machine.
 
         The fault makes a leader hand over, and keeps a planned move away from a standby. The daemon
         that starts jobs, such as pbs_sched, may be on another host. So it is expected only if it
         was seen here before, or if its unit is enabled here.
+
+        A leader without such a daemon stays despite trqauthd, because other hosts have their own.
         """
         running = self.running()
         enabled = (
             name for name in JOB_STARTERS if any(machine.UNITS.glob(f"*.wants/{name}.service"))
         )
         expected = "" if starter_among(running) else self._last_starter or next(enabled, "")
-        if AUTHORIZER not in running:  # pbs_sched exits without trqauthd.
+        if AUTHORIZER not in running and leads and not (expected or starter_among(running)):
+            yield Obstacle(Severity.NOT_READY, missing_daemon(AUTHORIZER, "no command works").text)
+        elif AUTHORIZER not in running:  # pbs_sched exits without trqauthd.
             yield missing_daemon(AUTHORIZER, "no command works and no job starts", expected)
         elif expected:
             yield missing_daemon(expected, "no job starts")

@@ -136,7 +136,9 @@ class TorqueService(Service):
         settings = dict(SETTING.findall(ran.output.replace("\n\t", "")))
         if ran.code != 0 or "server_state" not in settings:
             return self._failure(ran)
-        if settings["server_state"].startswith("Terminating"):
+        if settings["server_state"] == "Terminating_Delay":
+            return Answer(Outcome.UNKNOWN, "after `qterm -t delay`, pbs_server refuses new jobs")
+        if settings["server_state"] == "Terminating":
             because = f"pbs_server has had a SIGTERM, and refuses jobs; run `{HADELECT} restart`"
             return Answer(Outcome.FAILED, because, is_ending=True)
         if self._are_jobs_locked(f"@{self._own_server()}" if leads else ""):
@@ -175,7 +177,7 @@ class TorqueService(Service):
 
     def _failure(self, ran: ToolResult) -> Answer:
         if AUTHORIZER not in self._daemons.running():
-            return Answer(Outcome.UNKNOWN, next(self._daemons.obstacles()).text)
+            return Answer(Outcome.UNKNOWN, next(self._daemons.obstacles(leads=False)).text)
         is_silent = ran.code is None or NO_ANSWER.search(ran.complaint)
         because = f"`qstat -B`: {ran.complaint.removeprefix('qstat: ') or f'exit code {ran.code}'}"
         return Answer(Outcome.FAILED if is_silent else Outcome.UNKNOWN, because)
@@ -195,7 +197,7 @@ class TorqueService(Service):
         found, state = list(enabled_unit_obstacles("pbs_server")), self._home / STATE
         if self._config().witness:
             return found
-        found += self._daemons.obstacles()
+        found += self._daemons.obstacles(leads=leads)
         found += self._unknown_to_clients(Severity.NOT_READY if leads else Severity.UNABLE)
         with contextlib.suppress(FileNotFoundError):
             found += disk_obstacles(state, (state / SERVERDB).stat().st_size)
@@ -309,6 +311,12 @@ class TorqueService(Service):
             )
         if STARTER in theirs and STARTER not in ours:
             return fitness.missing_daemon(theirs[STARTER], "no job starts").text
+        return ""
+
+    def conversion(self, own: Facts, leaders: Facts) -> str:
+        ours, theirs = dict(own).get(RELEASE, ""), dict(leaders).get(RELEASE, "")
+        if () < _series(theirs) < _series(ours):
+            return f"TORQUE {ours} writes a state that TORQUE {theirs} may not read"
         return ""
 
     # --- A stop ---
