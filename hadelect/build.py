@@ -7,7 +7,7 @@ run git. It reads some small files, once per process.
 import os
 import time
 
-RELEASE = "0.4.0"  # This is the next release, until a commit has the tag v0.4.0.
+RELEASE = "0.5.0"  # This is the next release, until a commit has the tag v0.5.0.
 ARCHIVED = "$Format:%ct %H %D$"  # `git archive` writes time, hash and tags here (.gitattributes).
 # At each build, scripts/built-from writes the time, the hash and the tags into a file with this
 # name, beside this module.
