@@ -1,4 +1,4 @@
-"""Writes a sample of every format that a release stores or sends, with the code of that release.
+"""Writes samples of what a release stores and sends, with the code of that release.
 
     git worktree add /tmp/release COMMIT && cd /tmp/release
     PYTHONPATH=. PYTHON -P THIS_FILE DIRECTORY
@@ -7,6 +7,7 @@ As root: a pool of three runs for some seconds, in network namespaces. It uses t
 test helpers; where these have changed, this file changes with them.
 """
 
+import asyncio
 import json
 import shutil
 import sys
@@ -15,10 +16,13 @@ import tempfile
 from pathlib import Path
 
 from hadelect.core import messages as say
+from hadelect.core.effects import Emit
+from hadelect.core.frozen import replace
 from hadelect.core.replication.effects import Note
 from hadelect.core.replication.events import Advert
 from hadelect.core.replication.records import Confirmation, LagRecord, Match, Phase, Provenance
 from hadelect.core.replication.versions import BreakCause, Lineage, Replica, TermEnd, Version
+from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import (
     Arbitration,
     ControlleeState,
@@ -36,17 +40,31 @@ from hadelect.replication.files.manifest import BlockRef
 from hadelect.replication.network import wire
 from hadelect.replication.network.peers import LocalMember, MessageSealer, Seal, transcript
 from hadelect.replication.store.json_files import put_note
+from hadelect.replication.watching.detached_files import Origin, OriginsFile
+from hadelect.replication.watching.scheduler_processes import Run
+from hadelect.runtime import activation, store
+from hadelect.runtime.admin import unfinished_restore
+from hadelect.runtime.memory import Memory
 from hadelect.runtime.net.wire import Wire, put_version
+from hadelect.runtime.service import ledger
+from hadelect.runtime.telemetry.history import History, entry_for
+from hadelect.setup import carried_file, certificates
 from hadelect.supervisor import death_notice
 from tests.e2e.lab import Lab, Pool
 from tests.e2e.test_log import Log
+from tests.formats.test_record_files import BOOT, CHANGING, MARK, MARKED, VOTERS
 from tests.replication.machines import Member
+from tests.runtime.members import until
 
 A, B, C = (Name(f"cm{number}:51450") for number in (1, 2, 3))
 IDENTITY = Identity("pool", (A, B), (C,), Arbitration.MAJORITY, "NEGOTIATOR")
 VERSION = Version(Term(64), 7, "ab" * 32)
 LINEAGE = Lineage(VERSION, (TermEnd(Term(1), 3, 9), TermEnd(Term(2), 5, 8)), 7)
 SECRET = "5e" * 32
+JOB_IDS = say.JobIds(7, 20_009, True, 1_798_503_611, 10_008, 20_008, 1)
+SERVICE = say.ServiceReport(
+    "it does not answer", Term(64), (("slurm.conf", "c0ffee"),), JOB_IDS, ("a fault",), ("a hint",)
+)
 
 
 def peer_state() -> say.PeerState:
@@ -68,6 +86,14 @@ def peer_state() -> say.PeerState:
         replica=Replica(VERSION, VERSION, True, Millis(20), "a problem", Term(64)),
         led=Term(64),
         longest_lease_ms=Millis(3000),
+        config=CHANGING.id,
+        drained_because="a new disk",
+        unready_because="munge does not work",
+        mark=MARK,
+        mark_is_stored=True,
+        twins=(C,),
+        faults=("a fault",),
+        service=SERVICE,
     )
 
 
@@ -88,6 +114,11 @@ def election() -> dict[str, str]:
         say.Withdraw(Term(65)),
         say.Resign(proof, B, "clean stop", True),
         say.AskHandover(Term(64), "it is the primary"),
+        say.AskState(now, peer_state()),
+        say.StateReply(now, peer_state()),
+        say.OffersConfig(CHANGING),
+        say.HoldsConfig(CHANGING.id),
+        say.ProposesLease(lease, "a reload"),
         say.Goodbye("clean stop"),
         say.Probe(Term(64), now),
         say.ProbeReply(now, Term(64)),
@@ -193,7 +224,8 @@ def catalog(into: Path, scratch: Path) -> None:
 
 def pool(into: Path, scratch: Path) -> None:
     """What a member keeps that led, handed over and was stopped."""
-    lab = Lab(scratch / "lab", Pool("majority"))
+    failing = (("HAD_POST_START", "/bin/false"),)  # So `monitor` has a failure to remember.
+    lab = Lab(scratch / "lab", Pool("majority", more=failing))
     try:
         Log(lab)
         for host in lab.hosts:
@@ -205,6 +237,8 @@ def pool(into: Path, scratch: Path) -> None:
         lab.settled()
         successor.cli("drain", leader.name, "--reason", "a sample is made")
         leader.end()
+        successor.cli("monitor")
+        shutil.copy(successor.home / "state/monitor.json", into)
         for name in ("history", "replication.note", "state.expected"):
             shutil.copy(leader.home / "state" / name, into / name)
         (flight,) = (leader.home / "state/flight").iterdir()
@@ -213,9 +247,53 @@ def pool(into: Path, scratch: Path) -> None:
         lab.close()
 
 
+def election_record(into: Path, scratch: Path) -> None:
+    """With every optional part."""
+    settings = replace(MARKED.config.now, machines=((VOTERS.witnesses[0], "c0ffee"),))
+    record = replace(MARKED, config=replace(MARKED.config, now=settings))
+    made = store.Store(scratch, VOTERS)
+    made._write(Memory(VOTERS, BOOT, record))
+    made.close(60)
+    shutil.copy(scratch / store.FILE, into)
+
+
+def small_files(into: Path) -> None:
+    activation.write(into, activation.Activation(activation.Stage.WAITING, B, 1_798_503_611))
+    restore = unfinished_restore.UnfinishedRestore("7.42-files", B, has_paused=True)
+    unfinished_restore.write(into, restore)
+    origins = {("fd/7", (65024, 12)): Origin(0, "journal", 1_798_376_400.0)}
+    OriginsFile(into, Run(4711, 12345), [Path("/var/spool/state")]).keep(origins)
+
+
+async def loss(into: Path) -> None:
+    """What a member stores after a failover that has lost a job."""
+    ids = ledger.Ledger(into, print)
+    keeping = asyncio.create_task(ids.keep())
+    ids.hear(JOB_IDS)
+    await until((into / ledger.FILE).exists)
+    keeping.cancel()
+    history = History(into / "history-loss", 0)
+    for event in (
+        logged(Kind.IDS_VOID, first=10_008, last=20_008, jobs=1),
+        logged(Kind.JOB_LOST, job=10_008, user="alice", directory="/home/alice", script="/a/job"),
+    ):
+        history.append(entry_for(Emit(Role.LEADER, Term(64), event), "2026-12-29T00:20:11.000Z", B))
+    history.close()
+
+
+def carried_files(into: Path) -> None:
+    """They have words in place of a key and certificates."""
+    identity = certificates.Identity(b"cert", b"key", b"ca")
+    conf, purpose = "HAD_LIST = cm1:51450, cm2:51450\n", carried_file.Purpose.FOUNDER
+    carried = carried_file.CarriedFile("cm2", purpose, conf, identity, "schedd")
+    (into / "carry.json").write_bytes(carried.packed())
+    nameless = carried_file.CarriedFile("cm2", purpose, conf, identity, "")
+    (into / "carry-old-format.json").write_bytes(nameless.packed_for_old_release())
+
+
 def main() -> None:
     into = Path(sys.argv[1])
-    into.mkdir(parents=True, exist_ok=True)
+    into.mkdir(parents=True)
     for name, said in (
         ("election-stream.json", election()),
         ("replication-stream.json", replication()),
@@ -224,7 +302,11 @@ def main() -> None:
         ("replication.unsaid", [("at 2026-12-20T00:00:00.000Z: a line was kept aside", True)]),
     ):
         (into / name).write_text(json.dumps(said, indent=1) + "\n")
+    small_files(into)
+    carried_files(into)
+    asyncio.run(loss(into))
     with tempfile.TemporaryDirectory() as scratch:
+        election_record(into, Path(scratch))
         catalog(into, Path(scratch))
         pool(into, Path(scratch))
 

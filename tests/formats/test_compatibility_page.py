@@ -11,7 +11,7 @@ from hadelect.replication.files import catalog
 from hadelect.replication.network import wire as replication_wire
 from hadelect.replication.store import json_files, provenance_file, saved_copies
 from hadelect.replication.watching import detached_files
-from hadelect.runtime import lock_file, replication_client
+from hadelect.runtime import activation, lock_file, replication_client
 from hadelect.runtime import memory as member_memory
 from hadelect.runtime.admin import drill_results, unfinished_restore
 from hadelect.runtime.net import wire
@@ -38,6 +38,8 @@ FORMATS = [
     ("`replication/provenance.json`", provenance_file.FORMAT, "provenance.json"),
     ("`replication.unsaid`", json_files.FORMAT, "replication.unsaid"),
     ("`history`", history.FORMAT, "history"),
+    ("`history.private`", history.FORMAT, "history.private"),
+    ("`activation.json`", activation.FORMAT, "activation.json"),
     ("`monitor.json`", memory.FORMAT, "monitor.json"),
     ("`job-ids.json`", ledger.FORMAT, "job-ids.json"),
     ("`drill.json`", drill_results.FORMAT, "drill.json"),
