@@ -9,6 +9,8 @@ ROOT = Path(__file__).parents[2]
 RELEASED = "438c4c2"  # The release whose files and streams are understood for good.
 WITHOUT_PROVENANCE = "2f9b5c0"  # The last one that did not record who wrote the live files.
 WITHOUT_STAND_IN = "cf9464f"  # The last one whose leader needs HAD to be stopped first.
+LAST_RELEASE = "196c4b72"  # Release 0.4.0.
+RELEASES = (RELEASED, WITHOUT_PROVENANCE, WITHOUT_STAND_IN, LAST_RELEASE)
 
 
 def unpacked(commit: str, into: Path, *more: str) -> Path:

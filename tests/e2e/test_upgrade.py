@@ -1,4 +1,4 @@
-"""A pool is upgraded from the last release, one member at a time. To run it alone:
+"""A pool is upgraded from each earlier release, one member at a time. To run it alone:
 
 python -m pytest tests/e2e/test_upgrade.py
 """
@@ -12,11 +12,10 @@ import pytest
 from tests.e2e.administrator import typed
 from tests.e2e.host import END, Host
 from tests.e2e.lab import Lab, Pool, until
-from tests.e2e.releases import RELEASED, ROOT, WITHOUT_PROVENANCE, WITHOUT_STAND_IN, unpacked
+from tests.e2e.releases import RELEASED, RELEASES, ROOT, unpacked
 from tests.e2e.test_log import Log, lag, whole
 
 FRESH = 2.0  # Seconds that a copy may be behind while nothing is wrong.
-RELEASES = [RELEASED, WITHOUT_PROVENANCE, WITHOUT_STAND_IN]
 
 
 class Site:
