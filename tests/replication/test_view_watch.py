@@ -119,6 +119,22 @@ async def test_a_bind_mount_hinders_a_standby_but_not_a_leader(tmp_path: Path) -
 
 
 @as_root
+async def test_the_files_of_a_users_job_hinder_nothing(tmp_path: Path) -> None:
+    """The job runs below the scheduler, and has a file open that was replaced."""
+    async with running(alone(tmp_path)) as one, Had(one.daemon) as had:
+        one.daemon.view.timing = replace(QUICK, confirm=0.0)
+        with scheduler(one.daemon.config.state_dir, one.root) as shell:
+            as_user = f"setpriv --reuid={NOBODY.pw_uid} sh -c 'echo; exec sleep 600'"
+            shell.does(f"read _ < <(exec {as_user} 7>>journal)")
+            await had.leads(7)
+            await until(lambda: one.store.held)
+            subprocess.run(["sed", "-i", "s/x/y/", one.root / "journal"], check=True)
+            for _ in range(3):
+                await one.daemon.view.look()
+            assert not warned(one, "detached")
+
+
+@as_root
 async def test_a_bind_mount_of_an_ordinary_user_hinders_nothing() -> None:
     """It does if that user owns the state, and so may run the scheduler."""
     with public_directory() as home:

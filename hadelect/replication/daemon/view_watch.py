@@ -33,7 +33,11 @@ from hadelect.replication.store.version_store import Store
 from hadelect.replication.watching.detached_files import Detached, DetachedFiles
 from hadelect.replication.watching.handles import Way
 from hadelect.replication.watching.open_files import Inode
-from hadelect.replication.watching.scheduler_processes import current_run, processes_of
+from hadelect.replication.watching.scheduler_processes import (
+    current_run,
+    processes_of,
+    without_jobs,
+)
 from hadelect.runtime.threads import NoThreadError, in_a_daemon_thread
 from hadelect.schedulers.owners import real_uid, users_of_state
 
@@ -341,7 +345,8 @@ def _find(
     external = config.controllee.external
     if external is not None and not external.cgroup:
         return search, []
-    return search, search.find(processes_of(search.run, external.cgroup if external else ""))
+    pids = processes_of(search.run, external.cgroup if external else "")
+    return search, search.find(without_jobs(pids, config.replication.roots))
 
 
 def _save_copy(store: Store, roots: Sequence[Path], files: list[Detached], scheduler: str) -> str:

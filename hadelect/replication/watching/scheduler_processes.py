@@ -8,9 +8,11 @@ unit's cgroup.
 import contextlib
 import os
 import time
+from collections.abc import Sequence
 from pathlib import Path
 
 from hadelect.core.frozen import frozen_struct
+from hadelect.schedulers.owners import real_uid, users_of_state
 from hadelect.supervisor import previous_run
 from hadelect.supervisor.double_slot_file import NewerError
 from hadelect.supervisor.linux import boot_id, start_time
@@ -68,6 +70,16 @@ def processes_of(run: Run, cgroup: str) -> list[int]:
     for pid in found:  # The list grows while it is read.
         found += [child for child in _children(pid) if child not in found]
     return [] if len(found) == 1 and _waits_for_its_start(found[0]) else found
+
+
+def without_jobs(pids: Sequence[int], roots: Sequence[Path]) -> list[int]:
+    """Leave out the processes of ordinary users, such as the DAGMan jobs that a schedd runs.
+
+    The user of the first process is the scheduler's, and so are the owners of the state `roots`.
+    """
+    uids = [real_uid(Path(f"/proc/{pid}")) for pid in pids]
+    users = {*users_of_state(roots), *uids[:1]}
+    return [pid for pid, uid in zip(pids, uids, strict=True) if uid in users]
 
 
 def _waits_for_its_start(pid: int) -> bool:
