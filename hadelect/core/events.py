@@ -205,6 +205,9 @@ class ControlleeChanged:
     secret: str = ""
     # With `asked`, `next_secret_hash` replaces the hash for this member's next leadership.
     next_secret_hash: str = ""
+    # Why the scheduler was killed, or "" if it has ended by itself or by its stop signal. With
+    # `asked`, `because` only says why the stop was ordered. After a kill, `since` is its time.
+    killed: str = ""
 
 
 @frozen_struct

@@ -108,6 +108,17 @@ class ServiceReport:
 
 
 @frozen_struct
+class KilledStop:
+    """A planned stop in which the scheduler was killed, and so may not have saved everything."""
+
+    member: Name
+    term: Term
+    at: str  # In ISO 8601 and UTC, by the clock of `member`.
+    because: str
+    resigns: bool  # False for a restart.
+
+
+@frozen_struct
 class PeerState:
     """A PeerState is a member's report about itself. Most messages carry one."""
 
@@ -177,6 +188,8 @@ class PeerState:
     faults: tuple[str, ...] = ()
     # `service` is None if the sender runs without HAD_SCHEDULER.
     service: ServiceReport | None = None
+    # The newest one that the sender knows of, on any member (election/killed_stop.py).
+    killed_stop: KilledStop | None = None
 
 
 @frozen_struct

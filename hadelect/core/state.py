@@ -12,7 +12,15 @@ from typing import Self
 from hadelect.core.effects import Answer, Effect, Emit, Persist, Record, Run, Send
 from hadelect.core.events import Drain
 from hadelect.core.frozen import Frozen, astuple, frozen_struct, replace
-from hadelect.core.messages import Controllee, DeathProof, Hello, Message, PeerState, ServiceReport
+from hadelect.core.messages import (
+    Controllee,
+    DeathProof,
+    Hello,
+    KilledStop,
+    Message,
+    PeerState,
+    ServiceReport,
+)
 from hadelect.core.replication.versions import Replica, Version
 from hadelect.core.texts.log_events import Kind, LogEvent, logged
 from hadelect.core.texts.sentences import not_known
@@ -613,6 +621,10 @@ class State(Frozen):
     secret_hash: str = ""
     # `controllee` is the scheduler on this machine. The member gives no vote unless it is STOPPED.
     controllee: Controllee = Controllee()
+    # The newest one that we know of, on any member (election/killed_stop.py).
+    killed_stop: KilledStop | None = None
+    # True from the loss of the leadership during a planned stop until the scheduler has ended.
+    is_stop_cut_short: bool = False
     hooks: Hooks = Hooks()
     check: Check = Check()
     # `action_serial` is the id of the last Run. Ids begin at 1, so 0 can mean "none".

@@ -438,7 +438,7 @@ class ReloadedVariable(_message.Message):
     def __init__(self, name: _Optional[str] = ..., old: _Optional[str] = ..., new: _Optional[str] = ..., outcome: _Optional[str] = ..., remedy: _Optional[str] = ...) -> None: ...
 
 class CommandReply(_message.Message):
-    __slots__ = ("ok", "text", "leader", "late", "paused", "needs_consent", "warning", "successor_is_unable")
+    __slots__ = ("ok", "text", "leader", "late", "paused", "needs_consent", "warning", "successor_is_unable", "killed")
     OK_FIELD_NUMBER: _ClassVar[int]
     TEXT_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
@@ -447,6 +447,7 @@ class CommandReply(_message.Message):
     NEEDS_CONSENT_FIELD_NUMBER: _ClassVar[int]
     WARNING_FIELD_NUMBER: _ClassVar[int]
     SUCCESSOR_IS_UNABLE_FIELD_NUMBER: _ClassVar[int]
+    KILLED_FIELD_NUMBER: _ClassVar[int]
     ok: bool
     text: str
     leader: str
@@ -455,7 +456,8 @@ class CommandReply(_message.Message):
     needs_consent: bool
     warning: str
     successor_is_unable: bool
-    def __init__(self, ok: _Optional[bool] = ..., text: _Optional[str] = ..., leader: _Optional[str] = ..., late: _Optional[bool] = ..., paused: _Optional[str] = ..., needs_consent: _Optional[bool] = ..., warning: _Optional[str] = ..., successor_is_unable: _Optional[bool] = ...) -> None: ...
+    killed: str
+    def __init__(self, ok: _Optional[bool] = ..., text: _Optional[str] = ..., leader: _Optional[str] = ..., late: _Optional[bool] = ..., paused: _Optional[str] = ..., needs_consent: _Optional[bool] = ..., warning: _Optional[str] = ..., successor_is_unable: _Optional[bool] = ..., killed: _Optional[str] = ...) -> None: ...
 
 class ExplainRequest(_message.Message):
     __slots__ = ("member",)

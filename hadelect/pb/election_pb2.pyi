@@ -198,7 +198,7 @@ class Controllee(_message.Message):
     def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[ControlleeState, str]] = ..., pid: _Optional[int] = ..., since: _Optional[str] = ..., restarts: _Optional[int] = ...) -> None: ...
 
 class Standing(_message.Message):
-    __slots__ = ("role", "term", "leader", "leader_heard_ms", "known_term", "blank", "mute", "fit", "unfit_because", "drained", "hears", "controllee", "replica", "led", "longest_lease_ms", "config", "drained_because", "unready_because", "other_mode", "lock", "mark", "mark_is_stored", "is_unable", "declines", "has_made_way", "twins", "faults", "service")
+    __slots__ = ("role", "term", "leader", "leader_heard_ms", "known_term", "blank", "mute", "fit", "unfit_because", "drained", "hears", "controllee", "replica", "led", "longest_lease_ms", "config", "drained_because", "unready_because", "other_mode", "lock", "mark", "mark_is_stored", "is_unable", "declines", "has_made_way", "twins", "faults", "service", "killed_stop")
     ROLE_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
@@ -227,6 +227,7 @@ class Standing(_message.Message):
     TWINS_FIELD_NUMBER: _ClassVar[int]
     FAULTS_FIELD_NUMBER: _ClassVar[int]
     SERVICE_FIELD_NUMBER: _ClassVar[int]
+    KILLED_STOP_FIELD_NUMBER: _ClassVar[int]
     role: Role
     term: int
     leader: str
@@ -255,7 +256,22 @@ class Standing(_message.Message):
     twins: _containers.RepeatedScalarFieldContainer[str]
     faults: _containers.RepeatedScalarFieldContainer[str]
     service: ServiceReport
-    def __init__(self, role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader: _Optional[str] = ..., leader_heard_ms: _Optional[int] = ..., known_term: _Optional[int] = ..., blank: _Optional[bool] = ..., mute: _Optional[bool] = ..., fit: _Optional[bool] = ..., unfit_because: _Optional[str] = ..., drained: _Optional[bool] = ..., hears: _Optional[_Iterable[str]] = ..., controllee: _Optional[_Union[Controllee, _Mapping]] = ..., replica: _Optional[_Union[_replication_pb2.Replica, _Mapping]] = ..., led: _Optional[int] = ..., longest_lease_ms: _Optional[int] = ..., config: _Optional[_Union[ConfigId, _Mapping]] = ..., drained_because: _Optional[str] = ..., unready_because: _Optional[str] = ..., other_mode: _Optional[bool] = ..., lock: _Optional[str] = ..., mark: _Optional[_Union[_replication_pb2.StateMark, _Mapping]] = ..., mark_is_stored: _Optional[bool] = ..., is_unable: _Optional[bool] = ..., declines: _Optional[bool] = ..., has_made_way: _Optional[bool] = ..., twins: _Optional[_Iterable[str]] = ..., faults: _Optional[_Iterable[str]] = ..., service: _Optional[_Union[ServiceReport, _Mapping]] = ...) -> None: ...
+    killed_stop: KilledStop
+    def __init__(self, role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader: _Optional[str] = ..., leader_heard_ms: _Optional[int] = ..., known_term: _Optional[int] = ..., blank: _Optional[bool] = ..., mute: _Optional[bool] = ..., fit: _Optional[bool] = ..., unfit_because: _Optional[str] = ..., drained: _Optional[bool] = ..., hears: _Optional[_Iterable[str]] = ..., controllee: _Optional[_Union[Controllee, _Mapping]] = ..., replica: _Optional[_Union[_replication_pb2.Replica, _Mapping]] = ..., led: _Optional[int] = ..., longest_lease_ms: _Optional[int] = ..., config: _Optional[_Union[ConfigId, _Mapping]] = ..., drained_because: _Optional[str] = ..., unready_because: _Optional[str] = ..., other_mode: _Optional[bool] = ..., lock: _Optional[str] = ..., mark: _Optional[_Union[_replication_pb2.StateMark, _Mapping]] = ..., mark_is_stored: _Optional[bool] = ..., is_unable: _Optional[bool] = ..., declines: _Optional[bool] = ..., has_made_way: _Optional[bool] = ..., twins: _Optional[_Iterable[str]] = ..., faults: _Optional[_Iterable[str]] = ..., service: _Optional[_Union[ServiceReport, _Mapping]] = ..., killed_stop: _Optional[_Union[KilledStop, _Mapping]] = ...) -> None: ...
+
+class KilledStop(_message.Message):
+    __slots__ = ("member", "term", "at", "because", "resigns")
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    TERM_FIELD_NUMBER: _ClassVar[int]
+    AT_FIELD_NUMBER: _ClassVar[int]
+    BECAUSE_FIELD_NUMBER: _ClassVar[int]
+    RESIGNS_FIELD_NUMBER: _ClassVar[int]
+    member: str
+    term: int
+    at: str
+    because: str
+    resigns: bool
+    def __init__(self, member: _Optional[str] = ..., term: _Optional[int] = ..., at: _Optional[str] = ..., because: _Optional[str] = ..., resigns: _Optional[bool] = ...) -> None: ...
 
 class ServiceReport(_message.Message):
     __slots__ = ("unserved", "term", "facts", "ids", "warnings", "is_served", "remedies")

@@ -35,6 +35,7 @@ from hadelect.runtime.supervisor_messages import (
     exit_event,
     failed_stop_event,
     ordered_stop_event,
+    own_kill_event,
     stop_body,
     with_stderr,
 )
@@ -353,7 +354,7 @@ class SupervisorClient:
         if self._is_lost or not self._term:
             return
         self._in_doubt = True
-        self._report_stopped(ControlleeChanged(self._term, _STOPPED, because=because, asked=True))
+        self._report_stopped(own_kill_event(self._term, because))
         self._on_event(OrphanStillRunning(f"the supervisor does not answer ({because})"))
 
     def _on_stuck(self, because: str) -> None:
@@ -391,9 +392,7 @@ class SupervisorClient:
 
     def _finish_lost(self, because: str) -> None:
         if self._term:
-            self._report_stopped(
-                ControlleeChanged(self._term, _STOPPED, because=because, asked=True)
-            )
+            self._report_stopped(own_kill_event(self._term, because))
         self._on_lost()
 
     # --- Messages from the supervisor ---

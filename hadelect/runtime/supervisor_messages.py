@@ -9,7 +9,9 @@ from collections.abc import Iterable
 from hadelect.config.errors import printable
 from hadelect.config.model import Config, ControlleeSpec
 from hadelect.core.events import ControlleeChanged
+from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import ControlleeState, Term
+from hadelect.runtime.clock import wall_clock
 from hadelect.schedulers.table import default_environment
 from hadelect.supervisor.packets import Body, number, prose, text, truth
 from hadelect.supervisor.spec import ConfigurationError, Spec
@@ -31,7 +33,7 @@ def ordered_stop_event(body: Body) -> ControlleeChanged:
 
     Raises JunkError if the answer is invalid.
     """
-    return ControlleeChanged(
+    event = ControlleeChanged(
         Term(number(body, "term")),
         ControlleeState.STOPPED,
         because=prose(body, "because"),
@@ -39,6 +41,19 @@ def ordered_stop_event(body: Body) -> ControlleeChanged:
         secret=text(body, "secret"),
         next_secret_hash=text(body, "next_secret_hash"),
     )
+    return _with_kill(event, body)
+
+
+def own_kill_event(term: Term, because: str) -> ControlleeChanged:
+    """Return the event for a scheduler that the daemon itself has killed."""
+    event = ControlleeChanged(term, ControlleeState.STOPPED, because=because, asked=True)
+    return replace(event, killed=because, since=wall_clock())
+
+
+def _with_kill(event: ControlleeChanged, body: Body) -> ControlleeChanged:
+    if not body.get("killed"):  # A supervisor before 0.5.0 never sends this key.
+        return event
+    return replace(event, killed=prose(body, "killed"), since=wall_clock())
 
 
 def exit_event(term: Term, body: Body) -> ControlleeChanged:
@@ -47,13 +62,14 @@ def exit_event(term: Term, body: Body) -> ControlleeChanged:
     This is for an exit that no `stop` command has caused. Raises JunkError if the
     report is invalid.
     """
-    return ControlleeChanged(
+    event = ControlleeChanged(
         term,
         ControlleeState.STOPPED,
         because=prose(body, "because"),
         exec_failed=truth(body, "exec_failed"),
         lacks_state=body.get("lacks_state") is True,  # An older supervisor does not send it.
     )
+    return _with_kill(event, body)
 
 
 def with_stderr(because: str, lines: Iterable[str]) -> str:

@@ -451,13 +451,14 @@ class ControlleeManager:
         self._loop.unwatch(tree.pidfd)
         self._tree = None
         because = tree.why_ended(self._children.status(tree.pid))
+        killed = because if tree.needs_kill else ""
         if tree.is_orphan:
             self._send_death_notice()
         elif tree.stop_reason:
             self._terms.release(tree.term)
-            self._report_released(tree.term, tree.stop_reason)
+            self._report_released(tree.term, tree.stop_reason, killed)
         elif tree.term:
-            body = {"term": tree.term, "because": because, "asked": False}
+            body = {"term": tree.term, "because": because, "asked": False, "killed": killed}
             self.report("stopped", (), **body, **tree.faults, is_clean=tree.is_clean)
         elif tree.end_reason:
             self.report("warned", because=f"{tree.end_reason}: it was killed")
@@ -467,9 +468,10 @@ class ControlleeManager:
         else:  # The scheduler may be restarted here, or this init had not started one.
             self._get_ready()
 
-    def _report_released(self, term: int, because: str) -> None:
+    def _report_released(self, term: int, because: str, killed: str = "") -> None:
+        """Report the end of a leadership, with its reason and, apart from that, how it has gone."""
         hashes = {"secret": self._terms.revealed, "next_secret_hash": self._terms.secret_hash}
-        self.report("stopped", (), term=term, because=because, asked=True, **hashes)
+        self.report("stopped", (), term=term, because=because, asked=True, killed=killed, **hashes)
 
     def _send_death_notice(self) -> None:
         """Remove the service address, and tell all peers that the dead daemon's leadership is over.

@@ -466,6 +466,8 @@ class ExternalInit(Init):
 
     def _on_seen(self, *, runs: bool) -> None:
         name = self._spec.controllee
+        # <X>_STOP may exceed its time limit although the scheduler is gone.
+        self._is_orderly = not runs
         if self._phase == WARM and runs:
             self._end(f"{name} runs here although this member does not lead: not started by us")
         elif self._phase == STARTING and runs and self._action is None:
@@ -546,7 +548,7 @@ class ExternalInit(Init):
         supervisor first runs <X>_KILL.
         """
         body: packets.Body = {"do": "ended", "because": because, **packets.NO_FAULTS}
-        packets.send(self._channel, {**body, "stopped": manager_knows})
+        packets.send(self._channel, {**body, "stopped": manager_knows, "is_orderly": True})
         os._exit(0)
 
     def _end(
@@ -554,6 +556,7 @@ class ExternalInit(Init):
     ) -> NoReturn:
         faults = {"exec_failed": exec_failed, "lacks_state": lacks_state}
         body: packets.Body = {"do": "ended", "because": because, **faults}
+        body["is_orderly"] = self._is_orderly
         if self._phase == WARM:
             packets.send(self._channel, body)
             os._exit(0)  # We have started nothing. If something runs, the supervisor kills it.

@@ -85,6 +85,8 @@ class Init:
         self._main_is_root = True
         # `_is_clean` is True if the main process was the last one to exit, and its exit code was 0.
         self._is_clean = False
+        # True if the scheduler has ended by itself or by its stop signal, and so was not killed.
+        self._is_orderly = False
         self._exec_pipe = -1  # This pipe is open until the exec has succeeded or failed.
         self._stopping = False
         self._deadline: Timer | None = None
@@ -279,6 +281,7 @@ class Init:
             except ChildProcessError:
                 pid, status = 0, 0
                 if self._main_pid:
+                    self._is_orderly = True
                     self._end("its last process ended")
             if pid == 0:
                 return
@@ -298,11 +301,16 @@ class Init:
         killed = f"SIGKILL to the processes that it left: {len(others)}"
         if not others:
             self._is_clean = status == 0 and self._main_is_root
+            self._is_orderly = os.WIFEXITED(status) or os.WTERMSIG(status) == self._spec.stop_signal
             self._end(f"{words} after {seconds:.1f} s")
+        # After the exit code 0, the others are only helpers. Otherwise the first process may have
+        # been a script around the real scheduler, which is killed now.
         if self._stopping and not self._daemonised:
+            self._is_orderly = status == 0
             self._end(f"{words}; {killed}")
         crashed = status != 0 and self._main_is_root and not self._stopping
         if crashed or not (self._daemonised or in_grace):
+            self._is_orderly = status == 0
             self._end(f"{words} after {seconds:.1f} s; {killed}")
         self._daemonised = True
         self._main_pid = others[0]
@@ -335,6 +343,7 @@ class Init:
             "do": "ended",
             "because": because,
             "is_clean": self._is_clean,
+            "is_orderly": self._is_orderly,
             **faults,
         }
         if self._kind == "namespace":

@@ -49,7 +49,7 @@ class Tree:
     __slots__ = (
         *("cgroup", "channel", "deadline", "end_reason", "faults", "fence", "is_orphan"),
         *("kill_loop", "kind", "mounts", "outputs", "pid", "pidfd", "state_lock"),
-        *("is_clean", "stop_reason", "term"),
+        *("is_clean", "needs_kill", "stop_reason", "term"),
     )
 
     def __init__(self, kind: str, pid: int, channel: socket.socket, outputs: list[int]) -> None:
@@ -77,6 +77,8 @@ class Tree:
         self.end_reason = ""
         self.faults = packets.NO_FAULTS  # These flags say why the start has failed.
         self.is_clean = False  # True if the scheduler has exited with code 0.
+        # True from the scheduler's start until the init reports that it has ended without a kill.
+        self.needs_kill = False
 
     def facts(self) -> packets.Body:
         """Return what the daemon needs, besides the init's pidfd, to kill this process tree by
@@ -121,6 +123,7 @@ class Tree:
         return self.send(do="start", term=term, deadline=deadline, prelude=prelude)
 
     def on_started(self) -> None:
+        self.needs_kill = True
         if isinstance(self.fence, ExternalFence):
             self.fence.was_running = True
 
@@ -128,6 +131,8 @@ class Tree:
         self.end_reason = packets.prose(body, "because")
         self.faults = {fault: packets.truth(body, fault) for fault in self.faults}
         self.is_clean = body.get("is_clean") is True
+        if body.get("is_orderly") is True:
+            self.needs_kill = False
         if isinstance(self.fence, ExternalFence):
             self.fence.asks_status_first = body.get("stopped") is True
 

@@ -4,6 +4,14 @@ from tests.mutations.mutant import Mutant, test
 
 KEEPER = (
     Mutant(
+        "a kill is reported as the stop that was asked for",
+        "supervisor/controllee_manager.py",
+        "self._report_released(tree.term, tree.stop_reason, killed)",
+        "self._report_released(tree.term, tree.stop_reason)",
+        "nobody learns that the scheduler could not save everything",
+        test("supervisor/test_controllee.py::test_stop_timeout"),
+    ),
+    Mutant(
         "notice before verification",
         "supervisor/controllee_manager.py",
         "        self._tree.is_orphan = True\n        self._kill(self._tree)\n",

@@ -82,6 +82,17 @@ def ignores_sigterm() -> None:
     up_and_run()
 
 
+def dies_at_sigterm() -> None:
+    signal.signal(signal.SIGTERM, lambda *_: os.kill(os.getpid(), signal.SIGKILL))
+    up_and_run()
+
+
+def leaves_a_helper() -> None:
+    child(run)
+    signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
+    up_and_run()
+
+
 def goes_on_without_its_first_thread() -> None:
     """As by pthread_exit(3) in main: /proc shows a zombie."""
     import ctypes  # noqa: PLC0415
@@ -181,6 +192,8 @@ KINDS: dict[str, Callable[[], None]] = {
     "sets-uid": sets_uid,
     "stops-itself": stops_itself,
     "ignores-sigterm": ignores_sigterm,
+    "dies-at-sigterm": dies_at_sigterm,
+    "leaves-a-helper": leaves_a_helper,
     "goes-on-without-its-first-thread": goes_on_without_its_first_thread,
     "crashes-and-leaves": crashes_and_leaves,
     "daemonises-with-a-helper": daemonises_with_a_helper,

@@ -247,8 +247,10 @@ def test_exit_0_after_the_grace(had: Had) -> None:
 def test_graceful_stop(had: Had, kind: str) -> None:
     """SIGTERM to the first process, to all of a daemonised tree; its end is the end of the stop."""
     had.running(kind, controllee=LONG_STOP)
+    if kind != "runs":
+        had.expect("ControlleeChanged", state="running")  # Its first process has exited.
     had.order("stop", term=1, kill=False)
-    had.expect("ControlleeChanged", state="stopped", asked=True)
+    assert not had.expect("ControlleeChanged", state="stopped", asked=True)["killed"]
     assert not had.living()
 
 
@@ -267,6 +269,7 @@ def test_stop_timeout(had: Had) -> None:
     had.order("stop", term=1, kill=False)
     stopped = had.expect("ControlleeChanged", state="stopped", asked=True)
     assert stopped["at"] >= asked + 1000
+    assert stopped["killed"] == "SIGKILL: it did not stop in 1000 ms"
     assert not had.living()
 
 
@@ -275,7 +278,7 @@ def test_deadline_during_a_graceful_stop(had: Had) -> None:
     had.running("ignores-sigterm", controllee=LONG_STOP)
     had.order("stop", term=1, kill=False)
     had.order("extend", term=1, for_ms=300)
-    had.expect("ControlleeChanged", state="stopped", asked=True)
+    assert "deadline" in had.expect("ControlleeChanged", state="stopped", asked=True)["killed"]
     assert not had.living()
 
 
@@ -284,8 +287,26 @@ def test_kill_overtakes_a_graceful_stop(had: Had) -> None:
     had.running("ignores-sigterm", controllee=LONG_STOP)
     had.order("stop", term=1, kill=False)
     had.order("stop", term=1, kill=True)
-    had.expect("ControlleeChanged", state="stopped", asked=True)
+    assert had.expect("ControlleeChanged", state="stopped", asked=True)["killed"]
     assert not had.living()
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("kind", "killed"),
+    [
+        ("forks", "SIGKILL to the processes that it left"),
+        ("dies-at-sigterm", "signal 9"),
+        ("leaves-a-helper", ""),
+    ],
+)
+def test_how_a_stop_has_ended(had: Had, kind: str, killed: str) -> None:
+    """A script that dies around its program, and a crash, are no orderly stop. Exit code 0 is."""
+    had.running(kind, controllee=LONG_STOP)
+    had.order("stop", term=1, kill=False)
+    stopped = had.expect("ControlleeChanged", state="stopped", asked=True)
+    assert killed in stopped["killed"]
+    assert bool(killed) == bool(stopped["killed"])
 
 
 def test_output(had: Had) -> None:

@@ -32,6 +32,7 @@ def test_start_and_graceful_stop(two: Pair) -> None:
     stopped = two.had.expect("ControlleeChanged", state="stopped", term=71)
     assert not two.outside.services()
     assert hashlib.sha256(stopped["secret"].encode()).hexdigest() == ready["secret_hash"]
+    assert not stopped["killed"]
     asked = two.outside.asked()
     assert (asked.count("start 71"), asked.count("stop 71"), count(two, "kill")) == (1, 1, 0)
     two.running(term=135)
@@ -182,7 +183,9 @@ def test_stop_does_not_work(two: Pair, manner: str) -> None:
     two.raised(stop_timeout=0.5)
     two.outside.manners(stop=manner)
     two.had.order("stop", term=1, kill=False)
-    assert two.had.expect("ControlleeChanged", state="stopped")["secret"]
+    stopped = two.had.expect("ControlleeChanged", state="stopped")
+    assert stopped["secret"]
+    assert "did not stop" in stopped["killed"]
     assert not two.outside.services()
 
 

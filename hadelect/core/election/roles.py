@@ -40,6 +40,7 @@ def leave_leader(rules: Rules, state: Draft, because: str) -> None:
     if not leading.closed:
         state.do(EndLeadership(state.term, kill=True, because=because))
         actions.mark_stopping(state)
+        state.is_stop_cut_short = state.leaving is not None or leading.restarting
         state.secret_hash = ""
     if leading.change and leading.change.command:
         state.answer_unknown(leading.change.command, because)

@@ -49,6 +49,7 @@ from hadelect.core.texts.sentences import (
 from hadelect.core.vocabulary import (
     ActionKind,
     ControlleeState,
+    Leadership,
     Millis,
     Name,
     Role,
@@ -78,6 +79,13 @@ def arranged(first: Reason, others: Iterable[Reason]) -> tuple[Reason, ...]:
     return (first, *holds_back, *(line for line in lines if not line.holds_back))
 
 
+def follows_killed_stop(state: State) -> bool:
+    stop = state.killed_stop
+    if stop is None or state.leading is None or state.leading.old != stop.member:
+        return False
+    return stop.resigns and state.released[-1:] == (Leadership(stop.term, stop.member),)
+
+
 def headline(rules: Rules, state: State, now: Millis) -> Reason:
     """Return the first line of the explanation, which says whether this member leads, follows, is a
     candidate or is starting.
@@ -87,6 +95,8 @@ def headline(rules: Rules, state: State, now: Millis) -> Reason:
         case Role.LEADER:
             since = seconds(now - state.since)
             cause = CAUSES[state.leading.cause] if state.leading else ""
+            if follows_killed_stop(state):
+                cause += ", but its scheduler was killed during the stop"
             return reason(Topic.LEADS, member=me, term=state.term, since_seconds=since, cause=cause)
         case Role.PRE:
             return reason(Topic.STARTING, member=me)

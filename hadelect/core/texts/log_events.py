@@ -113,6 +113,8 @@ class Kind(Enum):
     RUNS_EXTERNALLY = "{scheduler} runs"
     ENDED = "{scheduler} ended: {because}"
     ENDED_FOR_RESTART = "{scheduler} ended for its restart: {because}"
+    # Its fields `at` and `resigns` are those of a KilledStop.
+    STOP_KILLED = "{scheduler} was killed during its stop, so it may have unsaved data ({because})"
     RESTART_ORDERED = "restarts {scheduler}: {because}"
     STOP_ORDERED = "stops {scheduler}: {because}"
     TRIED_AGAIN = "{scheduler} is tried again here: no other head node could lead"

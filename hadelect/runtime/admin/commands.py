@@ -59,6 +59,7 @@ from hadelect.pb.control_pb2 import (
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.pb.election_pb2 import ExamineRequest, OperateRequest
 from hadelect.runtime.activation import Activator
+from hadelect.runtime.admin import killed_stops
 from hadelect.runtime.admin.restore import Restorer
 from hadelect.runtime.admin.status import explain_reply, held_in_words, leads_or_follows
 from hadelect.runtime.driver import Driver
@@ -171,7 +172,7 @@ class Commands:
 
     async def drain(self, request: DrainRequest) -> CommandReply:
         if request.member in ("", self.me):
-            return await self._drain(request)
+            return await self._with_outcome(self._drain(request))
         return await self._forward_to(request.member, OperateRequest(drain=request))
 
     async def retry(self, request: RetryRequest) -> CommandReply:
@@ -182,7 +183,7 @@ class Commands:
     async def restart(self, request: RestartRequest) -> CommandReply:
         to = request.member or self._leader
         if to == self.me:
-            return await self._restart(request)
+            return await self._with_outcome(self._restart(request))
         if not to or not self._leader:
             return self._reply(False, "there is no leader, so no scheduler runs; see `status`")
         return await self._forward_to(
@@ -221,7 +222,7 @@ class Commands:
 
     async def restore_state(self, request: RestoreStateRequest) -> CommandReply:
         if self._leader == self.me:
-            return await self._restore_state(request)
+            return await self._with_outcome(self._restore_state(request))
         return await self._forward_to_leader(OperateRequest(restore_state=request), MAX_WAIT)
 
     async def set_activation(self, request: SetActivationRequest) -> CommandReply:
@@ -267,11 +268,11 @@ class Commands:
             case "handover":
                 return await self._hand_over(request.handover)
             case "drain" if request.drain.member in ("", self.me):
-                return await self._drain(request.drain)
+                return await self._with_outcome(self._drain(request.drain))
             case "retry" if request.retry.member in ("", self.me):
                 return await self._retry(request.retry)
             case "restart":
-                return await self._restart(request.restart)
+                return await self._with_outcome(self._restart(request.restart))
             case "change_members" if not request.change_members.lost:
                 return await self._change_members(request.change_members)
             case "hold" if not request.hold.lost:
@@ -286,7 +287,7 @@ class Commands:
             case "set_activation" if request.set_activation.member == self.me:
                 return await self._deps.activator.change(request.set_activation)
             case "restore_state":
-                return await self._restore_state(request.restore_state)
+                return await self._with_outcome(self._restore_state(request.restore_state))
             case _:
                 return self._reply(False, f"{self.me} cannot do this; upgrade it, or ask another")
 
@@ -319,8 +320,18 @@ class Commands:
 
     async def _hand_over(self, request: HandoverRequest) -> CommandReply:
         warning = handover_warning(self._rules, self._driver.state, Name(request.to) or None)
-        reply = await self._move(request)
+        reply = await self._with_outcome(self._move(request))
         reply.warning = warning if reply.ok else ""
+        return reply
+
+    async def _with_outcome(self, command: Awaitable[CommandReply]) -> CommandReply:
+        """Carry out a command that may stop the scheduler, and say if that has ended in a kill."""
+        before = self._driver.state.killed_stop
+        reply = await command
+        stop = self._driver.state.killed_stop
+        if stop is not None and stop != before and stop.member == self.me:
+            reply.killed = killed_stops.in_words(self._rules, stop)
+            reply.text += f"; {reply.killed}"
         return reply
 
     async def _move(self, request: HandoverRequest) -> CommandReply:

@@ -16,6 +16,7 @@ from hadelect.core.texts.sentences import explained, unfenced
 from hadelect.core.vocabulary import LOCK, ControlleeState, Role
 from hadelect.pb.control_pb2 import StatusReply, TaggedWarning
 from hadelect.runtime.activation import Activator
+from hadelect.runtime.admin import killed_stops
 from hadelect.runtime.admin.drill_results import DrillResults
 from hadelect.runtime.admin.health import judge_pool
 from hadelect.runtime.admin.http import HttpView, WebView
@@ -85,6 +86,9 @@ class StatusReporter:
         reply.replication = sources.replication
         reply.activation.CopyFrom(sources.activator.to_wire(driver.state))
         reply.notes.extend(sources.service.ledger.notes(time.time()) if sources.service else ())
+        reply.notes.extend(
+            killed_stops.notes(in_force.rules, driver.state.killed_stop, time.time())
+        )
         if address := in_force.config.service_address:
             reply.service_address = str(address.interface)
         for row in reply.members:

@@ -598,6 +598,17 @@ def put_peer_state(peer_state: core.PeerState) -> pb.Standing:
         twins=peer_state.twins,
         faults=fit_warnings(peer_state.faults),
         service=put_service(peer_state.service) if peer_state.service else None,
+        killed_stop=put_killed_stop(peer_state.killed_stop) if peer_state.killed_stop else None,
+    )
+
+
+def put_killed_stop(stop: core.KilledStop) -> pb.KilledStop:
+    return pb.KilledStop(
+        member=stop.member,
+        term=stop.term,
+        at=put_words(stop.at),
+        because=put_words(stop.because),
+        resigns=stop.resigns,
     )
 
 
@@ -961,6 +972,20 @@ def peer_state_in(data: bytes) -> core.PeerState:
         twins=tuple(named(name, "twins") for name in peer_state.twins[: 2 * TERM_STRIDE]),
         faults=fit_warnings(peer_state.faults),
         service=take_service(peer_state.service) if peer_state.HasField("service") else None,
+        killed_stop=killed_stop_within(peer_state),
+    )
+
+
+def killed_stop_within(peer_state: pb.Standing) -> core.KilledStop | None:
+    if not peer_state.HasField("killed_stop"):
+        return None
+    stop = peer_state.killed_stop
+    return core.KilledStop(
+        member=named(stop.member, "killed_stop.member"),
+        term=term(stop.term, "killed_stop.term"),
+        at=words(stop.at, "killed_stop.at"),
+        because=words(stop.because, "killed_stop.because"),
+        resigns=stop.resigns,
     )
 
 

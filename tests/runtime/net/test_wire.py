@@ -91,6 +91,8 @@ peer_states = st.builds(
         is_served=st.booleans(),
         remedies=st.integers(0, 2),
     ),
+    killed_stop=st.none()
+    | st.builds(core.KilledStop, named, number, printable, printable, st.booleans()),
     is_unable=st.booleans(),
     declines=st.booleans(),
     has_made_way=st.booleans(),
