@@ -232,7 +232,8 @@ def remove_cgroup(path: str) -> None:
 def _own_cgroup() -> str:
     with open("/proc/self/cgroup", encoding="utf-8") as file:
         ours = [line[3:].strip() for line in file if line.startswith("0::")]
-    with open("/proc/self/mountinfo", encoding="utf-8") as file:
+    # Any user may have a FUSE mount, with any bytes in its name.
+    with open("/proc/self/mountinfo", encoding="utf-8", errors="replace", newline="\n") as file:
         mounts = [line.split() for line in file if " - cgroup2 " in line]
     if not ours or not mounts:
         raise OSError(errno.EOPNOTSUPP, "no cgroup v2 is mounted here")

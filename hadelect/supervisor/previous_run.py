@@ -48,7 +48,10 @@ def lock_state_dir(state_dir: str) -> int:
     path = f"{state_dir}/lock"
     try:
         os.makedirs(state_dir, mode=0o755, exist_ok=True)
-        fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
+        fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+        # Whoever may read the file can lock it. Earlier releases made it readable for everybody.
+        if os.fstat(fd).st_mode & 0o044 and os.fstat(fd).st_uid == os.geteuid():
+            os.fchmod(fd, 0o600)
     except OSError as error:
         if error.errno in SHORTAGE_ERRNOS:
             raise

@@ -15,7 +15,7 @@ import pytest
 from hadelect.supervisor import double_slot_file, linux
 from hadelect.supervisor.child_process import SimpleReaper
 from hadelect.supervisor.linux import boot_id, start_time
-from hadelect.supervisor.previous_run import FILE, read, recorded_leftover
+from hadelect.supervisor.previous_run import FILE, lock_state_dir, read, recorded_leftover
 from hadelect.supervisor.spec import ConfigurationError
 from tests.supervisor.harness import PATIENCE_S, Had, is_alive, until
 
@@ -162,6 +162,14 @@ def test_real_one(tmp_path: Path) -> None:
         with Had(tmp_path) as second:
             second.ready()
             assert not first.living()
+
+
+@pytest.mark.parametrize("is_old", [False, True])
+def test_no_other_user_can_take_the_lock(tmp_path: Path, is_old: bool) -> None:
+    if is_old:
+        (tmp_path / "lock").touch(0o644)
+    os.close(lock_state_dir(str(tmp_path)))
+    assert (tmp_path / "lock").stat().st_mode & 0o777 == 0o600
 
 
 @pytest.mark.full
