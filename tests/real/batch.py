@@ -16,8 +16,10 @@ class Batch(ABC):
     proof = 10  # So many jobs after a fault show that users are served.
     question: str  # This command succeeds if the scheduler answers a user within a few seconds.
 
-    def __init__(self, site: Site, program: str) -> None:
-        *self.heads, self.login = self.machines = site.machines
+    def __init__(self, site: Site, program: str, others: int = 0) -> None:
+        """`others`: so many further machines follow the login node."""
+        self.machines = site.machines
+        *self.heads, self.login = site.machines[: -others or None]
         self.controllers = Schedulers(self.heads, program)
         self.desk = self.login  # The administrator types here.
         self.numbers = itertools.count()  # For the names of jobs.

@@ -42,8 +42,8 @@ ONE_CONTROLLER = OLD_CONF.replace("SlurmctldHost=cm2\n", "").replace(SHARED_STAT
 class Cluster(Batch):
     question = "timeout 5 squeue --me -h -t running"
 
-    def __init__(self, site: Site) -> None:
-        super().__init__(site, "slurmctld")
+    def __init__(self, site: Site, others: int = 0) -> None:
+        super().__init__(site, "slurmctld", others)
         self._released: set[str] = set()
 
     def submission(self, name: str, script: str, *, is_held: bool) -> str:

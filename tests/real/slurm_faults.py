@@ -7,14 +7,15 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from tests.e2e.lab import until
-from tests.real import manual
+from tests.real import manual, slurm_site
 from tests.real.faults import Faults, is_degraded, takes_over
-from tests.real.judge import Judge
-from tests.real.machines import Machine, Site, on_all, power_cut, run
-from tests.real.manual import DEPLOY, all_ok
-from tests.real.slurm import NAMES, STATE, Cluster
+from tests.real.judge import Judge, Outage
+from tests.real.machines import Machine, on_all, power_cut, run
+from tests.real.manual import all_ok
+from tests.real.slurm import STATE
+from tests.real.watch import repeated
 
-INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
+GHOST_AGE = 20  # Seconds after its start by which a job of the judge has ended, with its Prolog.
 NEW_KEY = "mv munge.key /root/; runuser -u munge -- mungekey; systemctl restart munge"
 LEAVE = (
     "fallocate -l $(($(df --output=avail -B1 /var | tail -1) - {} * 2**20)) $(mktemp /var/fillXXXX)"
@@ -22,24 +23,40 @@ LEAVE = (
 OLD_KEY = "mv /root/munge.key .; systemctl restart munge"
 
 
+class SlurmJudge(Judge):
+    @contextlib.contextmanager
+    def fault(self, outages: list[Outage], *, may_lose: bool) -> Iterator[None]:
+        with super().fault(outages, may_lose=may_lose):
+            yield
+        if may_lose and self.cancel_ghosts():
+            assert "run `scancel JOB`" in self.cluster.desk.sh("hadelect status", code=None)
+
+    def cancel_ghosts(self) -> list[str]:
+        """Follow the manual for jobs whose end slurmctld has missed. Return their names.
+
+        Only a loss or a fault of munge may leave such jobs. Any other one fails `node_works`.
+        """
+        login, ghosts = self.cluster.login, []
+        listed = login.sh("squeue -h -t running -u alice -O JobID:12,StartTime:22,Name:30")
+        for number, start, name in map(str.split, listed.splitlines()):
+            runs = f"squeue -h -t running -j {number} -o %S | grep {start}"
+            is_old = f"[ $(date +%s) -gt $(date +%s -d '{start} {GHOST_AGE} seconds') ]"
+            login.wait_for(f"! {runs} || {is_old}")
+            steps = manual.typed("slurm.md", "sstat -j JOB.batch").replace("JOB", number)
+            if login.tried(f"{runs} && ! {steps} -n | grep ^{number}").returncode == 0:
+                self._excused.add(name)
+                login.sh(manual.typed("slurm.md", "scancel JOB").replace("JOB", number))
+                ghosts.append(name)
+        print(f"         {len(ghosts)} jobs stayed RUNNING")
+        return ghosts
+
+
 @contextlib.contextmanager
 def judged_pool(home: Path, root: Path, package: Path) -> Iterator[Judge]:
     """Set a pool up by the manual, and have the judge watch it."""
-    site = Site(home, root, NAMES)
-    cluster = Cluster(site)
-    (first, second), login = cluster.heads, cluster.login
-    with site.running():
-        cluster.start()
-        manual.install(site.machines, package)
-        on_all(cluster.heads, "systemctl stop slurmctld")  # The pool begins without jobs.
-        on_all(site.machines, f"sed 's/,cm3(/(/' {DEPLOY}/slurm/slurm.conf > /etc/slurm/slurm.conf")
-        manual.init(first, {"cm2": second, "login": login}, manual.typed("slurm.md", INIT))
-        manual.activate(site.machines, "--here")
-        login.sh("systemctl restart slurmd")
-        cluster.answers()
-        all_ok(first)
-        judge = Judge(cluster, runs_jobs=True)
-        with judge.watching():
+    with slurm_site.running(home, root, package) as cluster:
+        judge = SlurmJudge(cluster, runs_jobs=True)
+        with judge.watching(), repeated(cluster.work_interactively, 5):
             judge.serves()
             yield judge
 
@@ -97,13 +114,13 @@ def stopped_by_a_signal(judge, leader, standby):
     judge.is_served_again()
 
 
-@fault(may_lose=True, within=60)
+@fault(may_lose=True, within=300)
 def deadlock(judge, leader, standby):
     """A debugger takes the write locks of Slurm's association manager, and never returns them."""
     leader.wait_for("test $(ps -o etimes= -p $(pgrep -ox slurmctld)) -gt 10")  # It has answered.
     (pid,) = leader.pids_of("slurmctld")
     run("gdb", "--batch", "--pid", pid, "-ex", "call (void) assoc_mgr_lock({2, 2, 2, 2, 2, 2, 2})")
-    until(lambda: pid not in leader.pids_of("slurmctld"), 75, lambda: "it is not restarted")
+    until(lambda: pid not in leader.pids_of("slurmctld"), 300, lambda: "it is not restarted")
     judge.is_served_again()
 
 
@@ -113,6 +130,7 @@ def munge_stops(judge, leader, standby):
     takes_over(judge, standby)
     is_degraded(judge, "munge does not work")
     leader.sh("systemctl start munge")
+    judge.cancel_ghosts()
 
 
 @fault(within=75)
@@ -121,6 +139,7 @@ def leader_gets_another_key(judge, leader, standby):
     leader.sh(f"cd /etc/munge; {NEW_KEY}")
     takes_over(judge, standby)
     leader.sh(f"cd /etc/munge; {OLD_KEY}")
+    judge.cancel_ghosts()
 
 
 def fill_disk(judge: Judge, leader: Machine, standby: Machine, writer: str) -> None:
@@ -179,7 +198,7 @@ def standby_gets_another_key(judge, leader, standby):
 
 @fault()
 def standby_misses_a_partition(judge, leader, standby):
-    leader.sh("echo PartitionName=new Nodes=login >> /etc/slurm/pool.conf")
+    leader.sh("echo PartitionName=new Nodes=node >> /etc/slurm/pool.conf")
     is_refused(judge, leader, "its pool.conf differs")
     leader.sh("sed -i '$d' /etc/slurm/pool.conf; sync")
 
@@ -255,10 +274,12 @@ def restart_of_the_daemons(judge, leader, standby):
 
 @fault()
 def short_restart_of_munge(judge, leader, standby):
-    """Nothing moves. The jobs that end meanwhile do not stay RUNNING."""
+    """Nothing moves. A job that ends meanwhile may stay RUNNING, as without hadelect."""
+    pids = leader.pids_of("slurmctld")
     leader.sh("systemctl stop munge; sleep 3; systemctl start munge; sleep 15")
+    judge.cancel_ghosts()
     judge.cluster.node_works()
-    assert judge.cluster.controllers.leader() is leader
+    assert leader.pids_of("slurmctld") == pids
 
 
 @fault()

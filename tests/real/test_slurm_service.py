@@ -4,6 +4,7 @@ import pytest
 
 from tests.real.faults import is_degraded
 from tests.real.slurm_faults import FAULTS, judged_pool
+from tests.real.slurm_site import as_user
 
 TRIALS = {"power_loss": 5, "handover": 5}
 GET = "import sys, urllib.request; print(urllib.request.urlopen(sys.argv[1]).read().decode())"
@@ -42,6 +43,19 @@ def test_page_metrics_and_check_pool_agree_with_status(judge, cluster):
         login.wait_for(f"{FETCH}/metrics | grep '^hadelect_pool_status.* 1'", 10)
         standby.sh("systemctl start munge")
     login.wait_for(f"{FETCH}/metrics | grep '^hadelect_pool_status.* 0'", 10)
+
+
+@pytest.mark.parametrize("blow", ["power_loss", "handover"])
+def test_a_job_in_a_long_prolog_survives(judge, cluster, blow):
+    """The job has been starting for longer than BatchStartTimeout when the fault comes."""
+    (fault,), name = [one for one in FAULTS if one.name == blow], f"slow-{blow}"
+    submit = cluster.plain(name, f"touch /shared/{name}", "--comment=100 --no-requeue")
+    job = cluster.login.sh(as_user("bob", submit)).strip()
+    cluster.login.wait_for(f"squeue -h -j {job} -o %M | grep -v '^0:[01]'")
+    with judge.fault([], may_lose=fault.may_lose):
+        fault.strike(judge, cluster.controllers.leader(), *cluster.controllers.standbys())
+    cluster.login.wait_for(f"squeue -h -t all -j {job} -o %T | grep -x COMPLETED")
+    cluster.login.sh(f"test -e /shared/{name}")
 
 
 def test_no_job_stays_running_and_no_node_drained(judge, cluster):

@@ -1,0 +1,182 @@
+"""A Slurm site as users have it, and the manual's steps that bring it to hadelect.
+
+It has accounting with enforced associations, a configless compute node with a slow Prolog, and a
+firewall on each machine. Its users are not root.
+"""
+
+import contextlib
+import itertools
+import shlex
+import shutil
+import subprocess
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from tests.real import firewall, manual, packages
+from tests.real.machines import Site, journals_shown, on_all
+from tests.real.slurm import ONE_CONTROLLER, STATE, Cluster
+
+NAMES = ("cm1", "cm2", "login", "node", "db")
+INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
+USERS = ("alice", "bob")
+SRUN_PORTS = "60001-63000"
+
+POOL_CONF = f"""
+AccountingStorageType=accounting_storage/slurmdbd
+AccountingStorageHost=db
+AccountingStorageEnforce=associations,limits,qos
+SlurmctldParameters=enable_configless
+SrunPortRange={SRUN_PORTS}
+Prolog=/usr/local/sbin/prolog
+ProctrackType=proctrack/linuxproc
+TaskPlugin=task/none
+JobAcctGatherType=jobacct_gather/none
+MpiDefault=none
+MaxJobCount=20000
+SlurmdSpoolDir=/var/lib/slurm/slurmd
+SlurmdParameters=config_overrides
+SelectType=select/cons_tres
+SelectTypeParameters=CR_CPU
+NodeName=node CPUs=32
+PartitionName=all Nodes=node Default=YES
+"""
+# A job's comment says how many seconds its Prolog takes.
+PROLOG = '#!/bin/sh\nsleep "${SLURM_JOB_COMMENT:-3}"\n'
+SLURMDBD_CONF = """
+DbdHost=db
+SlurmUser=slurm
+PidFile=/run/slurmdbd/slurmdbd.pid
+StorageType=accounting_storage/mysql
+StorageUser=slurm
+StoragePass=example
+"""
+DATABASE = """
+cd /shared/accounting
+DEBIAN_FRONTEND=noninteractive apt-get install -qq -o Dpkg::Options::=--force-unsafe-io ./*.deb
+mariadb -e "create database slurm_acct_db; create user slurm@localhost identified by 'example';
+            grant all on slurm_acct_db.* to slurm@localhost"
+install -o slurm -m 600 /root/slurmdbd.conf /etc/slurm/
+systemctl enable slurmdbd; systemctl restart slurmdbd
+"""
+
+
+class AccountedCluster(Cluster):
+    """Of alice's jobs that run, a third are arrays, and a third depend on another job."""
+
+    def __init__(self, site: Site) -> None:
+        super().__init__(site, others=len(site.machines) - 3)
+        self.node, self.db = site.machines[3:5]
+        self.members = [*self.heads, self.login]
+        self._kinds = itertools.cycle((self.plain, self.array, self.chain))
+
+    # --- What users do. The last word that a submission prints is the id of its last job. ---
+
+    def plain(self, name: str, script: str, options: str = "") -> str:
+        return f"sbatch --parsable {options} -o /dev/null -J {name} --wrap {shlex.quote(script)}"
+
+    def array(self, name: str, script: str) -> str:
+        return self.plain(name, script, "--array=1-2")
+
+    def chain(self, name: str, script: str, first: str = "srun true") -> str:
+        second = self.plain(name, script, "--dependency=afterok:$first")
+        return f"first=$({self.plain(f'{name}-first', first)}); {second}"
+
+    def submission(self, name: str, script: str, *, is_held: bool) -> str:
+        command = self.plain(name, script, "--hold") if is_held else next(self._kinds)(name, script)
+        return as_user("alice", command)
+
+    def work_interactively(self) -> subprocess.CompletedProcess[str]:
+        """The time limit frees the allocation of an `srun` that a fault has ended."""
+        return self.login.tried(as_user("bob", "timeout -k 5 60 srun --time=2 hostname"))
+
+    def node_works(self) -> None:
+        super().node_works()
+        done = self.work_interactively()
+        assert done.stdout.endswith("node\n"), done.stdout
+
+    # --- What the administrator does ---
+
+    def start_accounted(self, settings: str = "") -> None:
+        """Begin with one controller. `settings` are further lines for slurm.conf."""
+        self._close_firewalls()
+        self.login.sh("chmod 1777 /shared")
+        for uid, user in enumerate(USERS, 2001):
+            on_all(self.machines, f"useradd --uid {uid} --no-create-home {user}")
+        for machine in (*self.members, self.db):
+            machine.write("/etc/slurm/slurm.conf", ONE_CONTROLLER)
+            machine.write("/etc/slurm/pool.conf", POOL_CONF + settings)
+            machine.write("/etc/slurm/cgroup.conf", "CgroupPlugin=disabled\n")
+        on_all(self.machines, "systemctl enable --now munge")
+        self._start_accounting()
+        self.heads[0].sh(f"install -d -o slurm -g slurm -m 700 {STATE}")
+        self.heads[0].sh("systemctl enable --now slurmctld")
+        self.answers()
+        self.node.write("/usr/local/sbin/prolog", PROLOG)
+        self.node.sh("chmod +x /usr/local/sbin/prolog; systemctl enable slurmd")
+        self._fetch_configuration_from("cm1")
+        self.login.wait_for("sinfo -h | grep -w idle")
+
+    def _close_firewalls(self) -> None:
+        srun = firewall.named("slurm.md", f"such as {SRUN_PORTS}")
+        firewall.allow(self.heads, firewall.named("slurm.md", "SlurmctldPort, which is 6817"))
+        firewall.allow([self.login], srun)
+        firewall.allow([self.node], firewall.named("slurm.md", "slurmd (6818)") + srun)
+        firewall.allow([self.db], firewall.named("slurm.md", "slurmdbd (6819)"))
+
+    def _start_accounting(self) -> None:
+        site = self.db.site
+        debs = packages.downloaded(site.root, "slurmdbd", "mariadb-server")
+        shutil.copytree(debs, site.shared / "accounting")
+        self.db.write("/root/slurmdbd.conf", SLURMDBD_CONF)
+        self.db.sh(DATABASE)
+        self.db.wait_for("sacctmgr show cluster")
+        self.db.sh(f"""
+            sacctmgr -i add cluster pool; sacctmgr -i add account physics
+            sacctmgr -i add user {",".join(USERS)} account=physics""")
+
+    def _fetch_configuration_from(self, server: str) -> None:
+        self.node.write("/etc/default/slurmd", f'SLURMD_OPTIONS="--conf-server {server}"\n')
+        self.node.sh("systemctl restart slurmd")
+
+    def move_to_hadelect(self, package: Path) -> None:
+        (first, second), login = self.heads, self.login
+        manual.install(self.members, package)
+        firewall.allow_hadelect(self.heads, [login])
+        manual.init(first, {"cm2": second, "login": login}, manual.typed("slurm.md", INIT))
+        ours = f"sed 's/,cm3(/(/' {manual.DEPLOY}/slurm/slurm.conf > /etc/slurm/slurm.conf"
+        on_all(self.members, ours)
+        manual.activate(self.members)
+        self._fetch_configuration_from("10.0.0.100")
+        self.answers()
+        manual.all_ok(first)
+
+    def lengthen_timeouts(self) -> None:
+        """Give a cluster without hadelect the timeouts that it would have with hadelect."""
+        lines = manual.typed("slurm.md", "MessageTimeout=30\nUnkillableStepTimeout=150")
+        on_all(self.members, f"echo '{lines}' >> /etc/slurm/slurm.conf")
+        self.heads[0].sh("systemctl restart slurmctld")
+        self._fetch_configuration_from("cm1")
+        self.answers()
+
+
+def as_user(user: str, script: str) -> str:
+    become = f"setpriv --reuid {user} --regid {user} --init-groups env USER={user}"
+    return f"cd /shared; {become} bash -ec {shlex.quote(script)}"
+
+
+@contextlib.contextmanager
+def running(
+    home: Path, root: Path, package: Path | None, settings: str = "", more: Sequence[str] = ()
+) -> Iterator[AccountedCluster]:
+    """Without a package, the site keeps its one controller. `more` names further machines."""
+    site = Site(home, root, (*NAMES, *more))
+    cluster = AccountedCluster(site)
+    with site.running():
+        with journals_shown(site.machines):
+            cluster.start_accounted(settings)
+            if package:
+                cluster.move_to_hadelect(package)
+            else:
+                cluster.lengthen_timeouts()
+            on_all(site.machines, "sync")
+        yield cluster
