@@ -23,7 +23,7 @@ from datetime import datetime
 from tests.real.batch import Batch
 from tests.real.machines import Machine
 from tests.real.slurm import Cluster
-from tests.real.watch import LOOK_SECONDS, repeated
+from tests.real.watch import LOOK_SECONDS, Exits, repeated
 
 SILENT_SECONDS, RECOVERY_SECONDS = 90, 120
 JOB_SECONDS = 4  # With `runs_jobs`, every fifth job runs this long. The others are held.
@@ -51,6 +51,15 @@ class Job:
 
 
 @dataclass(frozen=True)
+class Gap:
+    """No scheduler ran, and then one ran on another machine."""
+
+    begin: float
+    end: float
+    to: Machine
+
+
+@dataclass(frozen=True)
 class Outage:
     """What one fault has cost the users."""
 
@@ -73,7 +82,8 @@ class Judge:
         self._crashes: list[float] = []  # Until these times a fault may have lost jobs.
         self._excused: set[str] = set()  # We have cancelled these jobs, or hadelect has named them.
         self._false_calm: list[str] = []
-        self._gaps: list[tuple[float, float]] = []  # No scheduler ran, and then one elsewhere.
+        self._gaps: list[Gap] = []
+        self._exits = Exits(cluster.heads, cluster.controllers.program)
         self._seen: Machine | None = None
         self._none: list[float] = []  # The first and the last look since then that found none.
 
@@ -110,12 +120,19 @@ class Judge:
         controllers, now = self.cluster.controllers, time.time()
         controllers.look()
         running = controllers.running()
-        if not running:
+        # Read second, because the kernel notes an exit before the process disappears.
+        for machine in [one for one in self._exits.since_last_call() if one is not self._seen]:
+            self._see(machine, now)
+        if running:
+            self._see(running[0], now)
+        else:
             self._none = [*self._none[:1], now] if self._none else [now, now]
-            return
-        if self._none and self._seen not in (None, running[0]):
-            self._gaps.append((self._none[0], self._none[1]))
-        self._seen, self._none = running[0], []
+
+    def _see(self, machine: Machine, now: float) -> None:
+        if self._seen not in (None, machine):
+            begin, end = self._none or (now, now)
+            self._gaps.append(Gap(begin, end, machine))
+        self._seen, self._none = machine, []
 
     def _read_status(self) -> None:
         last = self._served_at
@@ -199,11 +216,13 @@ class Judge:
         lines = self.cluster.desk.sh(moves).splitlines()
         for move in map(json.loads, lines):
             at, told = datetime.fromisoformat(move["time"]).timestamp(), move["gap_seconds"]
-            for begin, end in self._gaps if told is not None else ():
-                is_this = begin - 1 <= at <= end + 1 and move["from"] != move["to"]
-                assert not is_this or told >= 0.8 * (end - begin) - 0.5, (
-                    f"{move}: we saw {end - begin} s"
-                )
+            if told is None or move["from"] == move["to"]:
+                continue
+            near = [gap for gap in self._gaps if gap.begin - 1 <= at <= gap.end + 1]
+            # After a run of less than a second, the gap of the next move is near, too.
+            its_own = [gap for gap in near if gap.to.name == re.split("[.:]", move["to"])[0]]
+            for seconds in (gap.end - gap.begin for gap in its_own or near):
+                assert told >= 0.8 * seconds - 0.5, f"{move}: we saw {seconds} s"
 
     def thin_out(self) -> None:
         """Cancel the oldest held jobs, so that the queue stays short."""

@@ -29,6 +29,7 @@ ENVIRONMENT = (
     "COLUMNS=200",
     "PATH=/usr/local/bin:/usr/sbin:/usr/bin",
 )
+ACCOUNT = "import ctypes, sys; sys.exit(ctypes.CDLL(None).acct(sys.argv[1].encode()))"
 
 # In a mount namespace of its own, so that the disk goes with the machine. /var is not on the
 # overlay, which cannot rename the directories of its lower layer.
@@ -56,6 +57,7 @@ class Machine:
         self.site, self.name, self.number = site, name, number
         self.full_name, self.address = f"{name}.{DOMAIN}", f"{SUBNET}.{number}"
         self.home, self.cgroup = site.home / name, site.cgroup / name
+        self.exits = site.shared / f".exits-{name}"  # The kernel's process accounting: acct(5).
         self.init = 0  # The pid of its systemd; 0 while it is off.
         self._namespace = f"{site.prefix}-{name}"
         self._nspawn: subprocess.Popen[bytes] | None = None
@@ -106,6 +108,8 @@ class Machine:
                 start_new_session=True,
             )
         self.init = until(self._find_init, BOOT_SECONDS, (self.home / "console").read_text)
+        self.exits.touch()
+        self.sh(f"python3 -Sc '{ACCOUNT}' /shared/{self.exits.name}")
         self.wait_for("systemctl is-system-running | grep -E 'running|degraded'")
 
     def _find_init(self) -> int | None:

@@ -1,6 +1,7 @@
 """Watches from outside on which machines a scheduler runs."""
 
 import contextlib
+import struct
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -9,6 +10,7 @@ from tests.e2e.lab import until
 from tests.real.machines import Machine
 
 LOOK_SECONDS = 0.02
+RECORD = struct.Struct("48x16s")  # A struct acct_v3, of which we need only the command's name.
 
 
 @contextlib.contextmanager
@@ -27,6 +29,26 @@ def repeated(work: Callable[[], object], seconds: float) -> Iterator[None]:
     finally:
         over.set()
         thread.join()
+
+
+class Exits:
+    """The kernel notes each process that ends, even if it lived only between two of our looks."""
+
+    def __init__(self, machines: Sequence[Machine], program: str) -> None:
+        self._name = program[:15].encode()
+        self._read = {one: one.exits.stat().st_size // RECORD.size for one in machines}
+
+    def since_last_call(self) -> list[Machine]:
+        """Return the machines on which a process of the program has ended."""
+        return [machine for machine in self._read if self._name in self._new_names(machine)]
+
+    def _new_names(self, machine: Machine) -> set[bytes]:
+        with machine.exits.open("rb") as file:
+            file.seek(self._read[machine] * RECORD.size)
+            new = file.read()
+        count = len(new) // RECORD.size
+        self._read[machine] += count
+        return {name.split(b"\0")[0] for (name,) in RECORD.iter_unpack(new[: count * RECORD.size])}
 
 
 class Schedulers:
