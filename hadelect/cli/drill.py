@@ -209,7 +209,7 @@ class Drill:
             except CannotBegin:
                 await self._leave()
                 raise
-            self._report.warnings = await self._leave()
+            self._report.warnings += await self._leave()
             return await self._judged()
 
     # --- Talking to the members ---
@@ -398,6 +398,8 @@ class Drill:
             began = boottime()
             request = HandoverRequest(to=to, reason="drill", wait_seconds=self._wait)
             reply = await self._send(request, self._wait)
+            if reply.killed:
+                self._report.warnings.append(f"in the move to {to}, {reply.killed}")
             if reply.ok or reply.late or boottime() > until:
                 return began, reply
             await asyncio.sleep(RETRY_SECONDS)

@@ -5,7 +5,7 @@ An order, such as Handover or Drain, has an `id`. The core replies with an Answe
 """
 
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.messages import DeathProof, Hello, Message, ServiceReport
+from hadelect.core.messages import DeathProof, Hello, KilledStop, Message, ServiceReport
 from hadelect.core.replication.versions import Replica
 from hadelect.core.texts.log_events import LogEvent
 from hadelect.core.vocabulary import (
@@ -208,6 +208,13 @@ class ControlleeChanged:
     # Why the scheduler was killed, or "" if it has ended by itself or by its stop signal. With
     # `asked`, `because` only says why the stop was ordered. After a kill, `since` is its time.
     killed: str = ""
+
+
+@frozen_struct
+class KilledStopFound:
+    """The member's history has a killed stop from before HAD's start."""
+
+    stop: KilledStop
 
 
 @frozen_struct
@@ -421,6 +428,7 @@ Event = (
     | ServiceLogged
     | SchedulerStuck
     | ControlleeChanged
+    | KilledStopFound
     | ActionFinished
     | ReplicaChanged
     | ReplicationLogged

@@ -11,7 +11,7 @@ due.
 from typing import assert_never
 
 from hadelect.core.effects import Emit, Persist, Record, Send, SendDatagram
-from hadelect.core.election import candidate, leader, resign, voter
+from hadelect.core.election import candidate, killed_stop, leader, resign, voter
 from hadelect.core.election.lease import remember, shorten_embargo
 from hadelect.core.election.roles import change_role, to_passive, wait_again
 from hadelect.core.events import (
@@ -28,6 +28,7 @@ from hadelect.core.events import (
     Handover,
     HandshakeFailed,
     HoldPool,
+    KilledStopFound,
     MakeWay,
     OrphanStillRunning,
     PeerRefused,
@@ -314,6 +315,8 @@ def dispatch(rules: Rules, state: Draft, event: Event) -> None:
             lifecycle.on_stuck(rules, state, event)
         case ControlleeChanged():
             lifecycle.on_controllee(rules, state, event)
+        case KilledStopFound():
+            killed_stop.learn(state, event.stop)
         case ActionFinished():
             lifecycle.on_action_finished(rules, state, event)
         case ReplicaChanged():
@@ -476,6 +479,7 @@ def note_sender(rules: Rules, state: Draft, sender: Name, message: Message) -> N
             watch_for_lock_copy(rules, state, peer_state)
         view, doubt = with_term_warning(state, view, peer_state)
         state.update_peer(as_heard(view, state.now, peer_state))
+        killed_stop.learn(state, peer_state.killed_stop)
         shorten_embargo(rules, state)
         voter.on_indirect_leader(rules, state, peer_state)
         leader.on_rival_leader(rules, state, sender, peer_state)

@@ -1017,4 +1017,5 @@ def peer_state_of(rules: Rules, state: State, now: Millis) -> PeerState:
         twins=tuple([peer.name for peer in state.peers if peer.has_twin]),
         faults=faults_of(rules, state, now),
         service=state.service,
+        killed_stop=state.killed_stop,
     )

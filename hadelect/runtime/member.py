@@ -12,7 +12,7 @@ from typing import Any, Protocol
 from hadelect import __version__
 from hadelect.config.model import Config
 from hadelect.core import member
-from hadelect.core.events import ActionFinished, Event, MakeWay
+from hadelect.core.events import ActionFinished, Event, KilledStopFound, MakeWay
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Hello, Message
 from hadelect.core.queries import role_to_tell
@@ -21,6 +21,7 @@ from hadelect.core.vocabulary import LOCK, Arbitration, Name, Role, Rules
 from hadelect.pb.control_pb2 import CommandReply, HandoverRequest, StatusReply
 from hadelect.runtime import driver
 from hadelect.runtime.activation import Activator
+from hadelect.runtime.admin import killed_stops
 from hadelect.runtime.admin.commands import CommandDeps, Commands
 from hadelect.runtime.admin.control_service import ControlService
 from hadelect.runtime.admin.drill import Drill, DrillDeps
@@ -346,7 +347,7 @@ class Member:
         hold = self._commands.end_hold_in_time()
         status = self._reporter.log_regularly()
         lasting_parts = (self.peers.run(), self.book.keep(), status, socket, hold)
-        for part in (*lasting_parts, self._restorer.watch(), *others):
+        for part in (*lasting_parts, self._restorer.watch(), self._recall_killed_stop(), *others):
             self._start_task(part)
         if self.rules.me in self.rules.identity.members:  # A witness never leads.
             self._start_task(self._ad.keep())
@@ -465,6 +466,10 @@ class Member:
             lambda number: MakeWay(number, Name(to), because), "hadelect"
         )
         return answer.ok
+
+    async def _recall_killed_stop(self) -> None:
+        if stop := await killed_stops.last_in(self._history_reader, self.rules):
+            self.hear(KilledStopFound(stop))
 
     def _our_hello(self) -> Hello:
         """Return the first message that this member sends on a new connection to a peer.

@@ -246,12 +246,13 @@ class Supervisor(Process):
         self.init = self._warm()
         if not init.term:
             return
+        killed = "SIGKILL" if init.started and init.killed else ""
         if self.daemon is None or init.owner is not self.daemon:
             self._announce_and_restart()
         elif self._stopping:
-            self._stopped(init.term)
+            self._stopped(init.term, killed)
         elif init.term > self.released:
-            over = ControlleeChanged(init.term, STOPPED, because=init.ended_by)
+            over = ControlleeChanged(init.term, STOPPED, because=init.ended_by, killed=killed)
             failed, lacks = init.exec_failed, init.lacks_state
             self._tell(replace(over, exec_failed=failed, lacks_state=lacks))
         if self.machine.treeless and self.daemon is not None:
@@ -264,14 +265,14 @@ class Supervisor(Process):
         init.when_gone.append(lambda: self.run(self._tree_gone, init))
         return init
 
-    def _stopped(self, term: Term) -> None:
+    def _stopped(self, term: Term, killed: str = "") -> None:
         self._stopping = False
         if term <= self.released:
             self._tell_over(term, "stopped before")
             return
         secret = self._release(term)
         self.world.referees.secret_revealed(DeathProof(term, self.name, secret))
-        self._tell_over(term, "asked to stop")
+        self._tell_over(term, "asked to stop", killed)
 
     def _release(self, term: Term) -> str:
         """This leadership never starts again: its secret may be known."""
@@ -286,9 +287,9 @@ class Supervisor(Process):
         words = f"{self.world.seed} {self.name} {self.machine.lives} {self._serial}"
         self._secret = hashlib.sha256(words.encode()).hexdigest()
 
-    def _tell_over(self, term: Term, because: str) -> None:
+    def _tell_over(self, term: Term, because: str, killed: str = "") -> None:
         """An asked stop is done: that leadership never starts again, its secret may be known."""
-        over = ControlleeChanged(term, STOPPED, because=because, asked=True)
+        over = ControlleeChanged(term, STOPPED, because=because, asked=True, killed=killed)
         hashes = replace(over, secret=self._last_secret, next_secret_hash=hash_of(self._secret))
         self._tell(hashes)
 

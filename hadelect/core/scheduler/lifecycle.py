@@ -15,7 +15,7 @@
 from typing import assert_never
 
 from hadelect.core.effects import Cancel, EndLeadership, EndRun, Run
-from hadelect.core.election import candidate
+from hadelect.core.election import candidate, killed_stop
 from hadelect.core.election.candidate import give_up
 from hadelect.core.election.leader import say_alive
 from hadelect.core.election.lease import release
@@ -202,6 +202,8 @@ def on_controllee(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
     A scheduler that cannot be killed has its own handler. The reports STARTING and STOPPING change
     nothing.
     """
+    if event.state is ControlleeState.STOPPED:
+        killed_stop.on_ended(rules, state, event)
     match event.state:
         case ControlleeState.RUNNING:
             on_running(rules, state, event)

@@ -40,6 +40,7 @@ from hadelect.core.events import (
     Handover,
     HandshakeFailed,
     HoldPool,
+    KilledStopFound,
     MakeWay,
     OrphanStillRunning,
     PeerRefused,
@@ -308,6 +309,8 @@ def happening(event: Event) -> str:
         case ControlleeChanged(term, state):
             why = f": {event.because}" if event.because else ""
             return f"its scheduler of term {term} is {state.value}{why}"
+        case KilledStopFound(stop):
+            return f"its history has a killed stop in term {stop.term}"
         case ActionFinished(number, outcome, because):
             return f"command {number} is {outcome.value}: {because}"
         case ReplicaChanged(replica):

@@ -1,0 +1,94 @@
+"""A planned stop that ends in a kill is reported as such. Any other kill is reported as before."""
+
+import pytest
+
+from hadelect.core.effects import Emit
+from hadelect.core.events import KilledStopFound, Persisted, Restart, Shutdown
+from hadelect.core.frozen import replace
+from hadelect.core.messages import Alive, KilledStop, Report, Resign, Vote
+from hadelect.core.queries import peer_state_of
+from hadelect.core.texts.explain import explain
+from hadelect.core.texts.log_events import Kind
+from hadelect.core.texts.sentences import explained, happening
+from hadelect.core.vocabulary import MAX_TERM, ControlleeState, Term
+from tests.core.member import SECRETS, A, B, C, Member, of, peer_state, proof_of, rules_of, sent
+from tests.core.test_commands import running_with, tree
+
+STOP = KilledStop(B, Term(65), "T1", "SIGKILL", resigns=True)
+
+
+def ends(member, killed="SIGKILL", *, asked=True):
+    secret = SECRETS[A] if asked else ""
+    facts = {"asked": asked, "secret": secret, "killed": killed, "since": "T1"}
+    return tree(member, ControlleeState.STOPPED, **facts)
+
+
+def kills_in(effects):
+    return [one for one in of(effects, Emit) if one.event.kind is Kind.STOP_KILLED]
+
+
+def test_the_peers_learn_of_it_before_the_leader_exits():
+    leader = running_with()
+    leader.feed(Shutdown("SIGTERM"))
+    told = ends(leader)
+    (emit,) = kills_in(told)
+    assert emit.warning
+    assert sent(told, Alive)[0].peer_state.killed_stop == replace(STOP, member=A, term=Term(64))
+    assert sent(told, Resign)[0].because == f"{emit.because}; SIGTERM"
+
+
+def test_a_restart_reports_it_too():
+    leader = running_with()
+    leader.feed(Restart(1, "why"))
+    assert kills_in(ends(leader, asked=False))
+    assert not leader.state.killed_stop.resigns
+
+
+@pytest.mark.parametrize("was_stopping", [True, False])
+def test_so_does_a_leader_whose_lease_ends_during_the_stop(was_stopping):
+    leader = running_with()
+    if was_stopping:
+        leader.feed(Restart(1, "why"))
+    leader.late(10_000)
+    assert leader.state.leading is None
+    assert len(kills_in(ends(leader))) == was_stopping
+    assert not kills_in(ends(leader))
+
+
+def test_an_orderly_stop_and_a_crash_are_no_killed_stops():
+    leader = running_with()
+    assert not kills_in(ends(leader, asked=False))
+    leader.feed(Shutdown("SIGTERM"))
+    assert not kills_in(ends(leader, killed=""))
+    assert leader.state.killed_stop is None
+
+
+def test_a_member_repeats_the_newest_one_that_is_plausible():
+    member, newest = Member(rules_of()), replace(STOP, at="T2")
+    member.feed(KilledStopFound(STOP))
+    assert "term 65" in happening(KilledStopFound(STOP))
+    for stop in (newest, None, STOP, replace(STOP, term=MAX_TERM)):
+        member.hear(C, Report(peer_state(killed_stop=stop)))
+    assert peer_state_of(member.rules, member.state, member.now).killed_stop == newest
+
+
+@pytest.mark.parametrize(
+    ("stop", "is_named"),
+    [
+        (STOP, True),
+        (replace(STOP, resigns=False), False),
+        (replace(STOP, term=Term(1)), False),
+        (replace(STOP, member=C), False),
+    ],
+)
+def test_the_successor_explains_only_the_stop_that_it_follows(stop, is_named):
+    member = Member(rules_of())
+    member.follow(B, 65)
+    member.hear(C, Report(peer_state(killed_stop=stop)))
+    member.hear(B, Resign(proof_of(B, 65), A, "why", planned=True))
+    candidacy = member.state.candidacy
+    member.hear(C, Vote(candidacy.term, candidacy.since))
+    member.feed(Persisted(member.state.record.serial))
+    headline = explained(explain(member.rules, member.state, member.now)[0])
+    assert "left as planned" in headline
+    assert ("was killed" in headline) == is_named
