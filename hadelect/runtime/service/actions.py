@@ -27,6 +27,7 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import ActionKind, Cause, Outcome
 from hadelect.runtime.driver import ActionPort
 from hadelect.runtime.service.ledger import Ledger
+from hadelect.runtime.telemetry.private_lines import private_name
 from hadelect.runtime.threads import in_a_daemon_thread
 from hadelect.schedulers.service import Answer, Counter, LostJob, Service, StartPlan
 
@@ -84,7 +85,7 @@ def sync_files(paths: Sequence[Path]) -> None:
 
     They record which jobs a crash has lost, and a power cut must not erase that record.
     """
-    for path in paths:
+    for path in filter(Path.exists, paths):
         with path.open("rb") as file:
             os.fsync(file.fileno())
 
@@ -302,7 +303,8 @@ class ServiceActions:
         if has_lost:
             await asyncio.sleep(HISTORY_SECONDS)
             scripts = [Path(job.script) for job in plan.lost if job.script]
-            await call(partial(sync_files, [self._deps.history, *scripts]), seconds=None)
+            history = self._deps.history
+            await call(partial(sync_files, [history, private_name(history), *scripts]), None)
 
     async def _plan(self, given: int, *, follows_crash: bool) -> StartPlan:
         """Return how the state must be repaired before this start, and which job ids to skip.
