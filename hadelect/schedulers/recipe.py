@@ -115,6 +115,8 @@ class Recipe:
         self.program = program
         # The shell commands of `stop`, `takeover` and `handback` run with `environ`.
         self.environ = environ_of(spec)
+        # The scheduler's own commands run as this user, who may own them. Set by <X>_USER.
+        self.user = spec.user if spec else ""
         self._arguments = arguments
         # `members` is the default of --members. It has HOST or HOST:PORT for each head node, if the
         # scheduler's configuration names several.
@@ -230,6 +232,10 @@ SCHEDULER_ARGS = {self._arguments}
         starts the scheduler's own systemd unit, if that is known.
         """
         return self._systemctl("unmask", "enable --now")
+
+    def _as_user(self, command: str) -> str:
+        """Return the shell command that runs one of the scheduler's own commands as <X>_USER."""
+        return f"runuser -u {shlex.quote(self.user)} -- {command}" if self.user else command
 
     def _systemctl(self, *verbs: str) -> list[str]:
         """Return `systemctl VERB UNIT` for each verb and the scheduler's own unit, or [] if that is

@@ -17,7 +17,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.texts.pool_name import HAD_UNIT, REPLICATION_UNIT
 from hadelect.runtime.foreign import find_foreign, scheduler_of
 from hadelect.schedulers.machine import listening_ports
-from hadelect.schedulers.recipe import Pool, Recipe, SetupError
+from hadelect.schedulers.recipe import SYSTEM_PATH, Pool, Recipe, SetupError
 from hadelect.schedulers.table import recipe_for
 
 POLL_SECONDS = 0.2
@@ -178,11 +178,14 @@ class OwnScheduler:
 
         Each command has its own session, so that a signal from the terminal does not reach it.
         """
+        environ = dict(self.recipe.environ)
+        if self._spec.user:  # That user may own the installation, and put a `systemctl` into it.
+            environ["PATH"] = f"{SYSTEM_PATH}:/sbin:/bin:{environ.get('PATH', '')}"
         for command in commands:
             self._say(f"+ {command}")
             done = subprocess.run(
                 ("/bin/sh", "-ec", command),
-                env=self.recipe.environ,
+                env=environ,
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.STDOUT,

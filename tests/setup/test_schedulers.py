@@ -8,12 +8,15 @@ from pathlib import Path
 import pytest
 
 from hadelect.config.load import load
-from hadelect.config.model import CheckSpec
+from hadelect.config.model import Address, CheckSpec, ControlleeSpec
+from hadelect.core.frozen import replace
 from hadelect.schedulers import torque
 from hadelect.schedulers.recipe import Pool, deploy
 from hadelect.schedulers.state_faults import crowded_state
 from hadelect.schedulers.table import recipe_for
+from hadelect.setup.own_scheduler import OwnScheduler
 from hadelect.setup.pool import settings_in
+from tests.configs import config_in
 from tests.schedulers.condor_tools import CONFIG_VAL, install
 from tests.setup.conftest import WITNESS, Machine
 
@@ -156,6 +159,16 @@ def test_torques_home_is_one_word_in_commands(machine: Machine, home: Path, monk
 def test_a_member_with_the_wrapper_of_earlier_releases_gets_torques_steps(home: Path):
     settings = settings_in("HAD_CONTROLLEE = PBS\nPBS = /usr/share/hadelect/pbs/pbs-server\n", home)
     assert recipe_for(Pool.of(settings).controllee).example == "pbs"
+
+
+def test_root_runs_nothing_of_an_installation_that_the_schedulers_user_may_own(home: Path):
+    (home / "sync").write_text("#!/bin/sh\nexit 1\n")
+    (home / "sync").chmod(0o755)
+    me = Address("localhost:1", "localhost", 1)
+    spec = ControlleeSpec("PBS_SERVER", (str(home / "pbs_server"),), user="nobody")
+    own = OwnScheduler(replace(config_in(home, me, (me,)), controllee=spec), "", print)
+    own.run(["sync --version"])
+    assert own.recipe.stop(own.pool)[0].startswith("runuser -u nobody -- qterm")
 
 
 def test_slurm_needs_an_address(machine: Machine):

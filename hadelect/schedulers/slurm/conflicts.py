@@ -92,7 +92,9 @@ def missing_prerequisites(conf: SlurmConf, environ: Mapping[str, str]) -> Iterat
         yield Step(f"auth/slurm needs {keys[0]}. Copy it here, with its owner and mode.")
 
 
-def parse_errors(conf: SlurmConf, program: str, environ: Mapping[str, str]) -> Iterator[Step]:
+def parse_errors(
+    conf: SlurmConf, program: str, environ: Mapping[str, str], user: str
+) -> Iterator[Step]:
     """Yield an instruction to correct slurm.conf if `scontrol` cannot parse that file.
 
     Nothing is checked unless `scontrol` is of the same installation as `program`, the path of
@@ -104,7 +106,7 @@ def parse_errors(conf: SlurmConf, program: str, environ: Mapping[str, str]) -> I
     if tool is None or Path(tool).resolve().parents[1] != Path(program).resolve().parents[1]:
         return
     asked = (tool, "show", "hostnames", "any")  # This command needs no running slurmctld.
-    ran = run_tool(asked, ANSWER_SECONDS, {**environ, "SLURM_CONF": str(conf.path)})
+    ran = run_tool(asked, ANSWER_SECONDS, {**environ, "SLURM_CONF": str(conf.path)}, user=user)
     if ran.code and (lines := re.findall(r"error: (.*Pars(?:e|ing) error.*)", ran.errors)):
         yield Step(f"Correct {conf.path}, because Slurm cannot read it: {'; '.join(lines[:2])}")
 

@@ -132,7 +132,7 @@ SLURMCTLD_START_GRACE  = 120
         """
         conf, ip = self._conf, _ip_of(pool)
         steps = list(conflicts.missing_prerequisites(conf, self.environ))
-        steps += conflicts.parse_errors(conf, self.program, self.environ)
+        steps += conflicts.parse_errors(conf, self.program, self.environ, self.user)
         if ip is None:
             return [*steps, *self._without_address(pool)]
         steps += conflicts.required_edits(conf, ip)

@@ -114,9 +114,8 @@ PBS_SERVER_START_GRACE  = 120
         """
         steps = self._server_name_of_heads(pool)
         if pool.address and (name := name_of(str(pool.address.interface.ip))):
-            ran = run_tool(
-                ["qstat", "-B", "-f", "-1", f"localhost{self._port}"], ANSWER_SECONDS, self.environ
-            )
+            asked = ["qstat", "-B", "-f", "-1", f"localhost{self._port}"]
+            ran = run_tool(asked, ANSWER_SECONDS, self.environ, user=self.user)
             settings = dict(re.findall(r"^\s+(\w+) = (.*)$", ran.output, re.MULTILINE))
             steps += [_as_manager(name)] if settings and not may_start_jobs(name, settings) else []
         return steps
@@ -143,7 +142,7 @@ PBS_SERVER_START_GRACE  = 120
 
         After SIGTERM alone, pbs_server would go on as long as a job runs.
         """
-        return [f"qterm -t quick localhost{self._port}", *super().stop(pool)]
+        return [self._as_user(f"qterm -t quick localhost{self._port}"), *super().stop(pool)]
 
     def takeover(self, pool: Pool) -> list[str]:
         """Return the commands that mask pbs_server's unit, and restart TORQUE's other daemons.
