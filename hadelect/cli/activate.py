@@ -28,6 +28,8 @@ from hadelect.cli.replication import adoption_at_start
 from hadelect.cli.survey import ANSWER_SECONDS, take_survey
 from hadelect.cli.targets import check_socket, loaded, pool_to_change
 from hadelect.config.load import load
+from hadelect.config.places import conf_of
+from hadelect.core.texts import pool_name
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT, SUFFIX
 from hadelect.pb.control_pb2 import DrillRequest, SetActivationRequest, StatusReply, StatusRequest
 from hadelect.runtime import activation, refused_start
@@ -36,9 +38,21 @@ from hadelect.runtime.admin import unfinished_restore
 from hadelect.runtime.admin.health import judge_pool
 from hadelect.runtime.config_checks import INIT_CHECKS
 from hadelect.schedulers.recipe import SetupError, Step
-from hadelect.setup import steps
-from hadelect.setup.cutover import Act, Plan, Survey, WayBack, plan_activation, plan_deactivation
+from hadelect.schedulers.unit_files import UnitFiles
+from hadelect.setup import dependents, steps
+from hadelect.setup.cutover import (
+    LEADING,
+    Act,
+    Plan,
+    Survey,
+    WayBack,
+    plan_activation,
+    plan_deactivation,
+)
+from hadelect.setup.dependents import Advice
 from hadelect.setup.own_scheduler import POLL_SECONDS, OwnScheduler
+from hadelect.setup.sessions import Sessions
+from hadelect.setup.site_settings import advice_on_units
 
 
 @dataclass(slots=True)
@@ -55,6 +69,8 @@ class Report:
     stage: str = ""  # `stage` is the value of the Stage that this member has afterwards.
     text: str = ""
     steps: list[Step] = field(default_factory=list)
+    # Users' sessions that cannot follow the scheduler of this machine. None if they are not known.
+    sessions: list[str] | None = field(default_factory=list)
 
 
 def _require_none(changes: Sequence[Step]) -> None:
@@ -119,7 +135,8 @@ def activate(here: bool, standby: bool, wait: float, form: str, **given: object)
 
     The cut-over is refused until the other members are prepared, so a wrong order does no harm. You
     can repeat the command. It never edits the scheduler's configuration, but prints the lines that
-    you must change.
+    you must change. It does the same for units that depend on the scheduler's unit, and for that
+    unit's drop-ins.
 
     The exit code is 0 if the command is done, and 1 if it was refused or has failed.
     """
@@ -173,7 +190,7 @@ def _print(report: Report, form: str) -> None:
     if form == "json":
         click.echo(json.dumps(asdict(report), indent=2))
         return
-    preface = "dry run, nothing was changed; afterwards: " if report.dry_run else ""
+    preface = "dry run, nothing was changed; afterwards: " * bool(report.dry_run and report.stage)
     for line in (preface + report.text).split("\n"):
         print_line(line)
     if report.steps:
@@ -203,6 +220,12 @@ def _say(text: str) -> None:
     """Print a line of progress on stderr."""
     with contextlib.suppress(OSError):  # The terminal may be gone.
         print_line(text, err=True)
+
+
+def _warn(warnings: Iterable[Step]) -> None:
+    for step in warnings:
+        for line in _in_lines([Step(f"warning: {step.text}", step.commands)]):
+            _say(line)
 
 
 class ThisMachine:
@@ -246,9 +269,17 @@ class ThisMachine:
 
     def activate(self, *, here: bool, standby: bool, wait: float) -> None:
         survey = self._survey()
+        # An active member has lost the scheduler's unit already, so a refusal would save nothing.
+        if self._refuses(self._advice_on_units(), may_refuse=survey.stored not in LEADING):
+            return
+        sessions = self._sessions(survey)
+        if survey.me.runs_own_scheduler and not standby:
+            _warn(sessions.at_first_move())
         if survey.me.stage is not Stage.ACTIVE:
             self._require_good_configuration()
         plan = plan_activation(survey, as_standby=standby, begins_here=here)
+        if plan.act is Act.CUT_OVER and survey.me.runs_own_scheduler:
+            self._mind_the_primary(sessions)
         if survey.me.runs_own_scheduler:
             self._own.require_means_to_stop()
         elif survey.me.stage is not Stage.ACTIVE:
@@ -261,6 +292,7 @@ class ThisMachine:
         match plan.act:
             case Act.CUT_OVER:
                 self._cut_over(survey, wait)
+                self.report.steps.append(steps.drill(sessions))
             case Act.WAIT:
                 self._prepare(survey, Stage.WAITING)
                 note = plan.note or f"run `{HADELECT} activate` on the machine with the state"
@@ -271,6 +303,29 @@ class ThisMachine:
                 self._prepare(survey, Stage.ACTIVE)
                 self._release(survey if survey.me.runs_our_scheduler else None)
                 self._end(Stage.ACTIVE, f"{self._me} is active")
+
+    def _advice_on_units(self) -> list[Advice]:
+        recipe, files = self._own.recipe, UnitFiles()
+        if self._config.witness:
+            return list(dependents.of_scheduler(recipe.unit, files)) if recipe.unit else []
+        named = self._source.config or os.environ.get("HADELECT_CONFIG")
+        conf = Path(named).absolute() if named else conf_of(pool_name.chosen())
+        return advice_on_units(recipe, self._config.controllee, conf, files)
+
+    def _mind_the_primary(self, sessions: Sessions) -> None:
+        """Refuse or warn if HAD_USE_PRIMARY would move the scheduler right after the cut-over."""
+        primary = self._config.members[0]
+        if not self._config.use_primary or primary == self._config.me:
+            return
+        move = f"with HAD_USE_PRIMARY, the scheduler moves to {primary.name} after the cut-over"
+        if sessions.names == []:
+            _warn([Step(f"{move}, so change the clients at once")])
+            return
+        raise SetupError(
+            f"{move}, which breaks the sessions. Let them end first. Or write HAD_USE_PRIMARY ="
+            f" false on all members, run `{HADELECT} reload` on those that are prepared, and"
+            " switch it on when the sessions have ended"
+        )
 
     def _require_good_configuration(self) -> None:
         check = report_for(self._source, checks=INIT_CHECKS)
@@ -355,7 +410,6 @@ class ThisMachine:
         self.report.steps = [
             *steps.for_lost(sorted(survey.lost), "its own scheduler may start"),
             *self._own.recipe.clients(self._own.pool),
-            steps.drill(),
         ]
 
     def _start_on_own_files(self) -> None:
@@ -445,9 +499,18 @@ class ThisMachine:
     def deactivate(self) -> None:
         survey, own = self._survey(), self._own
         way = plan_deactivation(survey)
+        advice = [one for unit in own.units for one in dependents.of_hadelect(unit, UnitFiles())]
+        # Once the members are deactivated, nothing may delay the start of the scheduler.
+        if self._refuses(
+            advice, may_refuse=way is not WayBack.FINISH and bool(own.stop_hadelect())
+        ):
+            return
         if way is WayBack.LEAVE:
             self._leave(survey)
             return
+        sessions = self._sessions(survey)
+        rescue = sessions.keep_address(own.pool.address)
+        _warn(sessions.at_way_back(has_rescue=bool(rescue)))
         if restore := unfinished_restore.read(self._config.state_dir):
             raise SetupError(restore.advice)
         _require_none(own.recipe.hindrances_without_pool(own.pool))
@@ -460,9 +523,11 @@ class ThisMachine:
             text = f"the pool is stopped; start the scheduler only on {self._me}"
         self._end(Stage.DEACTIVATED, text)
         self.report.steps = [
+            *rescue[:1],
             *own.recipe.clients_without_pool(own.pool),
             Step("On every other machine of the pool, stop hadelect:", (f"{HADELECT} deactivate",)),
             *steps.for_lost(sorted(survey.lost), "hadelect may start a scheduler"),
+            *rescue[1:],
         ]
 
     def _deactivate_all(self, survey: Survey) -> None:
@@ -518,6 +583,21 @@ class ThisMachine:
 
     def _survey(self) -> Survey:
         return take_survey(self._pool, self._config, self._own, self._lost)
+
+    def _refuses(self, advice: Sequence[Advice], *, may_refuse: bool) -> bool:
+        """Refuse with these steps if one of them is required. Otherwise print them as warnings."""
+        if may_refuse and any(one.is_required for one in advice):
+            self.report.ok, self.report.steps = False, [one.step for one in advice]
+            self.report.text = "refused, and nothing was changed. Do these steps, and try again"
+            return True
+        _warn(one.step for one in advice)
+        return False
+
+    def _sessions(self, survey: Survey) -> Sessions:
+        runs_here = survey.me.runs_own_scheduler or survey.me.runs_our_scheduler
+        sessions = Sessions.of(self._own.recipe, self._own.pool) if runs_here else Sessions([])
+        self.report.sessions = sessions.names
+        return sessions
 
     def _status(self) -> NoAnswer | StatusReply:
         found: NoAnswer | StatusReply = asyncio.run(ask_here(self._pool, StatusRequest()))

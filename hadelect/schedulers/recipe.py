@@ -17,7 +17,7 @@ import re
 import shlex
 import shutil
 import sys
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Self
@@ -93,6 +93,11 @@ class Recipe:
     # `unit` is the scheduler's own systemd unit, which must be off while hadelect runs the
     # scheduler. The option --unit replaces this name.
     unit = ""
+    # The unit that has run the scheduler so far, if it is not `unit`, and stays for other daemons.
+    staying_unit = ""
+    changes_user = False  # The scheduler starts as root, and changes to its own user by itself.
+    # The variables and the environment files of the scheduler's unit that the module reads itself.
+    read_by_init: tuple[str, ...] = ()
     # If `may_have_our_ports` is True, the scheduler's own failover daemons may still listen at
     # hadelect's ports for a while. `activate` then waits up to 180 s for these ports.
     may_have_our_ports = False
@@ -113,10 +118,11 @@ class Recipe:
         witness, `activate` and `deactivate` use only `unit`, and ignore a SetupError.
         """
         self.program = program
-        # The shell commands of `stop`, `takeover` and `handback` run with `environ`.
+        # For the scheduler's commands. Without `user`, all shell commands below run with it.
         self.environ = environ_of(spec)
         # The scheduler's own commands run as this user, who may own them. Set by <X>_USER.
         self.user = spec.user if spec else ""
+        self._own_variables = {"PATH", *dict(spec.environment if spec else ())}
         self._arguments = arguments
         # `members` is the default of --members. It has HOST or HOST:PORT for each head node, if the
         # scheduler's configuration names several.
@@ -128,6 +134,11 @@ class Recipe:
         # `shared_because` says why the scheduler's configuration suggests a shared state. If it is
         # set, `init` does not take a local disk as proof of the opposite, and asks for --state-is.
         self.shared_because = ""
+
+    @property
+    def former_unit(self) -> str:
+        """Return the unit whose settings the scheduler loses under hadelect, or ""."""
+        return self.unit or self.staying_unit
 
     def lines(self, guard: str) -> str:
         """Return the lines of hadelect.conf that start the scheduler.
@@ -183,6 +194,14 @@ SCHEDULER_ARGS = {self._arguments}
         """
         return []
 
+    def sessions(self, pool: Pool) -> list[str]:
+        """Return words for each user's session that cannot follow the scheduler to a new address.
+
+        Only a scheduler that runs on this machine is asked, with or without hadelect. Raises
+        SetupError if it does not answer. The default returns no sessions.
+        """
+        return []
+
     def hindrances_without_pool(self, pool: Pool) -> list[Step]:
         """Return what must change in the scheduler's files before it runs here without hadelect.
 
@@ -235,7 +254,12 @@ SCHEDULER_ARGS = {self._arguments}
 
     def _as_user(self, command: str) -> str:
         """Return the shell command that runs one of the scheduler's own commands as <X>_USER."""
-        return f"runuser -u {shlex.quote(self.user)} -- {command}" if self.user else command
+        if not self.user:
+            return command
+        own = (
+            f"{name}={text}" for name, text in self.environ.items() if name in self._own_variables
+        )
+        return f"{shlex.join(('runuser', '-u', self.user, '--', 'env', *own))} {command}"
 
     def _systemctl(self, *verbs: str) -> list[str]:
         """Return `systemctl VERB UNIT` for each verb and the scheduler's own unit, or [] if that is
@@ -267,6 +291,15 @@ def guard_lines(guard: str) -> str:
     That command checks that a shared state is mounted. Return "" if `guard` is "".
     """
     return guard and f"HAD_PRE_START = {guard}\nHAD_POST_STOP = /bin/true\n"
+
+
+def quoted_list(words: Iterable[str], separator: str) -> str:
+    """Join these words into one value for hadelect.conf, with quotes if any word needs them."""
+    words = list(words)
+    if all(re.fullmatch(r"[\w/.:=+-]+", word) for word in words):
+        return separator.join(words)
+    quoted = " ".join("'" + word.replace("'", "''") + "'" for word in words)
+    return '"' + quoted.replace('"', '""').replace("$", "$(DOLLAR)") + '"'
 
 
 def installed(name: str, spec: ControlleeSpec | None = None) -> str:

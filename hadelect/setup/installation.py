@@ -19,7 +19,8 @@ from hadelect.runtime.net.knock import Found
 from hadelect.schedulers.recipe import Pool, Recipe, SetupError, Step
 from hadelect.schedulers.state_faults import files_of_others
 from hadelect.schedulers.table import recipe_for
-from hadelect.setup import steps
+from hadelect.schedulers.unit_files import UnitFiles
+from hadelect.setup import dependents, steps
 from hadelect.setup.carried_file import CarriedFile, Purpose
 from hadelect.setup.certificates import (
     Authority,
@@ -29,11 +30,14 @@ from hadelect.setup.certificates import (
     is_of_client,
 )
 from hadelect.setup.conf import SHARED_FILE_SYSTEMS
+from hadelect.setup.dependents import Advice
 from hadelect.setup.files import SECRET, Change, File, content_of
 from hadelect.setup.layout import Layout, drop_ins, identity_files, unit_files, unit_warnings
 from hadelect.setup.other_pools import require_apart
 from hadelect.setup.pool import settings_in, settings_with_config_d
 from hadelect.setup.running import Running, find_running_daemons
+from hadelect.setup.sessions import Sessions
+from hadelect.setup.site_settings import advice_on_units
 from hadelect.supervisor import netlink
 
 
@@ -223,17 +227,31 @@ def other_machine(carried: CarriedFile, layout: Layout, units: Path) -> Installa
     files += unit_files(units)
     if me in pool.witnesses:
         next_steps = steps.of_witness(me, carried.purpose)
+        advice = _advice_for_witness(pool)
     else:
         _require_own_disk(pool)
         scheduler = recipe_for(pool.controllee)
         _require_own_directory(pool, scheduler)
         files += drop_ins(units, scheduler.example, replicates=pool.replicates)
-        next_steps = steps.of_member(me, carried.purpose, pool, scheduler)
+        sessions = Sessions.of(scheduler, pool)
+        next_steps = steps.of_member(me, carried.purpose, pool, scheduler, sessions)
+        spec = Pool.of(in_force).controllee
+        advice = advice_on_units(scheduler, spec, layout.conf, UnitFiles(), files)
     running = find_running_daemons(carried.conf, layout.conf, me, carried.identity)
     if running.here is not None:
         is_changed = any(file.change is not Change.UNCHANGED for file in files)
         next_steps = steps.of_running(me, pool, running, is_changed=is_changed)
+    next_steps = [*(one.step for one in advice), *next_steps]
     return Installation(files, next_steps, me, tls, running, unit_warnings())
+
+
+def _advice_for_witness(pool: Pool) -> list[Advice]:
+    """`activate` masks the scheduler's unit on a witness, too, if the scheduler is installed."""
+    try:
+        unit = recipe_for(pool.controllee).unit
+    except SetupError:
+        return []
+    return list(dependents.of_scheduler(unit, UnitFiles())) if unit else []
 
 
 def _voters(settings: Settings) -> tuple[Address, ...]:

@@ -120,7 +120,7 @@ class OwnScheduler:
     # --- The commands ---
 
     @property
-    def _units(self) -> list[str]:
+    def units(self) -> list[str]:
         return [str(HAD_UNIT), *[str(REPLICATION_UNIT)] * self.pool.replicates]
 
     def stop(self) -> list[str]:
@@ -148,7 +148,7 @@ class OwnScheduler:
         """Return the commands that enable and start hadelect's units, or [] if that is done
         already.
         """
-        units = self._units
+        units = self.units
         if all(_systemctl(verb, one) for one in units for verb in ("is-active", "is-enabled")):
             return []
         return [f"systemctl enable --now {shlex.join(reversed(units))}", FLUSH]
@@ -165,7 +165,7 @@ class OwnScheduler:
         """
         on = (
             one
-            for one in self._units
+            for one in self.units
             if _systemctl("is-active", one) or _systemctl("is-enabled", one)
         )
         commands = [f"systemctl disable --now {one}" for one in on]
@@ -178,9 +178,9 @@ class OwnScheduler:
 
         Each command has its own session, so that a signal from the terminal does not reach it.
         """
-        environ = dict(self.recipe.environ)
-        if self._spec.user:  # That user may own the installation, and put a `systemctl` into it.
-            environ["PATH"] = f"{SYSTEM_PATH}:/sbin:/bin:{environ.get('PATH', '')}"
+        environ = self.recipe.environ
+        if self._spec.user:  # That user may own the scheduler's programs and libraries.
+            environ = {**os.environ, "PATH": f"{SYSTEM_PATH}:/sbin:/bin"}
         for command in commands:
             self._say(f"+ {command}")
             done = subprocess.run(

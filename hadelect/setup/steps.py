@@ -13,6 +13,7 @@ from hadelect.schedulers.recipe import Pool, Recipe, Step
 from hadelect.setup.carried_file import Purpose
 from hadelect.setup.layout import Layout
 from hadelect.setup.running import Running
+from hadelect.setup.sessions import Sessions
 
 START = "systemctl enable --now"
 SWITCH_REPLICATION = Step(
@@ -30,8 +31,10 @@ def _start_witness() -> Step:
     return Step("On every witness:", (f"{START} {HAD_UNIT}",))
 
 
-def drill() -> Step:
+def drill(sessions: Sessions) -> Step:
     text = "Test the pool once, from any member (in a script, add --yes):"
+    if sessions.names:
+        text = f"Wait until these sessions have ended: {sessions}. {text}"
     return Step(text, (f"{HADELECT} drill",))
 
 
@@ -135,14 +138,21 @@ def of_witness(me: Address, purpose: Purpose) -> list[Step]:
     return [_activation(purpose), *_joining(purpose, f"{shlex.quote(me.name)} --witness")]
 
 
-def of_member(me: Address, purpose: Purpose, pool: Pool, scheduler: Recipe) -> list[Step]:
+def of_member(
+    me: Address, purpose: Purpose, pool: Pool, scheduler: Recipe, sessions: Sessions
+) -> list[Step]:
     """Return what the administrator must do after `init` on a head node.
 
     The steps prepare the scheduler, activate hadelect, add a new head node to a running pool,
     change the cluster's other machines, and end with a drill.
     """
     steps = [*_mounts(pool), *scheduler.preparations(pool), _activation(purpose)]
-    return [*steps, *_joining(purpose, shlex.quote(me.name)), *scheduler.clients(pool), drill()]
+    return [
+        *steps,
+        *_joining(purpose, shlex.quote(me.name)),
+        *scheduler.clients(pool),
+        drill(sessions),
+    ]
 
 
 def _activation(purpose: Purpose) -> Step:

@@ -16,6 +16,29 @@ from tests.real.slurm_faults import INIT
 from tests.real.watch import LOOK_SECONDS, repeated
 
 FILES = "find /etc /var/lib/hadelect -xdev -printf '%p %T@\\n' 2>/dev/null | sort"
+LOCAL, PACKAGED = "/etc/systemd/system", "/usr/lib/systemd/system"
+SLEEPS = "[Service]\nExecStart=/bin/sleep infinity\n[Install]\nWantedBy=multi-user.target\n"
+AROUND = {
+    f"{LOCAL}/portal.service": f"[Unit]\nRequires=munge.service \\\n slurmctld.service\n{SLEEPS}",
+    f"{PACKAGED}/rest.service": f"[Unit]\nPartOf=slurmctld.service\n{SLEEPS}",
+    f"{LOCAL}/export@.service": f"[Unit]\nBindsTo=slurmctld.service\n{SLEEPS}",
+    f"{LOCAL}/report.service": SLEEPS,  # This one is not loaded.
+    f"{LOCAL}/report.service.d/needs.conf": "[Unit]\nRequisite=slurmctld.service\n",
+    f"{LOCAL}/linked.service": SLEEPS,
+    f"{LOCAL}/accounting.service": SLEEPS,
+    "/etc/site-secrets": "SITE_TOKEN=secret\n",
+    f"{LOCAL}/slurmctld.service.d/site.conf": """
+[Unit]
+Requires=accounting.service
+[Service]
+Environment=SITE_CLOUD=west "SITE_NAME=it's $HOME"
+EnvironmentFile=/etc/site-secrets
+LimitSTACK=16M
+ProtectHome=yes
+""",
+}
+DEPENDENTS = "portal rest export@a linked"
+PIDS = f"systemctl show -P MainPID {DEPENDENTS}"
 
 
 @pytest.fixture(scope="module")
@@ -25,6 +48,12 @@ def cluster(root, package, tmp_path_factory):
     with site.running():
         cluster.start(ONE_CONTROLLER, controllers=1)
         manual.install(site.machines, package)
+        for path, text in AROUND.items():
+            cluster.heads[0].write(path, text)
+        cluster.heads[0].sh(
+            "systemctl add-requires linked.service slurmctld; systemctl restart slurmctld;"
+            f" systemctl enable --now {DEPENDENTS}"
+        )
         cluster.submit(10)
         cluster.login.sh("sbatch -J long -o /dev/null --wrap 'echo >> /shared/long; sleep 9999'")
         cluster.login.wait_for("test -e /shared/long")
@@ -58,6 +87,67 @@ def paste(machines, printed):
 def tell_the_node(cluster, printed):
     paste([cluster.login], printed)
     cluster.login.sh("systemctl restart slurmd")
+
+
+def commands_in(printed):
+    return re.findall("^ {7}(.*)", printed, re.MULTILINE)
+
+
+def type_steps(machine, command):
+    """Type what the command prints when it refuses, and return all of that."""
+    printed = machine.sh(command, code=1)
+    print(printed)
+    machine.sh("\n".join(commands_in(printed)))
+    return printed
+
+
+def begin_sessions(cluster):
+    """Return the ids of the jobs of one srun and one salloc."""
+    work = "sh -c 'until [ -e /shared/end ]; do sleep 1; done'"
+    cluster.login.sh("rm -f /shared/end")
+    for program in ("srun", "salloc"):
+        cluster.login.sh(f"systemd-run --quiet {program} -J session {work}")
+    cluster.login.wait_for("squeue -h -n session -t running | wc -l | grep -x 2")
+    return cluster.login.sh("squeue -h -n session -o %i").split()
+
+
+def end_sessions(cluster):
+    cluster.login.sh("touch /shared/end")
+    cluster.login.wait_for("squeue -h -n session > /root/left && ! grep . /root/left")
+
+
+def test_the_units_around_the_scheduler_are_named_before_anything_stops(cluster):
+    first = cluster.heads[0]
+    before, pids = first.sh(FILES), (first.pids_of("slurmctld"), first.sh(PIDS))
+    by_init = first.sh(INIT)
+    for printed in (
+        by_init,
+        *(first.sh(f"hadelect activate {how}", 1) for how in ("", "--dry-run")),
+    ):
+        for name in (*DEPENDENTS.split(), "report", "site.conf", "ProtectHome"):
+            assert name in printed
+        assert "=secret" not in printed
+    assert first.sh(FILES) == before
+    assert "\n".join(commands_in(type_steps(first, "hadelect activate"))) in "\n".join(
+        commands_in(by_init)
+    )
+    assert ".service" not in first.sh(f"{INIT}; ! hadelect activate")
+    assert (first.pids_of("slurmctld"), first.sh(PIDS)) == pids
+    assert first.sh("systemctl show -P ProtectHome hadelect-had") == "no\n"
+    assert "munge.service" in first.sh("systemctl show -P Requires portal")
+
+
+def test_nothing_may_want_a_unit_that_cannot_be_masked(cluster):
+    """The reboot of this machine in a later story would start a second slurmctld."""
+    second = cluster.heads[1]
+    second.write(f"{LOCAL}/portal.service", f"[Unit]\nWants=slurmctld.service\n{SLEEPS}")
+    second.sh(
+        f"sed '/^ExecStart=/i ExecStartPre=/bin/true' {PACKAGED}/slurmctld.service"
+        f" > {LOCAL}/slurmctld.service; systemctl enable portal"
+    )
+    printed = type_steps(second, "hadelect activate")
+    assert re.search("second scheduler.*portal.service", printed)
+    assert "ExecStartPre (hadelect has HAD_PRE_START)." in printed
 
 
 def test_the_cut_over_comes_too_early(cluster):
@@ -104,16 +194,35 @@ def test_a_cut_over_that_fails_puts_the_old_scheduler_back(cluster):
 
 def test_the_cut_over(cluster):
     (first, second), login = cluster.heads, cluster.login
-    print(first.sh("hadelect activate --dry-run"))
-    printed = first.sh("hadelect activate")
-    print(printed)
+    jobs, pids = begin_sessions(cluster), first.sh(PIDS)
+    for command in (INIT, "hadelect activate --dry-run", "hadelect activate"):
+        printed = first.sh(command)
+        print(printed)
+        assert set(re.findall(r"job (\d+) \(srun or salloc of root on login", printed)) == {*jobs}
+    assert printed.index("warning: users' sessions") < printed.index("+ systemctl stop")
+    assert first.sh(PIDS) == pids
+    variables = first.sh("tr '\\0' '\\n' < /proc/$(pgrep -ox slurmctld)/environ").splitlines()
+    assert {"SITE_CLOUD=west", "SITE_NAME=it's $HOME", "SITE_TOKEN=secret"} <= {*variables}
+    first.sh("grep 'stack size *16777216' /proc/$(pgrep -ox slurmctld)/limits")
     cluster.answers()  # The node's old slurm.conf works while the old controller leads.
     tell_the_node(cluster, printed)
     all_ok(first)
     for machine in cluster.machines:
         assert not json.loads(machine.sh("hadelect activate --format json"))["changed"]
+    assert "salloc -J session" in login.sh(manual.among(commands_in(printed), "ps "))
+    end_sessions(cluster)
     login.sh("hadelect drill --yes; hadelect handover")
     assert cluster.controllers.leader() is second
+
+
+def test_the_units_around_the_scheduler_start_after_a_reboot(cluster):
+    first = cluster.heads[0]
+    first.reboot()
+    first.sh("systemctl start report")
+    for unit in (*DEPENDENTS.split(), "report", "accounting"):
+        first.wait_for(f"systemctl is-active {unit}")
+    all_ok(first)
+    assert "warning" not in first.sh("hadelect activate")
 
 
 def test_the_way_back_begins_on_the_leader(cluster):
@@ -121,10 +230,19 @@ def test_the_way_back_begins_on_the_leader(cluster):
     for machine in (first, login):
         assert "belongs to cm2:51450" in machine.sh("hadelect deactivate", code=1)
     cluster.submit(3)
-    paste([second], second.sh("hadelect deactivate", code=1))
+    second.write(f"{LOCAL}/portal.service.d/had.conf", "[Unit]\nRequires=hadelect-had.service\n")
+    second.sh("systemctl daemon-reload")
+    assert "portal.service" in type_steps(second, "hadelect deactivate")
+    jobs, refusal = begin_sessions(cluster), second.sh("hadelect deactivate", code=1)
+    assert all(f"job {job} (" in refusal for job in jobs)
+    paste([second], refusal)
     printed = second.sh("hadelect deactivate")
     print(printed)
+    second.sh(manual.among(commands_in(printed), "ip address add"))
     tell_the_node(cluster, printed)
+    end_sessions(cluster)
+    second.sh(manual.among(commands_in(printed), "ip address del"))
+    second.sh("systemctl is-active portal")
     second.sh("systemctl is-active slurmctld")
     first.reboot()
     login.wait_for("hadelect status | grep 'cm1:51450 is not fit: it is deactivated'")
@@ -141,6 +259,10 @@ def test_a_second_cut_over_takes_the_newer_state(cluster):
     on_all([first, login], "hadelect activate")
     paste([second], second.sh("hadelect activate", code=1))
     assert "several machines have a state" in second.sh("hadelect activate", code=1)
+    begin_sessions(cluster)
+    with_primary = "hadelect activate --here --set HAD_USE_PRIMARY=true"
+    assert "moves to cm1:51450 after the cut-over" in second.sh(with_primary, code=1)
+    end_sessions(cluster)
     tell_the_node(cluster, second.sh("hadelect activate --here"))
     all_ok(second)
     second.sh("hadelect handover")

@@ -164,11 +164,14 @@ def test_a_member_with_the_wrapper_of_earlier_releases_gets_torques_steps(home: 
 def test_root_runs_nothing_of_an_installation_that_the_schedulers_user_may_own(home: Path):
     (home / "sync").write_text("#!/bin/sh\nexit 1\n")
     (home / "sync").chmod(0o755)
-    me = Address("localhost:1", "localhost", 1)
-    spec = ControlleeSpec("PBS_SERVER", (str(home / "pbs_server"),), user="nobody")
+    me, libraries = Address("localhost:1", "localhost", 1), (("LD_LIBRARY_PATH", str(home)),)
+    spec = ControlleeSpec("PBS_SERVER", (str(home / "pbs_server"),), libraries, "nobody")
     own = OwnScheduler(replace(config_in(home, me, (me,)), controllee=spec), "", print)
     own.run(["sync --version"])
-    assert own.recipe.stop(own.pool)[0].startswith("runuser -u nobody -- qterm")
+    own.run([f'test "$LD_LIBRARY_PATH" != "{home}"'])
+    qterm = own.recipe.stop(own.pool)[0]
+    assert qterm.startswith("runuser -u nobody -- env ")
+    assert f" LD_LIBRARY_PATH={home} " in qterm
 
 
 def test_slurm_needs_an_address(machine: Machine):

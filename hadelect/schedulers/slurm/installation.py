@@ -3,24 +3,20 @@
 import contextlib
 import functools
 import os
-import re
 import shlex
 from dataclasses import dataclass
 from pathlib import Path
 
+from hadelect.schedulers import unit_files
 from hadelect.schedulers.recipe import SetupError
 from hadelect.schedulers.slurm import conf
 
 # slurmctld.service reads these files, in this order.
 UNIT_FILES = (Path("/etc/sysconfig/slurmctld"), Path("/etc/default/slurmctld"))
 OPTIONS = "SLURMCTLD_OPTIONS"
+FOR_INIT = (OPTIONS, "SLURM_CONF")
 LIBRARIES = ("lib*/slurm*/libslurmfull.so", "lib/*/slurm*/libslurmfull.so")
 CONFIGLESS_CACHE = b"/run/slurm/conf/slurm.conf"
-MAX_UNIT_FILE_BYTES = 1 << 20
-ASSIGNMENT = re.compile(
-    r"""^[ \t]*+(\w++)[ \t]*+=[ \t]*+(?:"((?:[^"\\]|\\.)*+)"|'([^']*+)'|((?:[^\n\\]|\\.)*+))""",
-    re.MULTILINE | re.DOTALL,
-)
 
 
 def is_packaged(program: str) -> bool:
@@ -67,7 +63,8 @@ def _built_in_conf(program: str) -> tuple[Path, ...]:
 class UnitSettings:
     """UnitSettings are the options and variables that slurmctld.service gives to slurmctld.
 
-    The unit takes them from /etc/default/slurmctld or /etc/sysconfig/slurmctld.
+    The unit takes them from /etc/default/slurmctld or /etc/sysconfig/slurmctld. Of the variables
+    that the unit sets in other ways, only those of FOR_INIT are here.
     """
 
     source: str = ""  # `source` names the files that set anything, for messages.
@@ -84,7 +81,13 @@ def unit_settings() -> UnitSettings:
     """Read the options and variables that slurmctld.service gives to slurmctld. Raises
     SetupError.
     """
-    found = {file: _variables_in(file) for file in UNIT_FILES}
+    settings = unit_files.UnitFiles().settings_of("slurmctld.service")
+    named = [Path(one.lstrip("-")) for one in unit_files.values_of(settings, "EnvironmentFile")]
+    # As in systemd, a file overrides the unit's own lines.
+    found = {Path("slurmctld.service"): _for_init(unit_files.environment_of(settings))}
+    found |= {file: unit_files.variables_in(file) for file in UNIT_FILES}
+    for file in (one for one in named if one not in UNIT_FILES and os.access(one, os.R_OK)):
+        found[file] = _for_init(unit_files.variables_in(file))
     variables = {name: value for one in found.values() for name, value in one.items()}
     source = " and ".join(str(file) for file in found if found[file])
     try:
@@ -95,22 +98,5 @@ def unit_settings() -> UnitSettings:
     return UnitSettings(source, tuple(options), tuple(variables.items()))
 
 
-def _variables_in(file: Path) -> dict[str, str]:
-    """Return the variables that this file sets, or {} if the file is missing. Raises SetupError.
-
-    The syntax is that of systemd's EnvironmentFile, not that of a shell.
-    """
-    try:
-        if not file.is_file():
-            return {}
-        if file.stat().st_size > MAX_UNIT_FILE_BYTES:
-            raise SetupError(f"{file} is too large for the options of slurmctld; correct it")
-        text = os.fsdecode(file.read_bytes())
-    except OSError as error:
-        raise SetupError(f"{file} cannot be read: {error.strerror}; run this as root") from None
-    return {
-        name: single
-        or re.sub(r'\\(?:\n|(["\\$`]))', r"\1", double)
-        or re.sub(r"\\(?:\n|(.))", r"\1", bare.rstrip())
-        for name, double, single, bare in ASSIGNMENT.findall(text)
-    }
+def _for_init(variables: dict[str, str]) -> dict[str, str]:
+    return {name: value for name, value in variables.items() if name in FOR_INIT}

@@ -1,9 +1,9 @@
 """Tells `hadelect init`, `activate` and `deactivate` how to set up slurmctld and slurm.conf."""
 
+import contextlib
 import os
-import re
 import shlex
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 from hadelect.config.model import ControlleeSpec
@@ -16,14 +16,21 @@ from hadelect.schedulers.recipe import (
     Step,
     guard_lines,
     installed,
+    quoted_list,
 )
 from hadelect.schedulers.slurm import conflicts, controllers, installation, state_directory
 from hadelect.schedulers.slurm.conf import HOST_SETTINGS, ConfError, SlurmConf, slurmctld_options
 from hadelect.schedulers.slurm.controllers import Controller, Ip, controllers_in, in_place_of
+from hadelect.schedulers.slurm.sessions import sessions_at
 
 # `init` does not copy these options from slurmctld's unit. -D and -d choose the foreground or the
 # background. -c and -i could discard jobs at each move.
 OF_THE_UNIT, HARMFUL_OPTIONS = "Dd", "ci"
+WAIT_FOR_SESSIONS = Step(
+    "An srun, salloc or `sbatch --wait` that began before that change breaks when slurmctld first"
+    " moves. Let these sessions end before a drill or a handover. This lists them on a login node:",
+    ("ps -o user,lstart,args -C srun,salloc,sbatch",),
+)
 
 
 class SlurmRecipe(Recipe):
@@ -32,6 +39,8 @@ class SlurmRecipe(Recipe):
     pool, example = "slurm", "slurm"
     needs_address = True
     unit = "slurmctld"
+    changes_user = True
+    read_by_init = (*installation.FOR_INIT, *map(str, installation.UNIT_FILES))
 
     def __init__(self, spec: ControlleeSpec | None = None) -> None:
         """Find slurmctld, and read its slurm.conf and the settings of its unit. Raises
@@ -54,6 +63,15 @@ class SlurmRecipe(Recipe):
         self.neighbours = state_directory.files_of_others(conf)
         if len(present) > 1:
             self.shared_because = f"{conf.path} has a backup controller"
+
+    @property
+    def former_unit(self) -> str:
+        """Return "" if slurmctld.service belongs to another cluster on this machine."""
+        with contextlib.suppress(SetupError):
+            cluster = _read(self._unit_conf).values["clustername"]
+            if self.unit == SlurmRecipe.unit and cluster != self._conf.values["clustername"]:
+                return ""
+        return self.unit
 
     # --- How hadelect starts slurmctld ---
 
@@ -91,8 +109,8 @@ class SlurmRecipe(Recipe):
     def lines(self, guard: str) -> str:
         words = [word for letter, value in self._options for word in (f"-{letter}", value) if word]
         variables = [f"{name}={value}" for name, value in self._variables.items()]
-        more = f"SLURMCTLD_ARGS = {_quoted_list(words, ' ')}\n" if words else ""
-        more += f"SLURMCTLD_ENVIRONMENT = {_quoted_list(variables, ';')}\n" if variables else ""
+        more = f"SLURMCTLD_ARGS = {quoted_list(words, ' ')}\n" if words else ""
+        more += f"SLURMCTLD_ENVIRONMENT = {quoted_list(variables, ';')}\n" if variables else ""
         return f"""\
 # hadelect checks that users are served, and repairs Slurm's state after a crash.
 HAD_SCHEDULER  = slurm
@@ -154,10 +172,18 @@ SLURMCTLD_START_GRACE  = 120
             moving = controllers.moving_controller(conf, pool.members, ip)
             lines = [str(moving), *conflicts.timeout_lines(conf)]
         text = (
-            "After the cut-over, make the same changes to slurm.conf on every other"
-            " machine, also on a witness, and restart slurmd. It then has these lines:"
+            f"After the cut-over, make the same changes to slurm.conf on {self._other_machines},"
+            " also on a witness, and restart slurmd. It then has these lines:"
         )
-        return [*self._configless(str(ip)), Step(text, tuple(lines))]
+        return [*self._configless(str(ip)), Step(text, tuple(lines)), WAIT_FOR_SESSIONS]
+
+    @property
+    def _other_machines(self) -> str:
+        return "every other machine" + " that has this file" * conflicts.is_configless(self._conf)
+
+    def sessions(self, pool: Pool) -> list[str]:
+        here = controllers.own_controller(pool.members)
+        return sessions_at(here, self._conf, self.program, self.environ, self.user)
 
     def _names_the_pool(self, ip: Ip) -> bool:
         """Return whether slurm.conf has only one controller, with this host and the address
@@ -314,8 +340,8 @@ SLURMCTLD_START_GRACE  = 120
         if not self._names_this_machine(conf, pool) or present[0].names == ("localhost",):
             present = [controllers.own_controller(pool.members)]
         text = (
-            "Make the same changes to slurm.conf on every other machine, and restart slurmd. It"
-            " then names no controller but this:"
+            f"Make the same changes to slurm.conf on {self._other_machines}, and restart slurmd."
+            " It then names no controller but this:"
         )
         return [*self._configless(present[0].address), Step(text, tuple(map(str, present)))]
 
@@ -350,12 +376,3 @@ def _ip_of(pool: Pool) -> Ip | None:
 
 def _is_same(one: Path, other: Path) -> bool:
     return os.path.realpath(one) == os.path.realpath(other)
-
-
-def _quoted_list(words: Iterable[str], separator: str) -> str:
-    """Join these words into one value for hadelect.conf, with quotes if any word needs them."""
-    words = list(words)
-    if all(re.fullmatch(r"[\w/.:=+-]+", word) for word in words):
-        return separator.join(words)
-    quoted = " ".join("'" + word.replace("'", "''") + "'" for word in words)
-    return '"' + quoted.replace('"', '""').replace("$", "$(DOLLAR)") + '"'

@@ -1,0 +1,197 @@
+"""Reads systemd's unit files, as systemd.unit(5) describes them.
+
+`systemctl show` is not enough: it knows only the units that are loaded, and nothing about a unit
+that is masked.
+"""
+
+import contextlib
+import os
+import re
+import shlex
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+
+from hadelect.schedulers.recipe import SetupError
+
+# A file in an earlier directory hides a file of the same name in a later one.
+DIRECTORIES = (
+    "etc/systemd/system.control",
+    "run/systemd/system.control",
+    "run/systemd/transient",
+    "run/systemd/generator.early",
+    "etc/systemd/system",
+    "etc/systemd/system.attached",
+    "run/systemd/system",
+    "run/systemd/system.attached",
+    "run/systemd/generator",
+    "usr/local/lib/systemd/system",
+    "usr/lib/systemd/system",
+    "lib/systemd/system",
+    "run/systemd/generator.late",
+)
+OF_PACKAGES = ("usr", "lib")
+UNIT_NAME = re.compile(r".+\.(service|socket|target|timer|path|mount|automount|swap|slice|scope)")
+MAX_FILE_BYTES = 1 << 20
+ASSIGNMENT = re.compile(
+    r"""^[ \t]*+(\w++)[ \t]*+=[ \t]*+(?:"((?:[^"\\]|\\.)*+)"|'([^']*+)'|((?:[^\n\\]|\\.)*+))""",
+    re.MULTILINE | re.DOTALL,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Setting:
+    name: str
+    value: str
+    file: Path
+    lines: tuple[str, ...]  # As they stand in the file. A backslash continues a line.
+
+
+class UnitFiles:
+    """The unit files of a machine. A file that cannot be read counts as empty."""
+
+    def __init__(self, root: Path = Path("/")) -> None:
+        self.root = root
+        self.local = root / "etc/systemd/system"
+
+    @cached_property
+    def _entries(self) -> dict[str, list[Path]]:
+        """All files and directories by their name, in the order of DIRECTORIES."""
+        entries: dict[str, list[Path]] = {}
+        for directory in dict.fromkeys((self.root / one).resolve() for one in DIRECTORIES):
+            for path in _listed(directory):
+                entries.setdefault(path.name, []).append(path)
+        return entries
+
+    def units(self) -> list[str]:
+        """Return the units that have a file or a directory, without aliases and masked units."""
+        names = {re.sub(r"\.(d|wants|requires)$", "", name) for name in self._entries}
+        return [name for name in sorted(names) if UNIT_NAME.fullmatch(name) and self._is_own(name)]
+
+    def _is_own(self, name: str) -> bool:
+        return all(_target_of(path) == name for path in self._entries.get(name, [])[:1])
+
+    def names_of(self, unit: str) -> set[str]:
+        """Return the unit's name and its aliases."""
+        return {unit} | {name for name, at in self._entries.items() if _target_of(at[0]) == unit}
+
+    def files_of(self, unit: str) -> list[Path]:
+        """Return the unit's own file, and then the files that it hides. A mask is left out."""
+        found = (
+            path for name in (unit, _template_of(unit)) for path in self._entries.get(name, ())
+        )
+        return [path for path in dict.fromkeys(found) if os.path.isfile(path)]  # noqa: PTH113 - It never raises.
+
+    def drop_ins(self, unit: str) -> list[Path]:
+        """Return the unit's drop-ins in the order of reading, without those for all services."""
+        stem, _, kind = unit.rpartition(".")
+        prefixes = [f"{stem[: dash.end()]}.{kind}" for dash in re.finditer("-", stem)]
+        found: dict[str, Path] = {}
+        for name in (unit, _template_of(unit), *reversed(prefixes)):
+            for path in self._inside(f"{name}.d"):
+                found.setdefault(path.name, path)
+        return [found[name] for name in sorted(found) if re.fullmatch(r"[^.].*\.conf", name)]
+
+    def settings_of(self, unit: str) -> list[Setting]:
+        return settings_in([*self.files_of(unit)[:1], *self.drop_ins(unit)])
+
+    def links(self, unit: str, *kinds: str) -> list[Path]:
+        """Return the links in UNIT.wants or UNIT.requires, for the kinds "wants" and "requires"."""
+        found = (path for kind in kinds for path in self._inside(f"{unit}.{kind}"))
+        return [path for path in found if os.path.realpath(path) != os.devnull]
+
+    def is_packaged(self, path: Path) -> bool:
+        return any(path.is_relative_to(self.root / one) for one in OF_PACKAGES)
+
+    def _inside(self, directory: str) -> Iterator[Path]:
+        for place in self._entries.get(directory, ()):
+            yield from _listed(place)
+
+
+def full_name(unit: str) -> str:
+    """Return slurmctld.service for slurmctld, as `systemctl` understands a name."""
+    return unit if UNIT_NAME.fullmatch(unit) else f"{unit}.service"
+
+
+def _template_of(unit: str) -> str:
+    return re.sub(r"@.*\.", "@.", unit)
+
+
+def _target_of(path: Path) -> str:
+    return Path(os.path.realpath(path)).name
+
+
+def _listed(directory: Path) -> list[Path]:
+    try:
+        return sorted(directory.iterdir())
+    except OSError:
+        return []
+
+
+def text_of(file: Path) -> str:
+    with contextlib.suppress(OSError):
+        if file.is_file():
+            with file.open("rb") as opened:
+                return os.fsdecode(opened.read(MAX_FILE_BYTES))
+    return ""
+
+
+def settings_in(files: Iterable[Path]) -> list[Setting]:
+    return [setting for file in files for setting in parse(text_of(file), file)]
+
+
+def parse(text: str, file: Path) -> Iterator[Setting]:
+    """Yield the settings in the text of a unit file, without those of [Install]."""
+    section, lines = "", []
+    for line in (*text.split("\n"), ""):
+        if line.lstrip().startswith(("#", ";")):
+            continue
+        lines.append(line)
+        if line.rstrip("\r").endswith("\\"):
+            continue
+        whole = " ".join(one.rstrip("\r").removesuffix("\\") for one in lines).strip()
+        name, equals, value = whole.partition("=")
+        if whole.startswith("["):
+            section = whole
+        elif equals and section != "[Install]":
+            yield Setting(name.strip(), value.strip(), file, tuple(lines))
+        lines = []
+
+
+def values_of(settings: Iterable[Setting], name: str) -> list[str]:
+    """Return the values of a setting that may be repeated. An empty one resets the earlier ones."""
+    values: list[str] = []
+    for setting in (one for one in settings if one.name == name):
+        values = [*values, setting.value] if setting.value else []
+    return values
+
+
+def environment_of(settings: Iterable[Setting]) -> dict[str, str]:
+    """Return the variables of the lines `Environment=`. Specifiers such as %H stay as they are."""
+    words = []
+    for value in values_of(settings, "Environment"):
+        with contextlib.suppress(ValueError):  # systemd ignores such a line, too.
+            words += shlex.split(value)
+    return dict(word.partition("=")[::2] for word in words if "=" in word)
+
+
+def variables_in(file: Path) -> dict[str, str]:
+    """Return the variables that this file sets, or {} if the file is missing. Raises SetupError.
+
+    The syntax is that of systemd's EnvironmentFile, not that of a shell.
+    """
+    try:
+        if not file.is_file():
+            return {}
+        if file.stat().st_size > MAX_FILE_BYTES:
+            raise SetupError(f"{file} is too large for the variables of a unit; correct it")
+        text = os.fsdecode(file.read_bytes())
+    except OSError as error:
+        raise SetupError(f"{file} cannot be read: {error.strerror}; run this as root") from None
+    return {
+        name: single
+        or re.sub(r'\\(?:\n|(["\\$`]))', r"\1", double)
+        or re.sub(r"\\(?:\n|(.))", r"\1", bare.rstrip())
+        for name, double, single, bare in ASSIGNMENT.findall(text)
+    }

@@ -1,0 +1,248 @@
+"""Finds what the site has added to the scheduler's own unit, and says where it belongs now.
+
+hadelect's unit also runs the supervisor and HAD, so it gets only settings that cannot harm them:
+
+- A unit that the scheduler needs becomes `Wants=`, so that its failure does not stop hadelect.
+- Some limits are copied. So is an EnvironmentFile=, because hadelect.conf can keep no secret.
+- Other variables and the user go into hadelect's configuration, and reach only the scheduler.
+- Any other setting is only named. A comment in hadelect's unit records that it was left out.
+"""
+
+import re
+import shlex
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from hadelect.config.model import ControlleeSpec
+from hadelect.core.texts.pool_name import HAD_UNIT
+from hadelect.schedulers.recipe import Recipe, SetupError, Step, quoted_list
+from hadelect.schedulers.unit_files import (
+    Setting,
+    UnitFiles,
+    environment_of,
+    full_name,
+    parse,
+    settings_in,
+    text_of,
+    values_of,
+    variables_in,
+)
+from hadelect.setup import dependents
+from hadelect.setup.dependents import RELOAD, REQUIRING, WANTING, Advice
+from hadelect.setup.files import File
+
+NEEDING = (*(name for name in REQUIRING if name != "PartOf"), *WANTING)
+LIMITS = ("LimitNOFILE", "LimitMEMLOCK", "LimitSTACK", "LimitNPROC")
+# hadelect starts, watches and stops the scheduler in its own way.
+REPLACED = re.compile(
+    r"Description|Documentation|Type|PIDFile|GuessMainPID|NotifyAccess|ExecReload|KillMode"
+    r"|Restart\w*|StartLimit\w*"
+)
+# In hadelect's unit, these variables would change how hadelect itself runs.
+READ_BY_HADELECT = re.compile(
+    r"(LD_|PYTHON|GRPC_|_?HADELECT|_?CONDOR_)\w*|\w*_proxy|PATH|SLURM_CONF|PBS_HOME", re.IGNORECASE
+)
+COUNTERPARTS = {
+    "ExecStart": "{}_ARGS",
+    "ExecStartPre": "HAD_PRE_START",
+    "ExecStartPost": "HAD_POST_START",
+    "ExecStop": "HAD_PRE_STOP",
+    "ExecStopPost": "HAD_POST_STOP",
+    "TimeoutStartSec": "{}_START_GRACE",
+    "TimeoutStopSec": "{}_STOP_TIMEOUT",
+    "Environment": "{}_ENVIRONMENT",
+    "EnvironmentFile": "{}_ENVIRONMENT",
+}
+LEFT_OUT = "# Left out: "
+CONF = "hadelect.conf"
+
+
+@dataclass(frozen=True, slots=True)
+class Lack:
+    """A setting of the scheduler's unit that hadelect does not have yet."""
+
+    name: str  # As it stands after LEFT_OUT, such as `Nice` or `Environment=TZ`.
+    place: str = ""  # A section of hadelect's unit, CONF, or "" if the setting is left out.
+    line: str = ""
+    is_required: bool = False
+
+
+def advice_on_units(
+    recipe: Recipe, spec: ControlleeSpec, conf: Path, files: UnitFiles, planned: Sequence[File] = ()
+) -> list[Advice]:
+    """Return the steps for the units around the scheduler's unit, and for that unit's settings."""
+    advice = list(dependents.of_scheduler(recipe.unit, files)) if recipe.unit else []
+    if recipe.former_unit:
+        advice += SiteSettings(recipe, spec, files, planned).advice(conf)
+    return advice
+
+
+class SiteSettings:
+    """Compares the site's additions to the scheduler's unit with what hadelect has."""
+
+    def __init__(
+        self, recipe: Recipe, spec: ControlleeSpec, files: UnitFiles, planned: Sequence[File] = ()
+    ) -> None:
+        """`planned` has the files that `init` is about to write."""
+        self._recipe, self._spec, self._files = recipe, spec, files
+        self._unit = full_name(recipe.former_unit)
+        self._all = files.settings_of(self._unit)
+        self._added = [one for one in _additions(self._unit, files) if one.value]
+        had = f"{HAD_UNIT}.service"
+        texts = [text_of(file) for file in (*files.files_of(had)[:1], *files.drop_ins(had))]
+        texts += [one.content.decode() for one in planned if HAD_UNIT.plain in str(one.path)]
+        self._ours = [one for text in texts for one in parse(text, Path())]
+        self._left_out = set(re.findall(rf"^{LEFT_OUT}(\S+)", "\n".join(texts), re.MULTILINE))
+
+    def advice(self, conf: Path) -> Iterator[Advice]:
+        """Yield the step that gives hadelect all that it lacks. `conf` is hadelect.conf."""
+        found = (*self._units(), *self._variables(), *self._variable_files(), *self._others())
+        lacks = [one for one in dict.fromkeys(found) if one.name not in self._left_out]
+        if not lacks:
+            return
+        sources = dict.fromkeys(map(str, (*(one.file for one in self._added), *self._links())))
+        text = f"Under hadelect, the scheduler does not get the settings of {', '.join(sources)}."
+        if left_out := [self._with_counterpart(one.name) for one in lacks if not one.place]:
+            text += f" These cannot be copied, so decide about each: {', '.join(left_out)}."
+        if any(one.line.startswith("Wants=") for one in lacks):
+            text += " A unit in Wants= then also runs while this machine is a standby."
+        text += " Type this here, and on each other head node that does not print this step:"
+        commands = (*self._for_conf(lacks, conf), *self._for_unit(lacks))
+        yield Advice(Step(text, commands), any(one.is_required for one in lacks))
+
+    # --- What hadelect lacks ---
+
+    def _links(self) -> list[Path]:
+        links = self._files.links(self._unit, "wants", "requires") if self._recipe.unit else []
+        return [link for link in links if not self._files.is_packaged(link)]
+
+    def _units(self) -> Iterator[Lack]:
+        needed = [*_words(self._added, NEEDING), *(link.name for link in self._links())]
+        for kind, names, present in (
+            ("Wants", needed, _words(self._ours, NEEDING)),
+            ("After", _words(self._added, ["After"]), _words(self._ours, ["After"])),
+        ):
+            # A unit that stays still starts what it needs, and HAD's unit comes after it.
+            for name in names if self._recipe.unit else ():
+                line = f"{kind}={name}"
+                if "%" in name:
+                    yield Lack(line)
+                elif name not in present and not name.startswith("hadelect-"):
+                    yield Lack(line, "[Unit]", line, kind == "Wants" and not self._starts(name))
+
+    def _starts(self, unit: str) -> bool:
+        """Return whether the unit starts at a boot without the scheduler's unit."""
+        targets = (name for name in self._files.units() if name.endswith(".target"))
+        links = (link for one in targets for link in self._files.links(one, "wants", "requires"))
+        return unit.endswith(".target") or any(link.name == unit for link in links)
+
+    def _missing(self, variables: Iterable[str]) -> list[str]:
+        present = {*dict(self._spec.environment), *environment_of(self._ours)}
+        return [name for name in variables if name not in {*present, *self._recipe.read_by_init}]
+
+    def _is_argument(self, variable: str) -> bool:
+        commands = " ".join(values_of(self._all, "ExecStart"))
+        return variable in re.findall(r"\$\{?(\w+)", commands)
+
+    def _variables(self) -> Iterator[Lack]:
+        variables, added = environment_of(self._all), environment_of(self._added)
+        for name in self._missing(one for one in variables if one in added):
+            value = variables[name]
+            if self._is_argument(name):
+                yield from [Lack("ExecStart")] * bool(value)
+            elif "%" in value or not value.isprintable():
+                yield Lack(f"Environment={name}")
+            else:
+                yield Lack(f"Environment={name}", CONF, f"{name}={value}", is_required=True)
+
+    def _variable_files(self) -> Iterator[Lack]:
+        name = "EnvironmentFile"
+        present = {*(one.lstrip("-") for one in values_of(self._ours, name))}
+        present.update(self._recipe.read_by_init)
+        added = values_of(self._added, name)
+        for value in (one for one in values_of(self._all, name) if one in added):
+            path = value.lstrip("-")
+            try:
+                variables = self._missing(variables_in(self._files.root / path.lstrip("/")))
+            except SetupError:
+                variables = None
+            if path in present or (variables == [] and not set(path) & set("%*?[")):
+                continue
+            if not variables or any(map(READ_BY_HADELECT.fullmatch, variables)):
+                yield Lack(f"{name}={path}")
+            elif all(map(self._is_argument, variables)):
+                yield Lack("ExecStart")
+            else:
+                yield Lack(f"{name}={path}", "[Service]", f"{name}=-{path}", is_required=True)
+
+    def _others(self) -> Iterator[Lack]:
+        known = {*NEEDING, "After", "Environment", "EnvironmentFile"}
+        ours = {(one.name, one.value) for one in self._ours}
+        for name, value in {one.name: one.value for one in self._added}.items():
+            if name in known or REPLACED.fullmatch(name) or (name, value) in ours:
+                continue
+            if name in {"User", "Group"} and (value == "root" or self._recipe.changes_user):
+                continue
+            if name in LIMITS:
+                yield Lack(name, "[Service]", f"{name}={value}")
+            elif name != "User" or "%" in value:
+                yield Lack(name)
+            elif not self._spec.user:
+                yield Lack(name, CONF, value, is_required=True)
+
+    # --- The lines to type ---
+
+    def _with_counterpart(self, name: str) -> str:
+        variable = COUNTERPARTS.get(name.partition("=")[0], "").format(self._spec.name)
+        return f"{name} (hadelect has {variable})" if variable else name
+
+    @property
+    def _file_name(self) -> str:
+        """A name that is read after those of the drop-ins which `init` writes."""
+        return f"unit-{self._unit.rpartition('.')[0]}.conf"
+
+    def _for_conf(self, lacks: Sequence[Lack], conf: Path) -> Iterator[str]:
+        name, lines = self._spec.name, []
+        if new := [one.line for one in lacks if one.place == CONF and one.name != "User"]:
+            old = ["=".join(pair) for pair in self._spec.environment]
+            lines.append(f"{name}_ENVIRONMENT = {quoted_list([*old, *new], ';')}")
+        lines += [f"{name}_USER = {one.line}" for one in lacks if one.place and one.name == "User"]
+        if not lines:
+            return
+        # The last definition wins, so the lines must follow the administrator's own.
+        directory = conf.parent / "config.d"
+        sets = re.compile(rf"^\s*{name}_(ENVIRONMENT|USER)\b", re.IGNORECASE | re.MULTILINE)
+        setting = [one for one in directory.glob("[!.]*.conf") if sets.search(text_of(one))]
+        yield from _appended(lines, max(setting, default=directory / self._file_name))
+
+    def _for_unit(self, lacks: Sequence[Lack]) -> Iterator[str]:
+        lines = [LEFT_OUT + one.name for one in lacks if not one.place]
+        for section in ("[Unit]", "[Service]"):
+            if settings := [one.line for one in lacks if one.place == section]:
+                lines += [section, *settings]
+        if lines:
+            directory = self._files.local / f"{HAD_UNIT}.service.d"
+            yield from (*_appended(lines, directory / self._file_name), RELOAD)
+
+
+def _additions(unit: str, files: UnitFiles) -> list[Setting]:
+    """Return the settings of the unit's drop-ins, and those that a local unit file has added."""
+    own = files.files_of(unit)
+    packaged = [file for file in own if files.is_packaged(file.resolve())]
+    usual = {(one.name, one.value) for one in settings_in(packaged[:1])}
+    added = [one for one in settings_in(own[:1]) if (one.name, one.value) not in usual]
+    return [*added, *settings_in(files.drop_ins(unit))]
+
+
+def _words(settings: Iterable[Setting], names: Sequence[str]) -> list[str]:
+    return [word for one in settings if one.name in names for word in one.value.split()]
+
+
+def _appended(lines: Sequence[str], file: Path) -> Iterator[str]:
+    lines = [""] * (text_of(file)[-1:] not in {"", "\n"}) + list(lines)
+    # The `echo` of some shells reads backslashes.
+    writes = (("printf", r"%s\n", one) if "\\" in one else ("echo", one) for one in lines)
+    yield shlex.join(("mkdir", "-p", str(file.parent)))
+    script = "; ".join(map(shlex.join, writes))
+    yield (f"{{ {script}; }}" if lines[1:] else script) + f" >> {shlex.quote(str(file))}"

@@ -1,0 +1,159 @@
+"""The steps for the units around the scheduler's unit, typed into a shell on a made-up machine.
+
+tests/real/test_activate.py types them with systemd.
+"""
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from hadelect.config.load import controllee_of
+from hadelect.core.texts import pool_name
+from hadelect.schedulers.recipe import Recipe
+from hadelect.schedulers.unit_files import UnitFiles
+from hadelect.setup.dependents import RELOAD, Advice
+from hadelect.setup.pool import settings_with_config_d
+from hadelect.setup.site_settings import advice_on_units
+
+LOCAL, PACKAGED = "etc/systemd/system", "usr/lib/systemd/system"
+OWN = "[Service]\nUser=root\nEnvironment=ARGS=\nExecStart=/bin/queued $ARGS\nNice=1\n"
+CONF = "HAD_CONTROLLEE = Q\nQ = /bin/true\nQ_ENVIRONMENT = OLD=1\n"
+
+
+class Host:
+    def __init__(self, root: Path) -> None:
+        self.root, self.conf = root, root / "etc/hadelect/hadelect.conf"
+        self.recipe = Recipe("/bin/queued")
+        self.recipe.unit = "queued"
+        self.write(f"{PACKAGED}/queued.service", OWN)
+        (root / LOCAL).mkdir(parents=True)
+
+    def write(self, name: str, text: str) -> Path:
+        (self.root / name).parent.mkdir(parents=True, exist_ok=True)
+        (self.root / name).write_text(text)
+        return self.root / name
+
+    def drop_in(self, text: str) -> None:
+        self.write(f"{LOCAL}/queued.service.d/site.conf", text)
+
+    @property
+    def spec(self):
+        return controllee_of(settings_with_config_d(CONF, self.conf), leads=True)
+
+    def advice(self) -> list[Advice]:
+        return advice_on_units(self.recipe, self.spec, self.conf, UnitFiles(self.root))
+
+    def obey(self) -> Advice:
+        (advice,) = self.advice()
+        commands = [one for one in advice.step.commands if one != RELOAD]
+        assert all(map(str.isprintable, commands))
+        subprocess.run(["sh", "-ec", "\n".join(commands)], check=True)
+        assert not self.advice()
+        return advice
+
+    def settings(self, unit: str = "hadelect-had.service") -> list[str]:
+        return [f"{one.name}={one.value}" for one in UnitFiles(self.root).settings_of(unit)]
+
+
+@pytest.fixture
+def host(tmp_path: Path) -> Host:
+    return Host(tmp_path.resolve())
+
+
+@pytest.mark.parametrize(
+    ("file", "lines", "left"),
+    [
+        (f"{LOCAL}/p.service", "Requires=queued.service", []),
+        (f"{LOCAL}/p.service", "BindsTo = queued.service\ta.service \r", ["BindsTo=a.service"]),
+        (
+            f"{LOCAL}/p.service",
+            "PartOf=x-queued.service queued.service",
+            ["PartOf=x-queued.service"],
+        ),
+        (
+            f"{LOCAL}/p.service",
+            "Requires=queued.service\\\n a\\x2d.mount",
+            ["Requires=a\\x2d.mount"],
+        ),
+        (f"{LOCAL}/p.service", "Requires=alias.service", []),
+        (f"{PACKAGED}/p.service", "Requisite=queued.service", []),
+        (f"{PACKAGED}/p.service.d/a.conf", "Requires=queued.service", []),
+        ("run/systemd/generator/p.service", "Requires=queued.service", []),
+    ],
+)
+def test_the_commands_remove_only_the_dependency(host: Host, file, lines, left):
+    (host.root / LOCAL / "alias.service").symlink_to(host.root / PACKAGED / "queued.service")
+    path = host.write(file, f"[Unit]\n{lines}\nAfter=queued.service\n")
+    before = path.read_bytes()
+    assert "p.service" in host.obey().step.text
+    assert host.settings("p.service") == [*left, "After=queued.service"]
+    assert (path.read_bytes() == before) == (not file.startswith("etc"))
+
+
+def test_units_that_the_mask_does_not_harm_are_not_named(host: Host):
+    host.write(f"{LOCAL}/a.service", "[Unit]\nWants=queued.service\n#Requires=queued.service\n")
+    host.write(f"{PACKAGED}/b.service", "[Unit]\nRequires=queued.service\n")
+    (host.root / LOCAL / "b.service").symlink_to("/dev/null")
+    assert not host.advice()
+
+
+def test_a_unit_that_wants_a_local_unit_would_start_a_second_scheduler(host: Host):
+    host.write(f"{LOCAL}/queued.service", OWN)
+    host.write(f"{LOCAL}/a.service", "[Unit]\nWants=queued.service\n")
+    assert host.obey().is_required
+
+
+def test_variables_and_the_user_reach_only_the_scheduler(host: Host):
+    own = host.write("etc/hadelect/config.d/zz.conf", "Q_ENVIRONMENT = MINE=1")
+    host.drop_in(
+        "[Service]\nEnvironment=GONE=1\nEnvironment=\n"
+        'Environment=LD_PRELOAD=/a.so "B=it\'s $(X) \\\\n #1"\nUser=nobody\n'
+    )
+    assert host.obey().is_required
+    wanted = {"MINE": "1", "LD_PRELOAD": "/a.so", "B": "it's $(X) \\n #1"}
+    assert (dict(host.spec.environment), host.spec.user) == (wanted, "nobody")
+    assert list(own.parent.iterdir()) == [own]
+    assert not host.settings()
+
+
+def test_what_could_harm_hadelect_is_only_named(host: Host):
+    host.write("etc/proxy", "https_proxy=http://user:word@proxy\n")
+    host.drop_in(
+        "[Unit]\nRequiresMountsFor=/a\n[Service]\nExecStart=\nExecStart=/bin/queued -v\n"
+        "PrivateTmp=yes\nMemoryMax=1G\nEnvironmentFile=/etc/proxy\nEnvironment=H=%H\nRestart=always"
+    )
+    advice = host.obey()
+    for name in ("RequiresMountsFor", "Q_ARGS", "PrivateTmp", "MemoryMax", "/etc/proxy", "=H"):
+        assert name in advice.step.text
+    assert not advice.is_required
+    assert not host.settings()
+
+
+def test_a_needed_unit_is_wanted_by_the_unit_of_this_pool(host: Host):
+    host.write("etc/secrets", "TOKEN=word\n")
+    host.drop_in("[Unit]\nBindsTo=db.service\n[Service]\nEnvironmentFile=/etc/secrets\n")
+    (host.root / LOCAL / "queued.service").symlink_to("/dev/null")
+    pool_name.choose("b")
+    try:
+        advice = host.obey()
+    finally:
+        pool_name.choose("")
+    assert advice.is_required
+    assert "word" not in str(advice)
+    wanted = ["Wants=db.service", "EnvironmentFile=-/etc/secrets"]
+    assert (host.settings("hadelect-had@b.service"), host.settings()) == (wanted, [])
+
+
+def test_a_local_unit_without_a_packaged_one_is_no_cause_to_refuse(host: Host):
+    (host.root / PACKAGED / "queued.service").unlink()
+    host.write(f"{LOCAL}/queued.service", f"[Unit]\nRequires=network.target\n{OWN}")
+    assert not host.obey().is_required
+
+
+def test_of_a_unit_that_stays_only_the_settings_are_lost(host: Host):
+    host.recipe.unit, host.recipe.staying_unit = "", "queued"
+    host.write(f"{LOCAL}/a.service", "[Unit]\nRequires=queued.service\n")
+    host.drop_in("[Unit]\nRequires=db.service\n[Service]\nLimitNOFILE=99999\n")
+    host.obey()
+    assert host.settings() == ["LimitNOFILE=99999"]
