@@ -66,7 +66,35 @@ def test_without_the_variable_it_only_shows_the_lines(cluster, package):
     on_all(cluster.machines, "! ls -d /etc/hadelect/carry/* /run/hadelect-carried* | grep .")
 
 
-def test_one_run_sets_the_pool_up_and_a_second_changes_nothing(cluster, package):
+def test_it_stops_for_a_unit_that_requires_the_scheduler_before_it_edits(cluster, package):
+    first = cluster.heads[0]
+    unit = "[Unit]\nRequires=slurmctld.service\n[Service]\nExecStart=/bin/sleep infinity\n"
+    first.write("/etc/systemd/system/portal.service", unit)
+    first.sh("systemctl start portal")
+    printed, changed = play(cluster, "setup.yml", package, EDIT, code=2)
+    assert changed == 0
+    shown = printed.partition("Do these steps, and run this playbook again")[2]
+    first.sh("\n".join(re.findall(r'^ *"((?:sed|systemctl) .*?)",?$', shown, re.MULTILINE)))
+
+
+def test_a_session_keeps_it_from_the_drill(cluster, package):
+    first, second, login = cluster.machines
+    first.sh("chown slurm /etc/slurm/slurm.conf; chmod 640 /etc/slurm/slurm.conf")
+    second.sh("echo UnkillableStepTimeout=90 >> /etc/slurm/slurm.conf")
+    login.sh("systemd-run salloc -J session sh -c 'until [ -e /shared/end ]; do sleep 1; done'")
+    login.wait_for("squeue -h -n session | grep .")
+    shown = play(cluster, "setup.yml", package, EDIT)[0].partition("The drill was left out")[2]
+    assert "srun or salloc of root on login" in shown
+    assert "passed `hadelect drill`: never" in login.sh("hadelect status")
+    first.sh("systemctl is-active portal")
+    assert first.sh("stat -c '%U %a' /etc/slurm/slurm.conf") == "slurm 640\n"
+    timeouts = second.sh("grep Timeout /etc/slurm/slurm.conf")
+    assert timeouts.split() == ["MessageTimeout=30", "UnkillableStepTimeout=150"]
+    login.sh("touch /shared/end")
+    login.wait_for("! squeue -h -n session | grep .")
+
+
+def test_one_run_finishes_the_pool_and_a_second_changes_nothing(cluster, package):
     cluster.submit(10)
     before = cluster.queue()
     play(cluster, "setup.yml", package, EDIT)

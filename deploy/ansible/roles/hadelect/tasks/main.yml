@@ -7,6 +7,10 @@
   ansible.builtin.import_tasks: init.yml
   when: hadelect_is_voter
 
+- name: Look at what the set-up replaces, before anything is edited or stopped
+  ansible.builtin.import_tasks: replaced.yml
+  when: hadelect_is_voter
+
 - name: Name the service address in slurm.conf of the head nodes
   ansible.builtin.import_tasks: slurm_conf.yml
   when: hadelect_edit_slurm_conf | bool and hadelect_is_head
@@ -17,7 +21,7 @@
   register: hadelect_prepared
   changed_when: hadelect_prepared.rc == 0 and (hadelect_prepared.stdout | from_json).changed
   # A machine that is prepared may also ask where the pool shall begin. The next task answers that.
-  failed_when: not hadelect_prepared.stdout or 'stage' not in hadelect_prepared.stdout | from_json
+  failed_when: not hadelect_prepared.stdout or not (hadelect_prepared.stdout | from_json).get('stage')
   when: hadelect_is_voter and not hadelect_is_first
 
 - name: Cut over
@@ -52,9 +56,7 @@
   when: hadelect_is_first
 
 - name: Prove each head node, unless all have passed a drill
-  ansible.builtin.command:
-    argv: "{{ hadelect_command + ['drill', '--yes'] }}"
-  changed_when: true
+  ansible.builtin.import_tasks: drill.yml
   when:
     - hadelect_is_first
     - hadelect_view.members | rejectattr('witness') | rejectattr('proved_at') | list | length > 0
