@@ -33,7 +33,7 @@ from hadelect.config.parser import LARGEST_FILE
 from hadelect.schedulers.recipe import SetupError
 
 PUBLIC, SECRET = 0o644, 0o600
-SWITCH = ".writing"
+SWITCH, LOCK = ".writing", ".lock"
 OLD, NEW, LINK = "old", "new", "link"  # The files beside a place have these suffixes.
 
 
@@ -128,7 +128,7 @@ def finish_writing(home: Path) -> None:
     `write_all` replaces each file by a symbolic link for a moment. Such links become plain files
     again, with either all the old or all the new contents. Raises SetupError.
     """
-    if os.path.lexists(home / SWITCH):
+    if os.path.lexists(home / SWITCH) or os.path.lexists(home / LOCK):
         with _locked(home) as switch, _writing(switch.directory):
             switch.settle()
 
@@ -229,17 +229,35 @@ def _locked(home: Path) -> Iterator[_Switch]:
     """Lock the directory `home`, and yield the _Switch that replaces several files at once there.
 
     Raises SetupError if `home` is locked already. The lock keeps a second command from cleaning up
-    temporary files that are still in use.
+    temporary files that are still in use. It is a file of its own, because every user could lock
+    the directory itself.
     """
+    lock = home / LOCK
     with contextlib.ExitStack() as stack:
         with _writing(home):
-            fd = os.open(home, os.O_RDONLY | os.O_DIRECTORY)
+            fd = os.open(lock, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, SECRET)
             stack.callback(os.close, fd)
             try:
                 fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                is_ours = os.fstat(fd).st_nlink > 0  # Its last holder may just have deleted it.
             except BlockingIOError:
-                raise SetupError(f"another command is writing to {home}; try again") from None
+                is_ours = False
+        if not is_ours:
+            raise SetupError(f"another command is writing to {home}; try again")
+        stack.enter_context(_deleted_afterwards(lock))
+        with _writing(home):
+            os.fsync(fd)
+            _sync([home])
         yield _Switch(home.resolve() / SWITCH)
+
+
+@contextlib.contextmanager
+def _deleted_afterwards(path: Path) -> Iterator[None]:
+    try:
+        yield
+    finally:
+        with contextlib.suppress(OSError):
+            path.unlink()
 
 
 def _require_different_places(files: Sequence[File]) -> None:

@@ -1,6 +1,7 @@
 """Several files are written all or none, whatever fails at whichever step."""
 
 import errno
+import fcntl
 import itertools
 import os
 import resource
@@ -209,6 +210,15 @@ def test_a_second_command_does_not_disturb_the_first(places):
 
     with Disk(watch=interfere).in_use():
         place.write()
+    assert (place.read(), place.is_tidy()) == (NEW, True)
+
+
+def test_a_reader_of_the_directory_cannot_lock_a_command_out(places):
+    place = next(places)
+    reader = os.open(place.home, os.O_RDONLY)
+    fcntl.flock(reader, fcntl.LOCK_EX)
+    place.write()
+    os.close(reader)
     assert (place.read(), place.is_tidy()) == (NEW, True)
 
 
