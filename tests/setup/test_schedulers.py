@@ -102,8 +102,8 @@ def test_slurms_hooks_are_free_for_the_administrator(machine: Machine):
     machine.init("--scheduler", "slurm", *ADDRESS)
     config = load(machine.conf)
     assert (config.scheduler, config.actions) == ("slurm", ())
-    assert config.check == CheckSpec(interval=40, failures=3, timeout=40)
-    assert load(machine.conf, ["SLURMCTLD_CHECK_TIMEOUT=5"]).check == CheckSpec(40, 3, 5, True)
+    assert config.check == CheckSpec(interval=40, failures=3, timeout=40, is_built_in=True)
+    assert load(machine.conf, ["SLURMCTLD_CHECK_TIMEOUT=5"]).check == CheckSpec(40, 3, 5)
 
 
 @pytest.mark.parametrize(("address", "is_advised"), [("10.0.0.100", False), ("10.0.0.7", True)])
