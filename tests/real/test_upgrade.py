@@ -1,0 +1,92 @@
+"""A Slurm pool with HAD_SCHEDULER is upgraded from the last release, and fails halfway.
+
+Members of both releases must agree on the scheduler's service and on the job ids. The judge submits
+jobs all the while.
+"""
+
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.releases import LAST_RELEASE
+from tests.real import manual, packages
+from tests.real.faults import takes_over
+from tests.real.judge import judged
+from tests.real.machines import Machine, Site, on_all
+from tests.real.manual import DEPLOY, all_ok
+from tests.real.slurm import NAMES, Cluster
+
+INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
+MAY_LOSE_SECONDS = 30
+
+
+@pytest.fixture(scope="module")
+def earlier(stable_root: Path) -> Path:
+    return packages.released(stable_root, LAST_RELEASE)
+
+
+@pytest.fixture(scope="module")
+def cluster(
+    root: Path, earlier: Path, tmp_path_factory: pytest.TempPathFactory
+) -> Iterator[Cluster]:
+    site = Site(tmp_path_factory.mktemp("upgrade"), root, NAMES)
+    cluster = Cluster(site)
+    (first, second), login = cluster.heads, cluster.login
+    with site.running():
+        cluster.start()
+        manual.install(site.machines, earlier)
+        on_all(cluster.heads, "systemctl stop slurmctld")
+        on_all(site.machines, f"sed 's/,cm3(/(/' {DEPLOY}/slurm/slurm.conf > /etc/slurm/slurm.conf")
+        manual.init(first, {"cm2": second, "login": login}, INIT)
+        first.sh("grep '^HAD_SCHEDULER *= slurm' /etc/hadelect/hadelect.conf")
+        manual.activate(site.machines, "--here")
+        login.sh("systemctl restart slurmd")
+        cluster.answers()
+        all_ok(first)
+        yield cluster
+
+
+def restart(machine: Machine, cluster: Cluster) -> None:
+    machine.sh(f"sync\n{manual.restart()}")
+    for member in cluster.machines:
+        all_ok(member)
+
+
+def test_a_standby_is_upgraded(cluster: Cluster, package: Path) -> None:
+    leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
+    pid = leader.sh("pgrep -ox slurmctld")
+    with judged(cluster, "upgrade of the standby"):
+        manual.install([standby], package)
+        restart(standby, cluster)
+    assert leader.sh("pgrep -ox slurmctld") == pid
+
+
+@pytest.mark.parametrize("lost", ["the earlier release", "this release"])
+def test_the_leader_loses_power(cluster: Cluster, lost: str) -> None:
+    """The other release takes over. It gives no id twice, and names the lost jobs."""
+    leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
+    assert (LAST_RELEASE[:7] in leader.sh("hadelect --version")) == (lost != "this release")
+    with judged(cluster, f"{lost} loses power", may_lose_seconds=MAY_LOSE_SECONDS) as judge:
+        leader.power_off()
+        takes_over(judge, standby)
+        leader.boot()
+
+
+def test_the_others_are_upgraded(cluster: Cluster, package: Path) -> None:
+    others = (cluster.login, cluster.controllers.leader())
+    with judged(cluster, "upgrade of the witness and the leader"):
+        manual.install(others, package)
+        for machine in others:
+            restart(machine, cluster)
+    assert LAST_RELEASE[:7] not in cluster.login.sh("hadelect status --format json")
+
+
+def test_all_go_back(cluster: Cluster, earlier: Path) -> None:
+    controllers = cluster.controllers
+    shutil.copy(earlier, cluster.login.site.shared / "earlier.deb")
+    with judged(cluster, "the way back"):
+        on_all(cluster.machines, "apt-get install -y --allow-downgrades /shared/earlier.deb")
+        for machine in (*controllers.standbys(), cluster.login, controllers.leader()):
+            restart(machine, cluster)
