@@ -179,6 +179,10 @@ def _confirm(view: StatusReply) -> None:
     print_line(
         "A mistake in its configuration that all head nodes share would leave it down.", err=True
     )
+    if not any(row.proved_at for row in view.members):
+        print_line(
+            "If this is the first move, it breaks the sessions that `activate` has named.", err=True
+        )
     if not click.confirm("Begin?", err=True):
         raise CannotBegin("you said no")
 
