@@ -26,7 +26,7 @@ def test_the_shadows_get_a_range_unless_they_have_one(tmp_path, monkeypatch, own
     monkeypatch.setenv("CONDOR_CONFIG", str(tmp_path / "conf"))
     text = f"HAD_LIST = cm1:51450\nSTATE_FILE = /ha\n{ScheddRecipe().lines('')}"
     pool = Pool.of(settings_in(text, tmp_path / "hadelect.conf"))
-    assert dict(pool.controllee.environment).get("_CONDOR_IN_LOWPORT") == written
+    assert dict(pool.controllee.environment).get("_CONDOR_LOWPORT") == written
     (step,) = [one for one in ScheddRecipe(pool.controllee).preparations(pool) if not one.commands]
     assert "9615 for TCP and UDP" in step.text
     assert printed in step.text

@@ -257,7 +257,8 @@ class ScheddRecipe(CondorRecipe):
     PORT = 9615
     # Each shadow listens at a port of its own, because condor_shared_port belongs to one machine,
     # and need not run there. This has room for HTCondor's default of 10,000 running jobs, and ends
-    # below the ports that Linux gives to other programs.
+    # below the ports that Linux gives to other programs. Outgoing connections use the range, too:
+    # the next leader can reset a dead leader's connection only if its firewall admits that port.
     SHADOW_PORTS = ("21000", "31999")
     FOR_USERS = "60-hadelect-schedd.config"
     # Without this variable, a user's command that is under way at a power cut waits six minutes.
@@ -281,7 +282,7 @@ class ScheddRecipe(CondorRecipe):
             f"_CONDOR_SCHEDD_NAME={self._name}",
         )
         low, high = self.SHADOW_PORTS
-        ports = (f"_CONDOR_IN_LOWPORT={low}", f"_CONDOR_IN_HIGHPORT={high}")
+        ports = (f"_CONDOR_LOWPORT={low}", f"_CONDOR_HIGHPORT={high}")
         environment = self._environment(*own, *(() if self._shadow_ports() else ports))
         return f"""\
 # hadelect checks that users are served, and gives no cluster id twice.
