@@ -5,6 +5,8 @@ import time
 from collections.abc import Iterator
 
 from tests.e2e.lab import until
+from tests.real import firewall
+from tests.real.get_htcondor import open_ports
 from tests.real.machines import DOMAIN, Machine, Site, on_all
 from tests.real.packages import CHECKOUT
 from tests.real.watch import LOOK_SECONDS, Schedulers, repeated
@@ -54,6 +56,8 @@ JOBS = """
 executable = /bin/sleep
 arguments = 0
 transfer_executable = false
+should_transfer_files = yes
+transfer_input_files = /tmp/jobs
 request_memory = 32
 request_disk = 1
 queue 3000
@@ -72,6 +76,8 @@ class Pool:
         """The tokens are made before our file is there, as in a pool that existed before."""
         ours = (CHECKOUT / "deploy/htcondor/50-central-managers.config").read_text()
         ours = ours.replace("example.org", DOMAIN)
+        open_ports(self.machines)
+        firewall.allow_hadelect(self.managers, [])  # condor_had has the same ports.
         for machine in self.machines:
             machine.write(f"{CONFIG}/20-pool.config", EVERYWHERE)
             role = SUBMIT if machine is self.submit else CENTRAL_MANAGER

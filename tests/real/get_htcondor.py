@@ -8,7 +8,7 @@ import re
 import shlex
 from collections.abc import Collection, Sequence
 
-from tests.real import manual
+from tests.real import firewall, manual
 from tests.real.batch import Batch
 from tests.real.judge import Judge
 from tests.real.machines import DOMAIN, Machine, Site, on_all
@@ -22,6 +22,7 @@ SCHEDD = "hadelect --pool-name schedd"
 CHOOSE_SCHEDD = (
     "export _CONDOR_SCHEDD_DAEMON_AD_FILE=/etc/condor/ha-schedd.ad _CONDOR_TCP_KEEPALIVE_INTERVAL=5"
 )
+EVENTS = "events.log"  # In each user's directory, for all jobs.
 NOT_RECONNECTED = (
     "condor_q -name ha-schedd@ -allusers"
     " -constraint 'JobStatus == 2 && JobCurrentReconnectAttempt >= 3' -af ClusterId ProcId"
@@ -63,12 +64,19 @@ def get_htcondor(machine: Machine, *roles: str) -> None:
     machine.sh("systemctl enable --now condor; sync")
 
 
+def open_ports(machines: Sequence[Machine]) -> None:
+    firewall.allow(machines, firewall.named("htcondor.md", "HTCondor's port 9618"))
+
+
 def start(machines: Sequence[Machine]) -> None:
     first, _, login = machines
     login.sh("chmod 1777 /shared")
+    open_ports(machines)
+    firewall.allow_hadelect(machines[:2], [login])
     for uid, user in enumerate(("alice", "bob"), 2001):
         on_all(machines, f"useradd --uid {uid} --home-dir /shared/{user} {user}")
         login.sh(f"install -d -o {user} -g {user} /shared/{user}")
+        login.sh(as_user(user, "echo data > input"))
     get_htcondor(first, "central_manager")
     get_htcondor(login, "execute", "submit")
     login.wait_for("condor_status -af Name | grep slot6")
@@ -79,14 +87,31 @@ def as_user(user: str, script: str) -> str:
     return f"cd /shared/{user}; {become} bash -ec {shlex.quote(script)}"
 
 
+def description(name: str, script: str, *more: str) -> str:
+    """Return a submit file. Its job fails without its input file, and sends NAME.out back."""
+    lines = (
+        "executable = /bin/sh",
+        f"arguments = \"-c 'cat input || exit 9; {script}'\"",
+        *("should_transfer_files = yes", "transfer_input_files = input", f"output = {name}.out"),
+        *("transfer_executable = false", "request_memory = 32", "request_disk = 1"),
+        *(f"log = {EVENTS}", *more, "queue"),
+    )
+    return shlex.quote("\n".join(lines))
+
+
 def submit(name: str, script: str, *, is_held: bool) -> str:
     """Return a command that prints the id of the new job."""
-    lines = (
-        *("executable = /bin/sh", f"arguments = \"-c '{script}'\"", f"batch_name = {name}"),
-        *("transfer_executable = false", "request_memory = 32", "request_disk = 1"),
-        *(f"hold = {is_held}", "queue"),
-    )
-    return f"echo {shlex.quote(chr(10).join(lines))} | condor_submit -terse"
+    text = description(name, script, f"batch_name = {name}", f"hold = {is_held}")
+    return f"echo {text} | condor_submit -terse"
+
+
+def submit_dag(name: str, scripts: dict[str, str]) -> str:
+    """Return a command that submits these nodes, one after the other, and prints the DAG's id."""
+    files = [f"echo {description(node, script)} > {node}.sub" for node, script in scripts.items()]
+    lines = [f"JOB {node} {node}.sub" for node in scripts]
+    lines += [f"PARENT {one} CHILD {other}" for one, other in itertools.pairwise(scripts)]
+    files.append(f"printf '%s\\n' {shlex.join(lines)} > {name}.dag")
+    return f"{'; '.join(files)}; condor_submit_dag {name}.dag | grep -oP 'to cluster \\K\\d+'"
 
 
 class Negotiator(Batch):
@@ -149,14 +174,29 @@ class Schedd(Batch):
         (first, second), login = self.heads, self.login
         command = manual.typed("schedd.md", f"{SCHEDD} init --scheduler schedd {options}")
         witness = {"login": login} if "--witness" in options else {}
+        self._open_ports(first.sh(f"{command} --dry-run"), list(witness.values()))
         steps = manual.init(first, {"cm2": second, **witness}, command)
         manual.activate([first, second, *witness.values()], "--here", SCHEDD)
         assert among(steps[first], "export") == manual.typed("schedd.md", CHOOSE_SCHEDD)
-        login.sh(among(steps[first], "printf"))
+        on_all(self.machines, f"{among(steps[first], 'printf')}; sync")
+        self.give_access()
+        first.wait_for(f"{SCHEDD} status")
+
+    def _open_ports(self, printed: str, witnesses: Sequence[Machine]) -> None:
+        """Open the ports that `init` has printed. The manual must name the schedd's, too."""
+        (had,) = re.findall(r"(\d+) \(TCP and UDP\) for HAD", printed)
+        firewall.allow([*self.heads, *witnesses], [f"tcp dport {had}", f"udp dport {had}"])
+        (own,) = re.findall(r"port (\d+) for TCP and UDP", printed)
+        (shadows,) = re.findall(r"TCP ports (\d+ to \d+)", printed)
+        ports = [f"tcp dport {port}" for port in re.findall(r"(\d+) for replication", printed)]
+        ports += [*firewall.named("schedd.md", f"| {own} | TCP and UDP |"), f"udp dport {own}"]
+        firewall.allow(self.heads, ports + firewall.named("schedd.md", f"| {shadows} | TCP |"))
+
+    def give_access(self) -> None:
+        first, login = self.heads[0], self.login
         token = first.sh(manual.typed("schedd.md", f"condor_token_create -identity alice@{DOMAIN}"))
         store = f"umask 077; mkdir -p .condor/tokens.d; echo {token.strip()} > .condor/tokens.d/ha"
         login.sh(as_user("alice", store))
-        first.wait_for(f"{SCHEDD} status")
 
     def alice(self, script: str) -> str:
         return as_user("alice", f"{CHOOSE_SCHEDD}; {script}")

@@ -4,6 +4,7 @@ Each fault gets the schedd's leader and standby, and removes itself. Two judges 
 """
 
 import contextlib
+import re
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -11,7 +12,7 @@ from pathlib import Path
 from tests.e2e.lab import until
 from tests.real import get_htcondor, manual
 from tests.real.faults import Faults, is_degraded, takes_over
-from tests.real.get_htcondor import CONFIG, SCHEDD, Negotiator, Schedd
+from tests.real.get_htcondor import CONFIG, SCHEDD, Negotiator, Schedd, submit_dag
 from tests.real.judge import Judge, Outage
 from tests.real.machines import Machine, Site, on_all, power_cut
 
@@ -20,19 +21,54 @@ FAULTS = Faults()
 fault = FAULTS.fault
 
 
+class Dags:
+    """Alice's DAGs. Each must succeed, unless a head node has failed while it ran."""
+
+    def __init__(self, schedd: Schedd) -> None:
+        self._schedd, self.succeeded = schedd, 0
+        self._running: dict[str, int] = {}
+
+    def submit(self) -> None:
+        name = f"dag{next(self._schedd.numbers)}"
+        command = submit_dag(name, {f"{name}-{node}": "sleep 2" for node in "ab"})
+        self._running[name] = int(self._schedd.login.sh(self._schedd.alice(command)).split()[-1])
+        self._schedd.given_ids.append(self._running[name])
+
+    def give_up(self) -> None:
+        if self._running:
+            self._schedd.cancel(list(self._running.values()))
+        self._running = {}
+
+    def have_ended(self) -> bool:
+        """Fail the story if a DAG has failed. DAGMan exits with 3 if it is to go on later."""
+        home = self._schedd.login.site.shared / "alice"
+        for name in list(self._running):
+            log = home / f"{name}.dag.dagman.out"
+            text = log.read_text() if log.exists() else ""
+            if codes := re.findall(r"EXITING WITH STATUS ([012])", text):
+                assert codes == ["0"], text[-4000:]
+                assert (home / f"{name}-b.out").read_text() == "data\n"
+                del self._running[name]
+                self.succeeded += 1
+        return not self._running
+
+
 class Judges(Judge):
     """The schedd's judge. It has the negotiator's judge give a verdict on every fault, too."""
 
     def __init__(self, schedd: Schedd, negotiator: Negotiator) -> None:
         super().__init__(schedd, runs_jobs=True)
-        self.matches = Judge(negotiator)
+        self.matches, self.dags = Judge(negotiator), Dags(schedd)
         self.without_match = 0.0  # The longest time between two of its jobs, in the last fault.
 
     @contextlib.contextmanager
     def fault(self, outages: list[Outage], *, may_lose: bool) -> Iterator[None]:
         waits: list[Outage] = []
+        self.dags.have_ended()
+        self.dags.submit()
         with self.matches.fault(waits, may_lose=False), super().fault(outages, may_lose=may_lose):
             yield
+        self.dags.give_up() if may_lose else self.dags.have_ended()
         self.without_match = waits[0].unserved
         print(f"         {self.without_match:.1f} s between two matched jobs")
 

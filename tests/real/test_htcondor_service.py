@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from tests.e2e.lab import until
 from tests.real import manual
 from tests.real.faults import is_degraded
 from tests.real.get_htcondor import CONFIG, SCHEDD, VACATE, as_user, submit
@@ -69,6 +70,7 @@ def test_a_job_that_ends_during_a_failover_is_finished_soon(judge, cluster):
         cluster.login.sh("touch /shared/cut")
         history = f"condor_history -name ha-schedd@ -pool {standby}"
         cluster.login.wait_for(cluster.alice(f"{history} {job} -af ExitCode | grep -x 43"), 90)
+        assert cluster.login.sh("cat /shared/alice/last.out") == "data\n"
         leader.boot()
 
 
@@ -99,6 +101,13 @@ def test_users_are_served_again(judge, cluster, fault):
     print(f"{fault.name}: {outages[0]}")
     assert outages[0].unserved <= fault.within
     assert judge.without_match <= max(60, fault.within)
+
+
+def test_the_dags_have_succeeded(judge, cluster):
+    """HTCondor 25 lets a DAG pause for five minutes after a stop of its schedd."""
+    judge.dags.submit()
+    until(judge.dags.have_ended, 480, lambda: cluster.login.sh(cluster.alice("condor_q -dag")))
+    print(f"{judge.dags.succeeded} DAGs have succeeded")
 
 
 def test_root_makes_the_job_of_a_user_run_again(judge, cluster):
