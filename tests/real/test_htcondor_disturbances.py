@@ -1,0 +1,19 @@
+"""hadelect leaves a negotiator and a schedd alone while things around them go wrong."""
+
+import pytest
+
+from tests.real.disturbances import does_no_harm
+from tests.real.htcondor_disturbances import ROUNDS, is_healthy, users_of_a_pool
+
+
+@pytest.fixture(scope="module")
+def users(root, package, tmp_path_factory, quiet):
+    with quiet.busy(), users_of_a_pool(tmp_path_factory.mktemp("condor"), root, package) as users:
+        yield users
+
+
+@pytest.mark.parametrize("name", ROUNDS)
+def test_no_harm_is_done(users, name):
+    is_healthy(users)
+    with users.after_verdict:
+        does_no_harm(users, ROUNDS[name])
