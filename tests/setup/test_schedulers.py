@@ -1,6 +1,7 @@
 """What `hadelect init` reads in each scheduler's own files."""
 
 import os
+import re
 import socket
 import subprocess
 from pathlib import Path
@@ -172,6 +173,17 @@ def test_root_runs_nothing_of_an_installation_that_the_schedulers_user_may_own(h
     qterm = own.recipe.stop(own.pool)[0]
     assert qterm.startswith("runuser -u nobody -- env ")
     assert f" LD_LIBRARY_PATH={home} " in qterm
+
+
+def test_the_negotiators_commands_run_as_its_user_and_its_unit_stays(home: Path):
+    recipe = recipe_for(
+        ControlleeSpec("NEGOTIATOR", (str(home / "condor_negotiator"),), (), "root")
+    )
+    commands = "\n".join([*recipe.stop(None), *recipe.takeover(None), *recipe.handback(None)])
+    assert commands.count("runuser -u root") == len(
+        re.findall(r"\bcondor_(rec|config_v)", commands)
+    )
+    assert (recipe.unit, recipe.former_unit) == ("", "condor")
 
 
 def test_slurm_needs_an_address(machine: Machine):

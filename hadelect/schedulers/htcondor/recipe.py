@@ -42,15 +42,6 @@ FOR_A_DEAD_COLLECTOR = (
 
 
 FOR_THE_MASTER = "99-hadelect.config"
-DAEMONS = "condor_config_val DAEMON_LIST"
-# This command fails if DAEMON_LIST still has a daemon that hadelect replaces. That can happen,
-# because a file that HTCondor reads after ours may set DAEMON_LIST again.
-REQUIRE_NO_NEGOTIATOR = (
-    f"if {DAEMONS} | grep -qiwE '{'|'.join(NOT_FOR_THE_MASTER)}'; then"
-    f" echo Take {', '.join(NOT_FOR_THE_MASTER)} out of this line:;"
-    " condor_config_val -verbose DAEMON_LIST; exit 1; fi"
-)
-RECONFIGURE = "if systemctl is-active --quiet condor; then condor_reconfig; fi"
 
 
 class CondorRecipe(Recipe):
@@ -83,7 +74,7 @@ class CondorRecipe(Recipe):
             raise SetupError(
                 f"HTCondor's configuration cannot be read ({error}); {remedy}"
             ) from None
-        super().__init__(self._settings[program.removeprefix("condor_").upper()])
+        super().__init__(self._settings[program.removeprefix("condor_").upper()], spec)
         self.environ = environ
         named = environ.get("CONDOR_CONFIG", "")
         self._conf = str(Path(named).absolute()) if Path(named).is_file() else named
@@ -132,6 +123,7 @@ class NegotiatorRecipe(CondorRecipe):
     """
 
     pool = "condor"
+    staying_unit = "condor"
     may_have_our_ports = True
 
     def __init__(self, spec: ControlleeSpec | None = None) -> None:
@@ -217,10 +209,11 @@ NEGOTIATOR_ARGS = -f
 
         `condor_restart` or a stop of condor.service would also empty the collector.
         """
-        return [*self._without_negotiator(), "condor_reconfig"]
+        return [*self._without_negotiator(), self._as_user("condor_reconfig")]
 
     def takeover(self, pool: Pool) -> list[str]:
-        return [*self._without_negotiator(), RECONFIGURE, "systemctl enable --now condor"]
+        tell = f"if systemctl is-active --quiet condor; then {self._as_user('condor_reconfig')}; fi"
+        return [*self._without_negotiator(), tell, "systemctl enable --now condor"]
 
     def handback(self, pool: Pool) -> list[str]:
         """Return the commands that make condor_master run the negotiator again.
@@ -231,7 +224,8 @@ NEGOTIATOR_ARGS = -f
         """
         ours = shlex.quote(str(self._place_of(FOR_THE_MASTER)))
         add = f"echo 'DAEMON_LIST = $(DAEMON_LIST), NEGOTIATOR' > {ours}"
-        return [f"rm -f {ours}", f"{DAEMONS} | grep -qiw NEGOTIATOR || {add}", "condor_reconfig"]
+        has_one = f"{self._as_user('condor_config_val')} DAEMON_LIST | grep -qiw NEGOTIATOR"
+        return [f"rm -f {ours}", f"{has_one} || {add}", self._as_user("condor_reconfig")]
 
     def _without_negotiator(self) -> list[str]:
         """Return the commands that take NEGOTIATOR, HAD and REPLICATION out of DAEMON_LIST.
@@ -244,7 +238,19 @@ NEGOTIATOR_ARGS = -f
         if stay == list(named) and self._place_of(FOR_THE_MASTER).exists():
             return []
         more = [f"DAEMON_LIST = {', '.join(stay)}"] if len(stay) > 2 else []
-        return [self._install_command(FOR_THE_MASTER, *more), REQUIRE_NO_NEGOTIATOR]
+        return [self._install_command(FOR_THE_MASTER, *more), self._require_no_negotiator()]
+
+    def _require_no_negotiator(self) -> str:
+        """Return a command that fails if DAEMON_LIST still has a daemon that hadelect replaces.
+
+        That can happen, because a file that HTCondor reads after ours may set DAEMON_LIST again.
+        """
+        ask = self._as_user("condor_config_val")
+        return (
+            f"if {ask} DAEMON_LIST | grep -qiwE '{'|'.join(NOT_FOR_THE_MASTER)}'; then"
+            f" echo Take {', '.join(NOT_FOR_THE_MASTER)} out of this line:;"
+            f" {ask} -verbose DAEMON_LIST; exit 1; fi"
+        )
 
 
 class ScheddRecipe(CondorRecipe):
