@@ -375,6 +375,7 @@ def test_only_the_administrator_begins_a_cycle(head):
 
 
 def test_a_request_may_wait_as_long_as_pbs_server_waits_for_others(head):
-    assert head.service.patience() == 300
-    head.has_settings(tcp_timeout=300, tcp_incoming_timeout=600)
+    head.has_settings(tcp_timeout=300)
     assert head.service.patience() == 600
+    head.has_settings(tcp_timeout=200, tcp_incoming_timeout=100)
+    assert head.service.patience() == 200

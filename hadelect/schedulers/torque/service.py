@@ -42,7 +42,7 @@ from hadelect.schedulers.torque.repair import SERVERDB
 TOOL_SECONDS = 5.0
 LISTEN_SECONDS, RETRY_SECONDS = 30.0, 0.3  # pbs_server listens only when it has read all jobs.
 NAMES_SECONDS = 60.0  # The hosts of server_name are resolved again after this time.
-TCP_SECONDS = 300  # The default of tcp_timeout.
+TCP_SECONDS = {"tcp_timeout": 300, "tcp_incoming_timeout": 600}  # `qstat` omits some defaults.
 PROMPT_CYCLE_SECONDS = 60  # With a longer scheduler_iteration, jobs may wait long after a start.
 LOST_JOBS = "lost-jobs"  # This directory in HAD_STATE_DIR gets the scripts of lost jobs.
 # RELEASE and STARTER are names in the result of `facts`. NOT_INSTALLED is a value of RELEASE.
@@ -184,8 +184,7 @@ class TorqueService(Service):
 
     def patience(self) -> float:
         """Return how long pbs_server waits for a silent node or client, perhaps with a lock."""
-        limits = (self._number(name) for name in ("tcp_timeout", "tcp_incoming_timeout"))
-        return max(limits) or TCP_SECONDS
+        return max(self._number(name) or default for name, default in TCP_SECONDS.items())
 
     def _number(self, setting: str) -> int:
         text = self._settings.get(setting, "")
