@@ -76,8 +76,8 @@ FAULTS = Faults()
 fault = FAULTS.fault
 
 
-def ends(head: Machine, pids: list[int], seconds: float = 75) -> None:
-    until(lambda: not {*pids} & {*head.pids_of("pbs_server")}, seconds, lambda: "it does not end")
+def ends(head: Machine, pids: list[int]) -> None:
+    until(lambda: not {*pids} & {*head.pids_of("pbs_server")}, 75, lambda: "it does not end")
 
 
 def advice_in(machine: Machine, beginning: str) -> str:
@@ -152,6 +152,7 @@ def stopped_by_a_signal(judge, leader, standby):
 def deadlock(judge, leader, standby):
     """The list of jobs begins with its mutex, which we lock for ever. `qstat -B` still works.
 
+    Later pbs_server says that it is too busy, as under load. So the restart is the administrator's.
     No debugger is attached, because that would change where the sleeping threads wait.
     """
     leader.wait_for("test $(ps -o etimes= -p $(pgrep -ox pbs_server)) -gt 20")  # It has answered.
@@ -166,7 +167,9 @@ def deadlock(judge, leader, standby):
         return leader.tried("timeout 3 qstat 0@localhost").returncode == 124
 
     until(is_locked, 30, lambda: "its jobs are not locked")
-    ends(leader, pids, 720)  # tcp_incoming_timeout is 600 s.
+    leader.wait_for("hadelect status | grep '^degraded.*`hadelect restart`'", 660)
+    assert min(pids) in leader.pids_of("pbs_server")
+    leader.sh("hadelect restart")
     judge.is_served_again()
 
 

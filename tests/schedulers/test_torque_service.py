@@ -150,6 +150,13 @@ def test_a_server_whose_jobs_are_locked_has_failed(head):
     assert head.service.ask(leads=True).outcome is Outcome.FAILED
 
 
+def test_a_server_without_a_free_thread_is_left_to_the_administrator(head):
+    busy = "cannot connect to server localhost (errno=15134) Pbs Server is currently too busy."
+    (head.home / "bin/qstat").write_text(f"#!/bin/sh\necho 'qstat: {busy}' >&2; exit 1\n")
+    answer = head.service.ask(leads=True)
+    assert (answer.outcome, "`hadelect restart`" in answer.because) == (Outcome.UNKNOWN, True)
+
+
 def test_pbs_server_is_not_blamed_for_trqauthd(head):
     head.kill("trqauthd")
     answer, (obstacle,) = head.service.ask(leads=True), head.obstacles()

@@ -50,6 +50,8 @@ RELEASE, STARTER, NOT_INSTALLED = "release", "starter", "none"
 REFUSED = re.compile(r"errno=111\b")
 # A command says one of these if pbs_server refuses the connection, or is silent.
 NO_ANSWER = re.compile(rf"{REFUSED.pattern}|[Tt]imed? out|Connection reset|End of File")
+# All threads for requests are in use. A deadlock looks the same as load or idle connections.
+TOO_BUSY = "errno=15134"
 QUEUED = re.compile(r"Queued:[1-9]")
 SETTING = re.compile(r"^\s+(\w+) = (.*)$", re.MULTILINE)
 
@@ -180,6 +182,8 @@ class TorqueService(Service):
             return Answer(Outcome.UNKNOWN, next(self._daemons.obstacles(leads=False)).text)
         is_silent = ran.code is None or NO_ANSWER.search(ran.complaint)
         because = f"`qstat -B`: {ran.complaint.removeprefix('qstat: ') or f'exit code {ran.code}'}"
+        if TOO_BUSY in ran.complaint:
+            because += f" If that lasts, it may be deadlocked; then run `{HADELECT} restart`"
         return Answer(Outcome.FAILED if is_silent else Outcome.UNKNOWN, because)
 
     def patience(self) -> float:
