@@ -33,11 +33,19 @@ def warnings(head):
     [
         ([(5, LONG_AGO, 5), (5, LONG_AGO, 90), (90, JUST_NOW, 95)], [None, None, True]),
         ([(5, JUST_NOW, 900), (5, JUST_NOW, 900)], [None, None]),
+        ([(5, JUST_NOW, 6), (5, JUST_NOW, 5)], [None, None]),
         ([(5, LONG_AGO, IN_A_FEDERATION + 5), (9, JUST_NOW, IN_A_FEDERATION + 9)], [None, True]),
         ([(5, LONG_AGO, 50), (5, JUST_NOW, 90)], [None, False]),
         ([(500, LONG_AGO, 50)], [False]),
     ],
-    ids=["a late save", "old jobs have the next ids", "a federation", "it stands still", "ahead"],
+    ids=[
+        "a late save",
+        "old jobs have the next ids",
+        "an old job goes",
+        "a federation",
+        "it stands still",
+        "ahead",
+    ],
 )
 def test_the_time_between_two_saves_is_allowed_for(head, looks, verdicts):
     assert [look(head, *one) for one in looks] == verdicts

@@ -31,7 +31,8 @@ class HeaderCheck:
         if saved is None or named is None:
             return None
         saved, told = max(saved, ids.first), int(named[1]) % repair.ID_LIMIT
-        if self._told and told != self._told and self._given is None:
+        has_advanced = told != self._told and ids.later(self._told, told) == told
+        if self._told and has_advanced and self._given is None:
             self._given = (self._told, time.time())
         self._told = told
         if ids.steps(saved, told) > ids.size // 2:
