@@ -154,7 +154,8 @@ def _standby_obstacles(rules: Rules, state: State, confirmed: ConfirmedFindings)
     agreeing = bool(confirmed.unserved) + len(unserved_peers(rules, state))
     if (leaders and leaders.unserved) or agreeing >= AGREEING:
         return found
-    if confirmed.unserved and leaders:
+    # The commands of a newer release need not work with the leader's scheduler.
+    if confirmed.unserved and leaders and not confirmed.conversion:
         found.append(Obstacle(Severity.UNABLE, cannot_reach(state.leader, confirmed.unserved)))
     return found if confirmed.has_fitted else [*found, UNPROVED]
 

@@ -40,6 +40,7 @@ from hadelect.runtime.service.verdict import (
     blames_leader,
     cannot_reach,
     report_of,
+    served_peers,
     unserved_peers,
     verdict_on,
 )
@@ -351,10 +352,20 @@ class ServiceWatch(Observer):
             compare = partial(self._service.difference, theirs.facts, self._report.facts, rules.me)
             if await call(compare, CHECK_SECONDS):
                 return
+        # A standby of release 0.4.0 does not report that its scheduler is newer.
+        if (self._is_served() or served_peers(rules, state)) and await self._converts_at(to):
+            return
         cannot_save = obstacle.severity is Severity.CANNOT_SAVE
         await self._driver.ask(
             lambda number: MakeWay(number, to, obstacle.text, cannot_save), "hadelect"
         )
+
+    async def _converts_at(self, to: Name) -> bool:
+        """Return whether our scheduler could not read the state after a start on `to`."""
+        theirs = report_of(self._driver.rules, self._driver.state, to)
+        facts = theirs.facts if theirs else ()
+        because = await call(partial(self._service.conversion, facts, self._report.facts))
+        return isinstance(because, str) and bool(because)
 
     async def _name_lost_jobs(self) -> None:
         saved = SavedJobs(self._service, self._deps.config().saved_copies)
@@ -422,6 +433,8 @@ class ServiceWatch(Observer):
         lacks, unserved = await examine(await self.own_facts())
         if lacks or not unserved or len(unserved_peers(rules, state)) >= AGREEING:
             return lacks
+        if await self._converts_at(to):  # Newer commands need not work with our scheduler.
+            return ""
         serves_here = (await self._ask(CHECK_SECONDS)).outcome is Outcome.DONE
         return cannot_reach(rules.me, unserved) if serves_here else ""
 

@@ -127,3 +127,8 @@ def test_a_newer_release_is_ready_only_if_nobody_is_served(leaders, is_unable, w
     standby = follower(B, leaders, witnesses)
     standby.hear(A, say_alive(A, 64, service=leaders, is_unable=is_unable))
     assert severity(standby, ConfirmedFindings("authentication error", conversion="newer")) is found
+
+
+def test_the_failed_queries_of_a_newer_release_do_not_prevent_a_handover():
+    newer = ConfirmedFindings("authentication error", conversion="newer")
+    assert severity(follower(B, WELL, WELL), newer) is Severity.NOT_READY

@@ -11,7 +11,7 @@ from hadelect.core.vocabulary import Outcome
 from hadelect.runtime import member
 from hadelect.runtime.service.findings import Timing
 from hadelect.runtime.service.watch import WatchDeps
-from hadelect.schedulers.service import Answer, Counter, Service, StartPlan
+from hadelect.schedulers.service import Answer, Counter, Obstacle, Service, Severity, StartPlan
 from tests.runtime.members import led, pool_of, until
 
 FAST = Timing(ask=0.05, local_check=0.02, clean_up=0.02, tend=0.02)
@@ -153,3 +153,26 @@ async def test_a_copy_is_saved_once_before_a_start_that_converts_the_state(
     assert "a copy of the state is in" in await watch._before_conversion()
     assert b"jobs" in (leader.config.state_dir / "upgrade.tar").read_bytes()
     assert not await watch._before_conversion()
+
+
+async def test_only_an_operator_moves_a_scheduler_that_serves_to_a_newer_release(module, tmp_path):
+    """The standby does not report its release as an obstacle, like one of hadelect 0.4.0."""
+    async with pool_of(tmp_path, 2) as pool:
+        first = await led(pool)
+        (second,) = (one for one in pool if one is not first)
+        second.member._service._service = newer = Module()
+        newer.release, newer.conversion = "new", lambda *_: ""
+        watch, driver = first.member._service, first.member.driver
+
+        def standby():
+            return driver.state.peer(second.name).peer_state
+
+        async def examine(_):
+            return "", "authentication error"
+
+        await until(lambda: ("release", "new") in standby().service.facts)
+        await until(lambda: not standby().unready_because)
+        await watch._make_way(Obstacle(Severity.UNABLE, "the disk is full"))
+        assert driver.state.leading is not None
+        assert driver.state.leaving is None
+        assert await watch.harm_at(second.name, examine) == ""
