@@ -63,3 +63,9 @@ def test_an_unknown_format_causes_a_warning_before_any_crash(head):
     assert not warnings(head), "a new cluster has no job_state"
     head.write("job_state", "a format of the future")
     assert warnings(head) == [Severity.WARNING]
+
+
+def test_a_cluster_without_a_first_job_has_a_known_format(head):
+    assert look(head, 0, LONG_AGO, 1) is None
+    assert not warnings(head)
+    assert head.service.plan_start(0, is_unplanned=True).void == (1, 10_000)

@@ -54,11 +54,14 @@ def id_range_of(settings: Mapping[str, str]) -> IdRange:
     return IdRange(first, size, min(margin, IDS_PER_SECOND * UNKNOWN_SECONDS, size // 4))
 
 
-def counter_in(path: Path) -> Counter:
-    """Return the next job id in this job_state, or 0 if the format is unknown. Raises OSError."""
+def counter_in(path: Path) -> Counter | None:
+    """Return the next job id in this job_state, or None if the format is unknown. Raises OSError.
+
+    The id is 0 until the cluster has had its first job.
+    """
     with path.open("rb") as file:
         next_id = repair.next_id_in(file.read(repair.HEADER.size))
-        return Counter(next_id or 0, os.fstat(file.fileno()).st_mtime)
+        return None if next_id is None else Counter(next_id, os.fstat(file.fileno()).st_mtime)
 
 
 def unknown_format(path: Path) -> str:
@@ -94,7 +97,7 @@ class Planner:
             )
             return StartPlan(given, finish, warning=warning * bool(given), is_lossy=bool(given))
         counter = counter_in(path)
-        if not counter.next_id or self.is_misread:
+        if counter is None or self.is_misread:
             warning = unknown_format(path) if is_unplanned else ""
             return StartPlan(given, finish, warning=warning, is_lossy=is_unplanned)
         saved = max(counter.next_id, self.ids.first)

@@ -353,16 +353,17 @@ class SlurmService(Service):
         conf = self._last_conf()
         if conf is None:
             return None
+        state = self._state(conf)
         try:
-            counter = counter_in(self._state(conf) / JOB_STATE)
+            counter = None if self.is_misread else counter_in(state / JOB_STATE)
+            saved_at = counter.saved_at if counter else (state / JOB_STATE).stat().st_mtime
         except OSError:  # job_state is missing for a moment during each save.
             return None
         all_saved_at = 0.0
         with contextlib.suppress(OSError):
-            all_saved_at = min(counter.saved_at, (self._state(conf) / RARELY_SAVED).stat().st_mtime)
-        is_known = counter.next_id and not self.is_misread
-        next_id = max(counter.next_id, id_range_of(conf.values).first) if is_known else 0
-        return Counter(next_id, counter.saved_at, all_saved_at)
+            all_saved_at = min(saved_at, (state / RARELY_SAVED).stat().st_mtime)
+        next_id = max(counter.next_id, id_range_of(conf.values).first) if counter else 0
+        return Counter(next_id, saved_at, all_saved_at)
 
     def confirms_counter(self) -> bool | None:
         conf = self._read_conf()
