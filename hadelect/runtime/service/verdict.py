@@ -134,7 +134,8 @@ def verdict_on(rules: Rules, state: State, confirmed: ConfirmedFindings) -> Verd
         opinion = confirmed.unserved if confirmed.was_served else ""
         return Verdict(None, tuple(named(obstacles)), unserved=opinion)
     unserved = f"users are not served, as {rules.me} finds: {confirmed.unserved}"
-    faults = [unserved] if confirmed.unserved else []
+    # The commands of a newer release need not work with the leader's scheduler.
+    faults = [unserved] if confirmed.unserved and not confirmed.conversion else []
     if state.leading is None:
         obstacles += _standby_obstacles(rules, state, confirmed)
     else:  # `status` never shows a leader as "not ready", so these become faults.
@@ -154,7 +155,6 @@ def _standby_obstacles(rules: Rules, state: State, confirmed: ConfirmedFindings)
     agreeing = bool(confirmed.unserved) + len(unserved_peers(rules, state))
     if (leaders and leaders.unserved) or agreeing >= AGREEING:
         return found
-    # The commands of a newer release need not work with the leader's scheduler.
     if confirmed.unserved and leaders and not confirmed.conversion:
         found.append(Obstacle(Severity.UNABLE, cannot_reach(state.leader, confirmed.unserved)))
     return found if confirmed.has_fitted else [*found, UNPROVED]

@@ -131,4 +131,6 @@ def test_a_newer_release_is_ready_only_if_nobody_is_served(leaders, is_unable, w
 
 def test_the_failed_queries_of_a_newer_release_do_not_prevent_a_handover():
     newer = ConfirmedFindings("authentication error", conversion="newer")
-    assert severity(follower(B, WELL, WELL), newer) is Severity.NOT_READY
+    standby = follower(B, WELL, WELL)
+    assert severity(standby, newer) is Severity.NOT_READY
+    assert not verdict_on(standby.rules, standby.state, newer).faults
