@@ -65,14 +65,20 @@ def released(root: Path, commit: str) -> Path:
     return package
 
 
-def downloaded(root: Path, *names: str) -> Path:
-    """Return a directory with these Debian packages, and with all that `root` lacks for them."""
-    made = hashlib.sha256((root / ".made").read_bytes()).hexdigest()[:8]
+def downloaded(root: Path, *names: str, sources_of: Path | None = None) -> Path:
+    """Return a directory with these Debian packages, and with all that `root` lacks for them.
+
+    `sources_of` is another root file system, whose settings of apt choose the packages.
+    """
+    stamps = b"".join((one / ".made").read_bytes() for one in (root, sources_of) if one)
+    made = hashlib.sha256(stamps).hexdigest()[:8]
     kept = root.parent / "-".join(("debian", made, *names))
     with (root.parent / "packages.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not kept.exists():
             with tempfile.TemporaryDirectory(dir=root.parent) as home:
+                if sources_of:
+                    shutil.copytree(sources_of / "etc/apt", Path(home, "upper/etc/apt"))
                 _run_in_a_copy(root, Path(home), "sh", "-ec", DOWNLOAD, "-", *names)
                 shutil.move(Path(home, "upper/downloaded"), kept)
     return kept

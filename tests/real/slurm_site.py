@@ -50,6 +50,8 @@ StorageType=accounting_storage/mysql
 StorageUser=slurm
 StoragePass=example
 """
+# With MariaDB's default, slurmdbd exits when two of its transactions meet.
+MARIADB_CONF = "[mysqld]\ninnodb_snapshot_isolation=OFF\n"
 DATABASE = """
 cd /shared/accounting
 DEBIAN_FRONTEND=noninteractive apt-get install -qq -o Dpkg::Options::=--force-unsafe-io ./*.deb
@@ -128,6 +130,7 @@ class AccountedCluster(Cluster):
         debs = packages.downloaded(site.root, "slurmdbd", "mariadb-server")
         shutil.copytree(debs, site.shared / "accounting")
         self.db.write("/root/slurmdbd.conf", SLURMDBD_CONF)
+        self.db.write("/etc/mysql/conf.d/slurm.cnf", MARIADB_CONF)
         self.db.sh(DATABASE)
         self.db.wait_for("sacctmgr show cluster")
         self.db.sh(f"""
