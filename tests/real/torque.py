@@ -21,6 +21,7 @@ HOME = "/var/spool/torque"
 STATE = f"{HOME}/server_priv"
 ADDRESS, ADDRESS_NAME = "10.0.0.100", "pbs.example.org"
 AS_USER = "runuser -u alice --"
+QSUB_SECONDS = 120  # Without a limit, a qsub waits as long as a deadlock lasts.
 GHOST_SECONDS = 400  # pbs_mom reports the end of a job again after $prologalarm, which is 300 s.
 
 INSTALL = f"""
@@ -63,7 +64,7 @@ class Cluster(Batch):
 
     def submission(self, name: str, script: str, *, is_held: bool) -> str:
         options = f"{'-h' * is_held} -N {name} -o /dev/null -j oe"
-        return f"cd /home/alice; echo '{script}' | {AS_USER} qsub {options}"
+        return f"cd /home/alice; echo '{script}' | {AS_USER} timeout {QSUB_SECONDS} qsub {options}"
 
     def jobs(self) -> dict[str, tuple[str, str]]:
         """Return the id and the state of each job, by its name."""
