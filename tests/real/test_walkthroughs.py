@@ -13,7 +13,7 @@ from subprocess import PIPE, STDOUT
 
 import pytest
 
-from tests.real import get_htcondor, slurm, torque
+from tests.real import firewall, get_htcondor, slurm, torque
 from tests.real.machines import Machine, Site, journals_shown, on_all
 from tests.real.packages import CHECKOUT
 from tests.real.walkthrough import Block, Command, Power, agrees, on_screen, recorded, steps_of
@@ -120,6 +120,7 @@ def test_htcondor(root: Path, package: Path, tmp_path: Path) -> None:
     site = Site(tmp_path, root, get_htcondor.NAMES)
     with site.running():
         get_htcondor.start(site.machines)
+        firewall.allow(site.machines, ["tcp dport 22"])  # The page requires ssh.
         follow("htcondor", site, package, "condor_negotiator")
 
 
