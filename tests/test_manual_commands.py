@@ -11,8 +11,8 @@ from rich.console import Console
 from hadelect.cli.main import cli
 from hadelect.cli.status import pool_table
 from hadelect.config.schema import VARIABLES
+from hadelect.faults.health import judge_pool
 from hadelect.pb.control_pb2 import ReplicaStatus
-from hadelect.runtime.admin.health import judge_pool
 from tests.cli.stand_in_members import leading, row, view
 
 ROOT = Path(__file__).parents[1]

@@ -29,7 +29,7 @@ FOREIGN = {
     },
     "cli/targets.py": {"too long"},  # Python
     "runtime/admin/commands.py": {"failed to connect"},  # gRPC
-    "runtime/admin/health.py": {"no leader: no member that is reachable is fit"},  # Release 0.2.0
+    "faults/notices.py": {"no leader: no member that is reachable is fit"},  # Release 0.2.0
     "runtime/net/transport.py": {  # gRPC
         *("failed to connect", "handshake failed", "socket closed", "Internal error from Core"),
     },

@@ -31,11 +31,11 @@ from hadelect.config.load import load
 from hadelect.config.places import conf_of
 from hadelect.core.texts import pool_name
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT, SUFFIX
+from hadelect.faults.health import judge_pool
 from hadelect.pb.control_pb2 import DrillRequest, SetActivationRequest, StatusReply, StatusRequest
 from hadelect.runtime import activation, refused_start
 from hadelect.runtime.activation import Activation, Stage
 from hadelect.runtime.admin import unfinished_restore
-from hadelect.runtime.admin.health import judge_pool
 from hadelect.runtime.config_checks import INIT_CHECKS
 from hadelect.schedulers.recipe import SetupError, Step
 from hadelect.schedulers.unit_files import UnitFiles

@@ -41,6 +41,7 @@ from hadelect.config.errors import from_to
 from hadelect.config.load import load_for_reload
 from hadelect.config.model import PoolView
 from hadelect.core.texts.pool_name import HADELECT
+from hadelect.faults.rows import RUNNING, leaders
 from hadelect.pb.control_pb2 import (
     CommandReply,
     DrainRequest,
@@ -52,7 +53,6 @@ from hadelect.pb.control_pb2 import (
     RetryRequest,
 )
 from hadelect.pb.replication_pb2 import OrderReply
-from hadelect.runtime.admin.health import RUNNING, leaders
 
 RETRY_SECONDS = 0.1
 # A start has succeeded when the scheduler has run for this long. After a mistake, it exits sooner.

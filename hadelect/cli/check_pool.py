@@ -10,7 +10,6 @@
 import asyncio
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass
-from itertools import combinations
 
 import click
 
@@ -19,9 +18,12 @@ from hadelect.cli.options import ConfigSource, config_options, format_option
 from hadelect.cli.output import Failure, age, end_as_plugin
 from hadelect.cli.targets import pool_of
 from hadelect.config.model import PoolView
+from hadelect.core.fault_names import FaultName
 from hadelect.core.queries import lag_in_words
-from hadelect.pb.control_pb2 import MemberStatus, StatusReply, StatusRequest
-from hadelect.runtime.admin.health import Verdict, judge_pool, leaders, other_warnings
+from hadelect.faults.fault import Severity
+from hadelect.faults.health import judge_pool
+from hadelect.faults.notices import notices_of, put_notices, warnings
+from hadelect.pb.control_pb2 import MemberStatus, Notice, StatusReply, StatusRequest
 from hadelect.schedulers.interface import Findings
 from hadelect.schedulers.table import check_machines
 
@@ -84,29 +86,26 @@ async def _check(pool: PoolView, within: float) -> PoolReport:
     answers, missing, htcondor = await asyncio.gather(
         ask_all(pool), missing_daemons(pool), check_machines(pool, within)
     )
-    missing += other_hosts(pool)
-    return report_of(merge_answers(answers), missing, htcondor, replicates=bool(pool.replication))
+    found = warnings(FaultName.NO_DIRECT_LINK, missing)
+    found += warnings(FaultName.CONFIG_WARNING, other_hosts(pool))
+    return report_of(merge_answers(answers), found if answers.replies else [], htcondor)
 
 
-def report_of(
-    view: StatusReply, missing: list[str], htcondor: Findings, *, replicates: bool
-) -> PoolReport:
+def report_of(view: StatusReply, found: list[Notice], htcondor: Findings) -> PoolReport:
+    """Add what this command has `found` itself to `view`, and judge the pool."""
+    found = [*notices_of(view), *found]
+    found += warnings(FaultName.HTCONDOR_MISCONFIGURED, htcondor.critical)
+    put_notices(view, [*found, *warnings(FaultName.HTCONDOR_WARNING, htcondor.warnings)])
     health = judge_pool(view)
-    rows = [row for row in view.members if row.reachable and not row.witness]
-    stopped = any(row.controllee.state == "stopped" for row in leaders(view))
-    critical = [health.line] if health.code == Verdict.NO_LEADER or stopped else []
-    critical += [*conflicts(rows), *htcondor.critical]
-    warnings = [*health.faults, *other_warnings(view), *versions(rows)]
-    warnings += missing_copies(rows) if replicates else ()
-    warnings += missing if health.code != Verdict.NO_ANSWER else ()
-    warnings += htcondor.warnings
-    status = "warning" if warnings else "ok"
+    critical = [str(fault) for fault in health.all if fault.severity is Severity.CRITICAL]
+    milder = [str(one) for one in health.all if Severity.NOTE < one.severity < Severity.CRITICAL]
+    heads = [row for row in view.members if row.reachable and not row.witness]
     return PoolReport(
-        status="critical" if critical or health.code == Verdict.NO_ANSWER else status,
+        status="critical" if critical else "warning" if milder else "ok",
         summary=health.line,
         critical=tuple(critical),
-        warnings=tuple(dict.fromkeys(warnings)),
-        state=tuple(copy_text(row) for row in rows if row.HasField("replica")),
+        warnings=tuple(dict.fromkeys([*health.advice, *milder])),
+        state=tuple(copy_text(row) for row in heads if row.HasField("replica")),
         htcondor=htcondor.asked,
     )
 
@@ -118,32 +117,6 @@ def other_hosts(pool: PoolView) -> Iterator[str]:
     daemons = [entry.host for entry in pool.replication]
     if daemons and daemons != [entry.host for entry in pool.members]:
         yield "REPLICATION_LIST has not the hosts of HAD_LIST, in their order"
-
-
-def versions(rows: list[MemberStatus]) -> Iterator[str]:
-    """If these members run different releases of hadelect, yield one warning for each release."""
-    found = sorted({row.version for row in rows if row.version})
-    for version in found if len(found) > 1 else ():
-        who = ", ".join(row.member for row in rows if row.version == version)
-        yield f"{who} run{'s' if ',' not in who else ''} hadelect {version}"
-
-
-def conflicts(rows: list[MemberStatus]) -> Iterator[str]:
-    """Yield an error for each two members whose copies have the same version, but different
-    contents.
-    """
-    holders = [row for row in rows if row.HasField("replica") and row.replica.version]
-    for one, other in combinations(holders, 2):
-        same = one.replica.version == other.replica.version
-        if same and one.replica.digest != other.replica.digest:
-            yield f"{one.member} and {other.member} hold different states {one.replica.version}"
-
-
-def missing_copies(rows: list[MemberStatus]) -> Iterator[str]:
-    """Yield a warning for each of these head nodes on which replication is switched off."""
-    for row in rows:
-        if not row.HasField("replica"):
-            yield f"{row.member} replicates no state: HAD_USE_REPLICATION is not true there"
 
 
 def copy_text(row: MemberStatus) -> str:

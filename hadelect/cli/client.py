@@ -37,19 +37,14 @@ from hadelect.cli.targets import (
 from hadelect.config.errors import printable
 from hadelect.config.model import Address, PoolView, TlsSpec
 from hadelect.config.values import address
+from hadelect.core.fault_names import FaultName
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.texts.sentences import not_known, stranger
-from hadelect.pb.control_pb2 import MemberStatus, StatusReply, StatusRequest, TaggedWarning
+from hadelect.faults.notices import hold_warning, notices_of, put_notices
+from hadelect.faults.rows import LEADER, UNREACHABLE
+from hadelect.pb.control_pb2 import MemberStatus, Notice, StatusReply, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.runtime import refused_start
-from hadelect.runtime.admin.health import (
-    LEADER,
-    UNREACHABLE,
-    add_warnings,
-    hold_warning,
-    still_unfit,
-    tags_of,
-)
 from hadelect.runtime.threads import in_a_daemon_thread
 
 LOCAL_SECONDS = 0.3  # A healthy local member answers in milliseconds.
@@ -187,8 +182,10 @@ async def warn_of_hold(pool: PoolView) -> None:
 async def warn_if_unfit(pool: PoolView, member: str = "") -> None:
     """Print a warning on stderr if `member` is unfit. The default is the member on this machine."""
     view = await _status_here(pool)
-    for text in still_unfit(view, member or view.answered_by):
-        print_line(f"hadelect: {text}", err=True)
+    name = member or view.answered_by
+    for row in (row for row in view.members if row.member == name and not view.HasField("paused")):
+        if row.unfit_because and not row.witness:
+            print_line(f"hadelect: {name} is not fit: {row.unfit_because}", err=True)
 
 
 async def _status_here(pool: PoolView) -> StatusReply:
@@ -224,16 +221,14 @@ async def _fetch_status(
     Return NoAnswer if that fails, or if the answer comes from none of `names`. If `names` is empty,
     any member is accepted.
     """
-    from google.protobuf.json_format import ParseDict, ParseError  # noqa: PLC0415 - rarely needed
+    from hadelect.runtime.admin.status_json import reply_in  # noqa: PLC0415 - rarely needed
 
     try:
         async with asyncio.timeout(POOL_SECONDS):
             document = await in_a_daemon_thread("http", lambda: status_json(where, POOL_SECONDS))
-        reply = ParseDict(document, StatusReply(), ignore_unknown_fields=True)
+        reply = reply_in(document)
     except TimeoutError:
         return NoAnswer(member, "no answer in time")
-    except ParseError:
-        return NoAnswer(member, "no answer by HTTP: something else answers there")
     except (OSError, ValueError) as error:
         return NoAnswer(member, f"no answer by HTTP: {printable(str(error))}")
     is_ours = reply.answered_by in names if names else bool(reply.answered_by)
@@ -333,50 +328,58 @@ def _compose(answers: Answers, rows: list[MemberStatus]) -> StatusReply:
         view.pool, view.answered_by = chosen.pool, chosen.answered_by
         view.arbitration, view.promise = chosen.arbitration, chosen.promise
         view.service_address = chosen.service_address
-        view.notes.extend(chosen.notes)
         if chosen.HasField("failures_left"):
             view.failures_left = chosen.failures_left
     if held := next((reply.paused for reply in replies if reply.HasField("paused")), None):
         view.paused.CopyFrom(held)
     view.leader = newest.member if newest else ""
     view.term = newest.term if newest else max((row.term for row in rows), default=0)
-    add_warnings(view, _warnings(answers, replies, rows))
+    put_notices(view, _notices(answers, replies, rows))
     return view
 
 
-def _warnings(
+def _notices(
     answers: Answers, order: list[StatusReply], rows: list[MemberStatus]
-) -> Iterator[str | TaggedWarning]:
-    sources: dict[str, list[str]] = {}
+) -> Iterator[Notice]:
     listed = {row.member for row in rows}
-    strangers = [reply.answered_by for reply in order if reply.answered_by not in listed]
+    yield from _notices_of_this_machine(answers)
+    for name in (reply.answered_by for reply in order if reply.answered_by not in listed):
+        yield Notice(name=FaultName.NOT_A_MEMBER, text=stranger(name), member=name)
     order = [reply for reply in order if reply.answered_by in listed]
+    told: dict[str, Notice] = {}
+    sources: dict[str, list[str]] = {}
     for reply in order:
-        for text in reply.warnings:
-            sources.setdefault(text, []).append(reply.answered_by)
-    refusals = refused_start.problems(answers.pool.state_dir)
-    here = [f"HAD on this machine has refused to start: {text}" for text in refusals]
-    if here or not answers.replies:
-        here.append(f"to start HAD on a member: `systemctl start {HAD_UNIT}`")
-    if not refusals and not answers.replies:
-        here.append(f"after `{HADELECT} deactivate`, HAD is off on purpose: do not start it then")
-    yield from dict.fromkeys([*here, *map(stranger, strangers)])
-    tags = {one.text: one for reply in order for one in tags_of(reply)}
+        for one in notices_of(reply):
+            if not one.is_note or reply is order[0]:
+                told.setdefault(one.text, one)
+                sources.setdefault(one.text, []).append(reply.answered_by)
     is_led = any(row.role == LEADER for row in rows)
-    for text, members in sources.items():
+    for text, one in told.items():
+        if is_led and one.name == FaultName.NOBODY_MAY_LEAD:  # That member is cut off.
+            continue
         # A warning may say "here", so name its source, unless all members give the same warning.
-        shown = text if len(members) == len(order) else f"{text} (told by {', '.join(members)})"
-        if (tag := tags.get(text)) is None:
-            yield shown
-        elif not (is_led and tag.kind == TaggedWarning.KIND_NOBODY_FIT):  # That member is cut off.
-            yield TaggedWarning(kind=tag.kind, text=shown, member=tag.member, because=tag.because)
+        is_common = one.is_note or len(sources[text]) == len(order)
+        shown = Notice()
+        shown.CopyFrom(one)
+        shown.text = text if is_common else f"{text} (told by {', '.join(sources[text])})"
+        yield shown
     reached = {row.member for row in rows if row.reachable}
-    for one in answers.missing:
-        text = f"{one.member} did not answer here ({one.why})"
-        if one.member in reached:
+    for silent in answers.missing:
+        name, text = silent.member, f"{silent.member} did not answer here ({silent.why})"
+        if name in reached:
             text += "; the others reach it, this is what they say of it"
-        kind = TaggedWarning.KIND_UNREACHABLE
-        yield TaggedWarning(kind=kind, text=text, member=one.member, because=one.why)
+        yield Notice(name=FaultName.NO_DIRECT_LINK, text=text, member=name, because=silent.why)
+
+
+def _notices_of_this_machine(answers: Answers) -> Iterator[Notice]:
+    refusals = refused_start.problems(answers.pool.state_dir)
+    texts = [f"HAD on this machine has refused to start: {text}" for text in refusals]
+    if texts or not answers.replies:
+        texts.append(f"to start HAD on a member: `systemctl start {HAD_UNIT}`")
+    if not refusals and not answers.replies:
+        texts.append(f"after `{HADELECT} deactivate`, HAD is off on purpose: do not start it then")
+    name = FaultName.HAD_REFUSED_START if refusals else FaultName.NOBODY_ANSWERS
+    return (Notice(name=name, text=text) for text in dict.fromkeys(texts))
 
 
 # --- Follow the status ---

@@ -28,6 +28,8 @@ from hadelect.cli.tables import Table
 from hadelect.cli.targets import pool_to_change
 from hadelect.config.model import PoolView
 from hadelect.core.texts.pool_name import HADELECT
+from hadelect.faults.health import Verdict, judge_pool
+from hadelect.faults.rows import RUNNING, is_held_back
 from hadelect.pb.control_pb2 import (
     CommandReply,
     DrillRequest,
@@ -35,7 +37,6 @@ from hadelect.pb.control_pb2 import (
     StatusReply,
     StatusRequest,
 )
-from hadelect.runtime.admin.health import RUNNING, Verdict, is_held_back, judge_pool
 
 LEASE_SECONDS = 8.0  # The members end the drill this long after the death of this command.
 RENEW_SECONDS = 1.0

@@ -75,13 +75,13 @@ def ask_for_leader(pool: PoolView, wait: float) -> tuple[str, Exit, str]:
     import asyncio  # noqa: PLC0415 - It is slow to import.
 
     from hadelect.cli import client  # noqa: PLC0415 - It is slow to import.
-    from hadelect.runtime.admin import health  # noqa: PLC0415 - It is slow to import.
+    from hadelect.faults import health, rows  # noqa: PLC0415 - It is slow to import.
 
     until = client.boottime() + wait
     while True:
         answers = asyncio.run(client.ask(pool))
         view = client.merge_answers(answers)
-        found = health.leaders(view)
+        found = rows.leaders(view)
         if len(found) == 1:
             return found[0].member, Exit.OK, ""
         if client.boottime() + RETRY_SECONDS > until:

@@ -32,6 +32,7 @@ TASKS: dict[str, CommandTable] = {
         ),
         "leader": ("hadelect.cli.leader", "leader", "Print only the leader's name, for scripts."),
         "history": ("hadelect.cli.history", "history", "Show what has changed, when, and why."),
+        "help": ("hadelect.cli.help", "help_", "Explain a fault that `status` has named."),
         "lost": ("hadelect.cli.lost", "lost", "Show the jobs that were lost in a failover."),
     },
     "Move or restart the scheduler": {

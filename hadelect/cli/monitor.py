@@ -32,6 +32,9 @@ from hadelect.config.load import load_monitor
 from hadelect.config.model import MonitorSpec, PoolView
 from hadelect.core.frozen import replace
 from hadelect.core.texts.pool_name import HADELECT
+from hadelect.faults.finder import faults_of
+from hadelect.faults.notices import hold_warning
+from hadelect.faults.rows import RUNNING
 from hadelect.monitor import memory as remembering
 from hadelect.monitor.failures import (
     CLOCKS_APART,
@@ -44,9 +47,7 @@ from hadelect.monitor.failures import Failure as Found
 from hadelect.monitor.memory import DAY, Known, Memory, Reading
 from hadelect.pb.control_pb2 import HistoryReply, MemberStatus
 from hadelect.replication.files.disk import NewerError
-from hadelect.runtime.admin.health import RUNNING, copy_faults, hold_warning, state_warnings
-from hadelect.runtime.admin.status import stamp_of
-from hadelect.runtime.clock import seconds_of, stamp_at
+from hadelect.runtime.clock import seconds_of, stamp_at, stamp_of
 from hadelect.runtime.telemetry.history import Excerpt, entry_of
 from hadelect.runtime.telemetry.milestones import Milestone, Source, milestone_of
 
@@ -318,11 +319,9 @@ def _present(answers: Answers, readers: list[Reader], now: float) -> Present:
         },
         ahead={one.name: one.ahead for one in readers if one.ahead is not None},
         lag={n: row.replica.lag_seconds for n, row in reached.items() if row.replica.version},
-        unusable={fault.member: fault.text for fault in copy_faults(view)},
         paused_since=min(view.paused.since, now) if view.HasField("paused") else None,
         paused=view.paused.because,
-        warnings=tuple(state_warnings(view)),
-        faults=tuple(dict.fromkeys(text for row in reached.values() for text in row.faults)),
+        faults=tuple(faults_of(view)),
     )
 
 

@@ -42,19 +42,14 @@ from hadelect.config.values import address
 from hadelect.core.queries import UNKNOWN_LAG_SECONDS
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import Topic, survives
+from hadelect.faults.fault import Severity
+from hadelect.faults.finder import scheduler_state, scheduler_words
+from hadelect.faults.health import Health, TakesOver, Verdict, judge_pool, standbys
+from hadelect.faults.rows import RUNNING, UNREACHABLE, leaders
 from hadelect.pb.control_pb2 import ExplainReply, ExplainRequest, MemberStatus, StatusReply
-from hadelect.runtime.admin.health import (
-    RUNNING,
-    UNREACHABLE,
-    Health,
-    Verdict,
-    is_held_back,
-    judge_pool,
-    leaders,
-    other_warnings,
-)
-from hadelect.runtime.admin.status import explain_dict, stamp_of, status_dict
-from hadelect.runtime.clock import seconds_of
+from hadelect.runtime.admin.explanation import explain_dict
+from hadelect.runtime.admin.status_json import status_dict
+from hadelect.runtime.clock import seconds_of, stamp_of
 
 STALE_SECONDS = 3.0
 REFRESHES = 2  # `--watch` redraws the screen this often in a second.
@@ -75,7 +70,8 @@ def status(source: ConfigSource, watch: bool, form: str) -> None:
 
     The command asks the member on this machine. If that member does not answer or knows no leader,
     the command asks all members. The column COPY shows the version of each head node's copy of the
-    state, and its lag.
+    state, and its lag. The column TAKES OVER says whether a standby would start the scheduler if
+    the leader failed now. Each fault has a name in brackets, which `hadelect help NAME` explains.
 
     The exit code is 0 if all is well, 1 if the pool is degraded, 2 if there is no leader or more
     than one, and 3 if no member has answered.
@@ -273,7 +269,7 @@ def _explanation(reply: ExplainReply) -> RenderableType:
 # share: the release of hadelect, and on a narrow terminal the domain of the names.
 
 # These columns may be left out, because the order of the rows and the other lines say the same.
-_DISPENSABLE = ("PRIO", "TERM", "DRAINED")
+_DISPENSABLE = ("PRIO", "TERM")
 PIPE_WIDTH = 100_000  # Lines in a pipe are not wrapped, so that grep finds them whole.
 
 _COLOURS = {
@@ -330,14 +326,17 @@ def pool_table(view: StatusReply, health: Health, *, local: bool = True) -> Rend
     """
     colour = _COLOURS[health.code]
     parts: list[RenderableType] = [Text(line, style=colour) for line in _headlines(view, health)]
-    parts += [Text(), Members(view, view.answered_by if local else "")]
+    parts += [Text(), Members(view, health, view.answered_by if local else "")]
     if proved := _last_drills(view):
         parts.append(Text(proved))
     if view.service_address:
         parts.append(Text(f"service address: {view.service_address}, on the leader"))
     problems = [Text(line, style=colour) for line in health.fault_lines()]
-    problems += [Text(f"warning: {text}", style="yellow") for text in other_warnings(view)]
-    problems += [Text(f"note: {text}") for text in view.notes]
+    problems += [Text(f"warning: {one}", style="yellow") for one in health.of(Severity.WARNING)]
+    problems += [Text(f"note: {one}") for one in health.of(Severity.NOTE)]
+    if health.code is not Verdict.OK:
+        example = health.all[0].name
+        problems.append(Text(f"For more on a fault, type its name: `{HADELECT} help {example}`"))
     return Group(*parts, Text(), *problems) if problems else Group(*parts)
 
 
@@ -362,10 +361,10 @@ def _headlines(view: StatusReply, health: Health) -> list[str]:
     Unless there is exactly one leader, return one line that says what is wrong.
     """
     found = leaders(view)
-    if len(found) != 1 or not view.answered_by:
-        return [f"pool {view.pool}: {health.line}"]
+    if health.headline:
+        return [f"pool {view.pool}: {health.headline}"]
     leader, scheduler = found[0], found[0].controllee
-    facts = [f"{scheduler.name or 'the scheduler'} {scheduler.state or 'not known'}"]
+    facts = [scheduler_words(leader)]
     if scheduler.state == RUNNING and (since := seconds_of(scheduler.since)):
         facts[0] += f" since {stamp_of(int(since))}"
     if view.HasField("failures_left"):
@@ -382,15 +381,16 @@ class Members:
     """
 
     view: StatusReply
+    health: Health
     me: str  # This member is shown as "self". If `me` is empty, no member is.
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         ending = _common_ending([row.member for row in self.view.members])
-        whole = _members(self.view, self.me, "", ())
+        whole = _members(self.view, self.health, self.me, "", ())
         hidden = "" if whole.fits(options.max_width) else ending
-        table = _members(self.view, self.me, hidden, ())
+        table = _members(self.view, self.health, self.me, hidden, ())
         if not table.fits(options.max_width):
-            table = _members(self.view, self.me, hidden, _DISPENSABLE)
+            table = _members(self.view, self.health, self.me, hidden, _DISPENSABLE)
         yield table
         if release := _common_release(self.view):
             yield Text(release)
@@ -409,14 +409,16 @@ def _common_ending(names: list[str]) -> str:
     return endings.pop()
 
 
-def _members(view: StatusReply, me: str, hidden: str, without: Sequence[str]) -> Table:
+def _members(
+    view: StatusReply, health: Health, me: str, hidden: str, without: Sequence[str]
+) -> Table:
     """Return the table of `hadelect status`, with one row for each member in `view`.
 
     The member `me` has "self" in the column HEARD. To fit a narrow terminal, the ending `hidden`
     (such as ".example.org:51450") is cut from the names, and the columns `without` are left out.
     """
     versions = {row.version for row in view.members if row.version}
-    rows = [_cells(row, view, me, hidden) for row in view.members]
+    rows = [_cells(row, view, health, me, hidden) for row in view.members]
     for row in rows:
         for column in without:
             del row[column]
@@ -442,9 +444,9 @@ def _common_release(view: StatusReply) -> str:
     return f"{'all members run' if reached == len(view.members) else who} hadelect {versions.pop()}"
 
 
-def _cells(row: MemberStatus, view: StatusReply, me: str, hidden: str) -> dict[str, str | Text]:
-    known = row.HasField("last_heard_seconds") or row.reachable
-    drained = Text("yes", style="yellow") if row.drained else "no"
+def _cells(
+    row: MemberStatus, view: StatusReply, health: Health, me: str, hidden: str
+) -> dict[str, str | Text]:
     bold = "bold" if row.member == view.leader else ""
     return {
         "MEMBER": Text(row.member.removesuffix(hidden), bold),
@@ -459,8 +461,7 @@ def _cells(row: MemberStatus, view: StatusReply, me: str, hidden: str) -> dict[s
         "TERM": str(row.term or "-"),
         "SCHEDULER": _controllee(row),
         "COPY": _copy(row),
-        "FIT": "-" if is_held_back(view, row) else _fit(row),
-        "DRAINED": drained if known else "-",
+        "TAKES OVER": _takes_over(row, health) if row in standbys(view) else "-",
         "HEARD": _heard(row, me),
         "VERSION": row.version or "-",
     }
@@ -469,7 +470,7 @@ def _cells(row: MemberStatus, view: StatusReply, me: str, hidden: str) -> dict[s
 def _controllee(row: MemberStatus) -> Text:
     if row.witness or not row.HasField("controllee") or not row.reachable:
         return Text("-")
-    state = row.controllee.state or "-"
+    state = scheduler_state(row) or "-"
     if state == "stopped" and row.role != "LEADER":  # That is normal on a standby.
         return Text("-")
     colour = {"running": "green", "stop_failed": "bold red"}.get(state, "")
@@ -499,10 +500,12 @@ def _copy(row: MemberStatus) -> Text:
     return Text(text, style="red" if row.replica.problem else "")
 
 
-def _fit(row: MemberStatus) -> Text:
-    if row.witness or not row.reachable:
+def _takes_over(row: MemberStatus, health: Health) -> Text:
+    if health.code is Verdict.NO_ANSWER:
         return Text("-")
-    return Text("yes") if row.fit else Text("NO", style="red")
+    answer, name = health.takeover(row)
+    style = {TakesOver.NO: "red", TakesOver.LAST_RESORT: "yellow"}.get(answer, "")
+    return Text(f"{answer}{name and f': {name}'}", style=style)
 
 
 def _heard(row: MemberStatus, me: str) -> str:

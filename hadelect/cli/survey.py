@@ -12,10 +12,10 @@ from hadelect.cli.targets import check_socket, entry_named
 from hadelect.config.model import RECORD_FILE, Address, Config, PoolView
 from hadelect.config.values import address
 from hadelect.core.vocabulary import Arbitration
+from hadelect.faults.rows import LEADER, RUNNING
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply, StatusRequest
 from hadelect.runtime import activation
 from hadelect.runtime.activation import Stage
-from hadelect.runtime.admin.health import LEADER, RUNNING
 from hadelect.setup.cutover import Survey, Voter
 from hadelect.setup.own_scheduler import OwnScheduler
 

@@ -144,6 +144,7 @@ class ReadinessChanged:
     # `is_unable` says that the reason is grave, such as a service address or a state that the
     # member cannot take.
     is_unable: bool = False
+    name: str = ""  # From fault_names.py.
 
 
 @frozen_struct

@@ -81,7 +81,6 @@ from hadelect.core.queries import (
     is_drained,
     leader_lives,
     longest_lease,
-    peer_state_of,
     reaches,
     unfit_because,
     unready_because,
@@ -90,6 +89,7 @@ from hadelect.core.queries import (
 )
 from hadelect.core.scheduler import actions, cooldown, lifecycle, marks, start_gate
 from hadelect.core.scheduler.start_gate import UNKNOWN_YET
+from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import LONG_AGO, NEVER, Decision, Draft, PeerView, Promise, State
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.texts.sentences import Topic, happening, reason

@@ -105,6 +105,8 @@ class ServiceReport:
     # this nor `unserved`.
     is_served: bool = False
     remedies: int = 0  # How many restarts and moves have been tried against the present hang.
+    fault_names: tuple[str, ...] = ()  # One for each of `faults`.
+    warning_names: tuple[str, ...] = ()  # One for each of `warnings`, but none before 0.5.0.
 
 
 @frozen_struct
@@ -190,6 +192,11 @@ class PeerState:
     service: ServiceReport | None = None
     # The newest one that the sender knows of, on any member (election/killed_stop.py).
     killed_stop: KilledStop | None = None
+    # The names (fault_names.py) for `unfit_because`, `unready_because` and each of `faults`.
+    # Releases before 0.5.0 send none.
+    unfit_name: str = ""
+    unready_name: str = ""
+    fault_names: tuple[str, ...] = ()
 
 
 @frozen_struct

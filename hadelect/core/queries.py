@@ -28,7 +28,6 @@ from hadelect.core.vocabulary import (
     LOCK,
     LONGEST_LEASE_MS,
     MAX_TERM,
-    NO_CONFIG,
     NO_MODE,
     NO_TERM,
     TERM_LEAP,
@@ -41,6 +40,7 @@ from hadelect.core.vocabulary import (
     Role,
     Rules,
     Term,
+    VoteDenial,
     next_term,
     promise_length,
 )
@@ -799,6 +799,23 @@ def has_learned(rules: Rules, state: State, now: Millis) -> bool:
     )
 
 
+def denial_to_anybody(rules: Rules, state: State, now: Millis) -> VoteDenial | None:
+    """Return why this member would refuse every candidate, even with no leader and no promise."""
+    if not is_tree_dead(state):
+        return VoteDenial.PROMISED
+    if blocking_misfits(rules, state):
+        return VoteDenial.INCOMPATIBLE
+    if is_vote_embargoed(rules, state, now) or state.role is Role.PRE:
+        return VoteDenial.MUTE
+    if not has_learned(rules, state, now):
+        return VoteDenial.BLANK
+    return None
+
+
+def is_tree_dead(state: State) -> bool:
+    return state.controllee.state is ControlleeState.STOPPED
+
+
 def is_candidate_peer(rules: Rules, peer: PeerView, now: Millis) -> bool:
     """Return whether this peer could become the leader now.
 
@@ -947,75 +964,3 @@ def outranks(rules: Rules, one: Leadership, other: Leadership) -> bool:
     if one.term != other.term:
         return one.term > other.term
     return one.leader < other.leader
-
-
-def faults_of(rules: Rules, state: State, now: Millis) -> tuple[str, ...]:
-    """Return sentences about the faults that this member has found, which make the pool degraded.
-
-    For example, two machines use one member's name, or this member leads but cannot take the
-    service address. Faults that `status` already shows as an unfit member are left out.
-    """
-    faults = [
-        peer.twin.because
-        for peer in state.peers
-        if peer.twin and peer.twin.is_sure and is_calling(rules, peer, now)
-    ]
-    faults += state.service.faults if state.service else ()
-    if state.fitness.foreign and rules.never_leads:
-        faults.append(f"on {rules.me}: {state.fitness.foreign}")
-    if state.fitness.inactive and rules.never_leads:
-        faults.append(f"{rules.me} gives no vote: {state.fitness.inactive}")
-    if state.leading and state.fitness.is_unable and not why_stopped(state):
-        faults.append(
-            f"{rules.me} leads, but its scheduler is of no use there: {state.fitness.unready}"
-        )
-    if state.leading and state.fitness.unready and state.fitness.has_made_way:
-        faults += [
-            f"the scheduler stays on {rules.me}, because {peer.name} had trouble as leader, too;"
-            f" once that is repaired: `{HADELECT} retry {peer.name}`"
-            for peer in state.peers
-            if peer.peer_state and peer.peer_state.has_made_way
-        ]
-    return tuple(faults)
-
-
-def peer_state_of(rules: Rules, state: State, now: Millis) -> PeerState:
-    """Return the report about itself that this member sends to its peers."""
-    unfit = unfit_because(rules, state)
-    leads = state.role is Role.LEADER
-    live = leads or leader_lives(state, now)
-    hears = reached(rules, state, now)
-    return PeerState(
-        role=state.role,
-        term=state.term,
-        leader=state.leader if live else None,
-        leader_heard_ms=Millis(
-            0 if leads or not live else now - max(state.heard_at, state.told_at)
-        ),
-        known_term=known_term(state),
-        never_saw_leader=led_term(state) == NO_TERM,
-        vote_embargoed=is_vote_embargoed(rules, state, now),
-        fit=not unfit,
-        unfit_because=unfit,
-        drained=is_drained(state),
-        hears=hears,
-        controllee=state.controllee,
-        replica=copy_for_peers(copy_now(state, now), hears),
-        led=led_term(state),
-        longest_lease_ms=longest_lease(rules, state),
-        config=state.record.config.id if state.record.config else NO_CONFIG,
-        drained_because=state.record.drained_because,
-        unready_because=why_stopped(state) if leads else unready_because(state),
-        other_mode=state.durable < state.mode_serial
-        or not (mode_is_confirmed(rules, state) or state.record.mode == NO_MODE),
-        lock=lock_of_leader(rules, state) if rules.uses_lock else "",
-        mark=state.record.mark,
-        mark_is_stored=state.durable >= state.mark_serial,
-        is_unable=state.fitness.is_unable,
-        declines=declines(rules, state),
-        has_made_way=state.fitness.has_made_way,
-        twins=tuple([peer.name for peer in state.peers if peer.has_twin]),
-        faults=faults_of(rules, state, now),
-        service=state.service,
-        killed_stop=state.killed_stop,
-    )

@@ -339,6 +339,8 @@ class LeaderState:
     change: ConfigChange | None = None
     # `offer` is the configuration that the peers are asked to store now.
     offer: Offer | None = None
+    # How the scheduler's last run or start has failed, with its last words. Empty if it has not.
+    failure: str = ""
 
 
 @frozen_struct
@@ -445,6 +447,7 @@ class Fitness:
     # With `is_deactivated`, the member gives no vote. So a member that has missed the order to
     # deactivate finds no majority.
     is_deactivated: bool = False
+    unready_name: str = ""  # From fault_names.py.
 
 
 @frozen_struct

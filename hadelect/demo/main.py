@@ -37,7 +37,7 @@ from hadelect.demo.journal import (
     recent,
 )
 from hadelect.demo.pool import DemoPool
-from hadelect.runtime.admin.health import Verdict, judge_pool
+from hadelect.faults.health import Verdict, judge_pool
 
 START_SECONDS = 20.0  # Even on the slowest machine, the first leader is elected within this time.
 TAKE_OVER_SECONDS = 10.0  # This is ten leases. If no member has taken over by then, none will.

@@ -16,16 +16,20 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum
 from itertools import islice
 
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.queries import UNKNOWN_LAG_SECONDS
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Cause
+from hadelect.faults.fault import Effect, Fault
+from hadelect.faults.health import HEADLINES
 from hadelect.runtime.telemetry.leaders import PROVEN, Answers, Span, in_order, scheduler_runs
 from hadelect.runtime.telemetry.milestones import Mark, Milestone
 
 # --- All failures ---
 
 HOUR = 3600.0
+UNNAMED = "warning"  # In a stored subject, this stands where a fault's name is not known.
 GRACE = 1.0  # A failover may exceed its promised time by this many seconds, because hosts are busy.
 # Two schedulers may seem to overlap by this many seconds, even on corrected clocks.
 CLOCK_SLACK = 2.0
@@ -107,14 +111,10 @@ class Present:
     missing: Mapping[str, str]
     ahead: Mapping[str, float]  # Each member's clock is this many seconds ahead of ours.
     lag: Mapping[str, float] = {}
-    # The fault that `status` shows for each standby that would start no scheduler on its copy.
-    unusable: Mapping[str, str] = {}
     # `paused_since` is when an operator ran `pause` or `disable`, or None if neither is in force.
     paused_since: float | None = None
     paused: str = ""  # `paused` says who paused the pool, and why.
-    # `warnings` has pairs of a member and a warning about that member's copy of the state.
-    warnings: tuple[tuple[str, str], ...] = ()
-    faults: tuple[str, ...] = ()  # These faults degrade the pool. `status` shows them, too.
+    faults: tuple[Fault, ...] = ()  # All that `status` shows.
 
 
 @frozen_struct
@@ -151,7 +151,6 @@ def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[
         *missing_members(present, limits),
         *clocks(present, limits),
         *old_copies(present, limits),
-        *warned_copies(present),
         *faults(present),
         *forgotten_pause(present),
     ]
@@ -519,39 +518,81 @@ def forgotten_pause(present: Present) -> Iterator[Failure]:
 
 
 def old_copies(present: Present, limits: Limits) -> Iterator[Failure]:
-    """Yield a failure for each member whose copy of the state is missing or too far behind.
+    """Yield a failure for each copy of the state that is too far behind, and has no fault yet.
 
-    Members before 0.5.0 report no fault for that, so the lag is also compared with `limits.lag`. A
-    lag of up to STATE_PATIENCE (60 s) is no failure then, and neither is an unknown lag.
+    Members before 0.5.0 report no fault for that. A lag of up to STATE_PATIENCE is no failure then,
+    and neither is an unknown lag.
     """
-    for member, text in present.unusable.items():
-        yield Failure(What.REPLICATION, text, present.now, None, member)
+    told = {one.member for one in present.faults if one.name == FaultName.COPY_UNUSABLE}
     for member, lag in present.lag.items():
         allowed = max(limits.lag, STATE_PATIENCE)
-        if allowed < lag < UNKNOWN_LAG_SECONDS and member not in present.unusable:
+        if allowed < lag < UNKNOWN_LAG_SECONDS and member not in told:
             text = f"{member}: its copy of the state is {lag / 60:.0f} min behind"
             yield Failure(What.REPLICATION, text, present.now - lag + allowed, None, member)
 
 
-def warned_copies(present: Present) -> Iterator[Failure]:
-    """Yield one failure for each warning that a member has just reported about its copy of the
-    state.
-    """
-    for member, warning in present.warnings:
-        # The checksum keeps two warnings of one member from being joined into one failure.
-        subject = f"{member} warning {zlib.crc32(warning.encode()):08x}"
-        yield Failure(What.REPLICATION, f"{member}: {warning}", present.now, None, subject)
+# The histories and the rules above say when these began, and whether they have lasted too long.
+TIMED = (
+    *HEADLINES,
+    FaultName.UNREACHABLE,
+    FaultName.SCHEDULER_STARTING,
+    FaultName.SCHEDULER_STOPPED,
+    FaultName.STOP_FAILED,
+    FaultName.STATE_DIR_FAILS,
+    FaultName.REPLICATION_DOWN,
+    FaultName.REPLICATION_CUT,
+    FaultName.COPY_NOT_UPDATED,
+    FaultName.COPY_TOO_OLD,
+    FaultName.STATE_MISSING,
+    FaultName.PAUSED,
+    FaultName.DISABLED,
+)
+# An operator has ordered these, or they end by themselves within seconds.
+EXPECTED = (
+    FaultName.DRAINED,
+    FaultName.DRILL_RUNS,
+    FaultName.MEMBER_STARTING,
+    FaultName.NOT_CHECKED_YET,
+    FaultName.FOLLOWS_ANOTHER,
+)
 
 
 def faults(present: Present) -> Iterator[Failure]:
-    """Yield one failure that lists all problems for which `hadelect status` calls the pool
-    degraded.
+    """Yield a failure for each other fault that degrades the pool."""
+    for fault in present.faults:
+        if fault.degrades and fault.name not in (*TIMED, *EXPECTED) and not _may_be_timed(fault):
+            what = What.REPLICATION if _is_about_copy(fault) else What.FAULT
+            yield Failure(what, str(fault), present.now, None, _subject(fault))
 
-    Yield nothing if there are no such problems.
-    """
-    # The faults are joined because several members often report the same problem.
-    if present.faults:
-        yield Failure(What.FAULT, "; ".join(present.faults), present.now)
+
+def _may_be_timed(fault: Fault) -> bool:
+    """Return whether a member of an earlier release is unfit or not ready, for whatever reason."""
+    return fault.name == FaultName.UNNAMED and fault.effect is not Effect.NONE
+
+
+def _is_about_copy(fault: Fault) -> bool:
+    return fault.fact("of") == "copy"
+
+
+def _subject(fault: Fault) -> str:
+    """Return what recognises this fault in the next run, however its text changes."""
+    if fault.name == FaultName.COPY_UNUSABLE:
+        return fault.member
+    if fault.name != FaultName.UNNAMED:
+        return f"{fault.member} {fault.name} {fault.fact('subject')}".strip()
+    # Nothing but the text tells two faults from an earlier release apart.
+    checksum = zlib.crc32(fault.fact("because").encode())
+    return f"{fault.member} {UNNAMED} {checksum:08x}"
+
+
+def is_renamed(old: Failure, new: Failure) -> bool:
+    """Return whether `old` may be the same lasting fault as `new`, from before faults had names."""
+    if old.end is not None or old.what is not new.what:
+        return False
+    if old.what is What.FAULT and not old.subject:
+        return True
+    member, *rest = old.subject.split(" ")
+    return rest[:1] == [UNNAMED] and new.subject.startswith(f"{member} ")
 
 
 # --- Joining failures that belong together ---

@@ -21,7 +21,7 @@ import msgspec
 
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.monitor.failures import Failure, What
+from hadelect.monitor.failures import Failure, What, is_renamed
 from hadelect.replication.files.disk import check_format
 from hadelect.replication.store.json_files import write
 from hadelect.runtime.telemetry.milestones import Milestone
@@ -179,17 +179,22 @@ def compare(known: Sequence[Known], found: Iterable[Failure], now: float) -> tup
     left: dict[tuple[What, str], list[Known]] = defaultdict(list)
     for old in known:
         left[old.failure.what, old.failure.subject].append(old)
-    joined = []
+    joined, fresh = [], []
     for failure in found:
         candidates = left[failure.what, failure.subject]
         same = [old for old in candidates if _nearly_overlap(old.failure, failure, now)]
         if not same:
-            joined.append(Known(failure))
+            fresh.append(failure)
             continue
         old = min(same, key=lambda old: abs(old.failure.begin - failure.begin))
         candidates.remove(old)
         joined.append(_updated(old, failure))
-    for old in chain.from_iterable(left.values()):
+    gone = list(chain.from_iterable(left.values()))
+    for failure in fresh:
+        if before := next((old for old in gone if is_renamed(old.failure, failure)), None):
+            gone.remove(before)
+        joined.append(_updated(before, failure) if before else Known(failure))
+    for old in gone:
         lasted = old.failure.end is None
         joined.append(replace(old, failure=replace(old.failure, end=now)) if lasted else old)
     return tuple(joined)

@@ -12,7 +12,7 @@ class StatusRequest(_message.Message):
     def __init__(self) -> None: ...
 
 class StatusReply(_message.Message):
-    __slots__ = ("pool", "leader", "term", "arbitration", "answered_by", "members", "warnings", "promise", "agreed", "paused", "replication", "service_address", "failures_left", "tagged", "notes", "activation")
+    __slots__ = ("pool", "leader", "term", "arbitration", "answered_by", "members", "warnings", "promise", "agreed", "paused", "replication", "service_address", "failures_left", "tagged", "notes", "activation", "notices", "has_notices")
     POOL_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
@@ -29,6 +29,8 @@ class StatusReply(_message.Message):
     TAGGED_FIELD_NUMBER: _ClassVar[int]
     NOTES_FIELD_NUMBER: _ClassVar[int]
     ACTIVATION_FIELD_NUMBER: _ClassVar[int]
+    NOTICES_FIELD_NUMBER: _ClassVar[int]
+    HAS_NOTICES_FIELD_NUMBER: _ClassVar[int]
     pool: str
     leader: str
     term: int
@@ -45,7 +47,23 @@ class StatusReply(_message.Message):
     tagged: _containers.RepeatedCompositeFieldContainer[TaggedWarning]
     notes: _containers.RepeatedScalarFieldContainer[str]
     activation: Activation
-    def __init__(self, pool: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., arbitration: _Optional[str] = ..., answered_by: _Optional[str] = ..., members: _Optional[_Iterable[_Union[MemberStatus, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., promise: _Optional[str] = ..., agreed: _Optional[_Union[Agreement, _Mapping]] = ..., paused: _Optional[_Union[Hold, _Mapping]] = ..., replication: _Optional[str] = ..., service_address: _Optional[str] = ..., failures_left: _Optional[int] = ..., tagged: _Optional[_Iterable[_Union[TaggedWarning, _Mapping]]] = ..., notes: _Optional[_Iterable[str]] = ..., activation: _Optional[_Union[Activation, _Mapping]] = ...) -> None: ...
+    notices: _containers.RepeatedCompositeFieldContainer[Notice]
+    has_notices: bool
+    def __init__(self, pool: _Optional[str] = ..., leader: _Optional[str] = ..., term: _Optional[int] = ..., arbitration: _Optional[str] = ..., answered_by: _Optional[str] = ..., members: _Optional[_Iterable[_Union[MemberStatus, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., promise: _Optional[str] = ..., agreed: _Optional[_Union[Agreement, _Mapping]] = ..., paused: _Optional[_Union[Hold, _Mapping]] = ..., replication: _Optional[str] = ..., service_address: _Optional[str] = ..., failures_left: _Optional[int] = ..., tagged: _Optional[_Iterable[_Union[TaggedWarning, _Mapping]]] = ..., notes: _Optional[_Iterable[str]] = ..., activation: _Optional[_Union[Activation, _Mapping]] = ..., notices: _Optional[_Iterable[_Union[Notice, _Mapping]]] = ..., has_notices: _Optional[bool] = ...) -> None: ...
+
+class Notice(_message.Message):
+    __slots__ = ("name", "text", "member", "because", "is_note")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    BECAUSE_FIELD_NUMBER: _ClassVar[int]
+    IS_NOTE_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    text: str
+    member: str
+    because: str
+    is_note: bool
+    def __init__(self, name: _Optional[str] = ..., text: _Optional[str] = ..., member: _Optional[str] = ..., because: _Optional[str] = ..., is_note: _Optional[bool] = ...) -> None: ...
 
 class Activation(_message.Message):
     __slots__ = ("stage", "home", "state_changed", "has_foreign_scheduler")
@@ -87,12 +105,10 @@ class TaggedWarning(_message.Message):
         KIND_HOLD: _ClassVar[TaggedWarning.Kind]
         KIND_NOBODY_FIT: _ClassVar[TaggedWarning.Kind]
         KIND_UNREACHABLE: _ClassVar[TaggedWarning.Kind]
-        KIND_UNUSABLE_COPY: _ClassVar[TaggedWarning.Kind]
     KIND_UNSPECIFIED: TaggedWarning.Kind
     KIND_HOLD: TaggedWarning.Kind
     KIND_NOBODY_FIT: TaggedWarning.Kind
     KIND_UNREACHABLE: TaggedWarning.Kind
-    KIND_UNUSABLE_COPY: TaggedWarning.Kind
     KIND_FIELD_NUMBER: _ClassVar[int]
     TEXT_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
@@ -144,7 +160,7 @@ class PoolProposal(_message.Message):
     def __init__(self, members: _Optional[_Iterable[str]] = ..., witnesses: _Optional[_Iterable[str]] = ..., lease_seconds: _Optional[float] = ...) -> None: ...
 
 class MemberStatus(_message.Message):
-    __slots__ = ("member", "priority", "primary", "role", "reachable", "fit", "unfit_because", "drained", "term", "last_heard_seconds", "version", "config_digest", "witness", "controllee", "mute", "leader", "hears", "replica", "drained_because", "unready_because", "proved_at", "faults")
+    __slots__ = ("member", "priority", "primary", "role", "reachable", "fit", "unfit_because", "drained", "term", "last_heard_seconds", "version", "config_digest", "witness", "controllee", "mute", "leader", "hears", "replica", "drained_because", "unready_because", "proved_at", "faults", "unfit_name", "unready_name", "fault_names", "lacks_votes_of", "too_few_voters")
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     PRIORITY_FIELD_NUMBER: _ClassVar[int]
     PRIMARY_FIELD_NUMBER: _ClassVar[int]
@@ -167,6 +183,11 @@ class MemberStatus(_message.Message):
     UNREADY_BECAUSE_FIELD_NUMBER: _ClassVar[int]
     PROVED_AT_FIELD_NUMBER: _ClassVar[int]
     FAULTS_FIELD_NUMBER: _ClassVar[int]
+    UNFIT_NAME_FIELD_NUMBER: _ClassVar[int]
+    UNREADY_NAME_FIELD_NUMBER: _ClassVar[int]
+    FAULT_NAMES_FIELD_NUMBER: _ClassVar[int]
+    LACKS_VOTES_OF_FIELD_NUMBER: _ClassVar[int]
+    TOO_FEW_VOTERS_FIELD_NUMBER: _ClassVar[int]
     member: str
     priority: int
     primary: bool
@@ -189,10 +210,15 @@ class MemberStatus(_message.Message):
     unready_because: str
     proved_at: int
     faults: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, member: _Optional[str] = ..., priority: _Optional[int] = ..., primary: _Optional[bool] = ..., role: _Optional[str] = ..., reachable: _Optional[bool] = ..., fit: _Optional[bool] = ..., unfit_because: _Optional[str] = ..., drained: _Optional[bool] = ..., term: _Optional[int] = ..., last_heard_seconds: _Optional[float] = ..., version: _Optional[str] = ..., config_digest: _Optional[str] = ..., witness: _Optional[bool] = ..., controllee: _Optional[_Union[ControlleeStatus, _Mapping]] = ..., mute: _Optional[bool] = ..., leader: _Optional[str] = ..., hears: _Optional[_Iterable[str]] = ..., replica: _Optional[_Union[ReplicaStatus, _Mapping]] = ..., drained_because: _Optional[str] = ..., unready_because: _Optional[str] = ..., proved_at: _Optional[int] = ..., faults: _Optional[_Iterable[str]] = ...) -> None: ...
+    unfit_name: str
+    unready_name: str
+    fault_names: _containers.RepeatedScalarFieldContainer[str]
+    lacks_votes_of: _containers.RepeatedScalarFieldContainer[str]
+    too_few_voters: bool
+    def __init__(self, member: _Optional[str] = ..., priority: _Optional[int] = ..., primary: _Optional[bool] = ..., role: _Optional[str] = ..., reachable: _Optional[bool] = ..., fit: _Optional[bool] = ..., unfit_because: _Optional[str] = ..., drained: _Optional[bool] = ..., term: _Optional[int] = ..., last_heard_seconds: _Optional[float] = ..., version: _Optional[str] = ..., config_digest: _Optional[str] = ..., witness: _Optional[bool] = ..., controllee: _Optional[_Union[ControlleeStatus, _Mapping]] = ..., mute: _Optional[bool] = ..., leader: _Optional[str] = ..., hears: _Optional[_Iterable[str]] = ..., replica: _Optional[_Union[ReplicaStatus, _Mapping]] = ..., drained_because: _Optional[str] = ..., unready_because: _Optional[str] = ..., proved_at: _Optional[int] = ..., faults: _Optional[_Iterable[str]] = ..., unfit_name: _Optional[str] = ..., unready_name: _Optional[str] = ..., fault_names: _Optional[_Iterable[str]] = ..., lacks_votes_of: _Optional[_Iterable[str]] = ..., too_few_voters: _Optional[bool] = ...) -> None: ...
 
 class ReplicaStatus(_message.Message):
-    __slots__ = ("version", "digest", "lag_seconds", "known", "ready", "problem", "unreachable", "warnings", "fetched_percent")
+    __slots__ = ("version", "digest", "lag_seconds", "known", "ready", "problem", "unreachable", "warnings", "fetched_percent", "problem_name", "warning_names", "unreachable_because", "needs_consent")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     DIGEST_FIELD_NUMBER: _ClassVar[int]
     LAG_SECONDS_FIELD_NUMBER: _ClassVar[int]
@@ -202,6 +228,10 @@ class ReplicaStatus(_message.Message):
     UNREACHABLE_FIELD_NUMBER: _ClassVar[int]
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
     FETCHED_PERCENT_FIELD_NUMBER: _ClassVar[int]
+    PROBLEM_NAME_FIELD_NUMBER: _ClassVar[int]
+    WARNING_NAMES_FIELD_NUMBER: _ClassVar[int]
+    UNREACHABLE_BECAUSE_FIELD_NUMBER: _ClassVar[int]
+    NEEDS_CONSENT_FIELD_NUMBER: _ClassVar[int]
     version: str
     digest: str
     lag_seconds: float
@@ -211,7 +241,11 @@ class ReplicaStatus(_message.Message):
     unreachable: _containers.RepeatedScalarFieldContainer[str]
     warnings: _containers.RepeatedScalarFieldContainer[str]
     fetched_percent: int
-    def __init__(self, version: _Optional[str] = ..., digest: _Optional[str] = ..., lag_seconds: _Optional[float] = ..., known: _Optional[str] = ..., ready: _Optional[bool] = ..., problem: _Optional[str] = ..., unreachable: _Optional[_Iterable[str]] = ..., warnings: _Optional[_Iterable[str]] = ..., fetched_percent: _Optional[int] = ...) -> None: ...
+    problem_name: str
+    warning_names: _containers.RepeatedScalarFieldContainer[str]
+    unreachable_because: _containers.RepeatedScalarFieldContainer[str]
+    needs_consent: bool
+    def __init__(self, version: _Optional[str] = ..., digest: _Optional[str] = ..., lag_seconds: _Optional[float] = ..., known: _Optional[str] = ..., ready: _Optional[bool] = ..., problem: _Optional[str] = ..., unreachable: _Optional[_Iterable[str]] = ..., warnings: _Optional[_Iterable[str]] = ..., fetched_percent: _Optional[int] = ..., problem_name: _Optional[str] = ..., warning_names: _Optional[_Iterable[str]] = ..., unreachable_because: _Optional[_Iterable[str]] = ..., needs_consent: _Optional[bool] = ...) -> None: ...
 
 class CheckStatus(_message.Message):
     __slots__ = ("state", "failures", "because")

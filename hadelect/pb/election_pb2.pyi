@@ -198,7 +198,7 @@ class Controllee(_message.Message):
     def __init__(self, name: _Optional[str] = ..., state: _Optional[_Union[ControlleeState, str]] = ..., pid: _Optional[int] = ..., since: _Optional[str] = ..., restarts: _Optional[int] = ...) -> None: ...
 
 class Standing(_message.Message):
-    __slots__ = ("role", "term", "leader", "leader_heard_ms", "known_term", "blank", "mute", "fit", "unfit_because", "drained", "hears", "controllee", "replica", "led", "longest_lease_ms", "config", "drained_because", "unready_because", "other_mode", "lock", "mark", "mark_is_stored", "is_unable", "declines", "has_made_way", "twins", "faults", "service", "killed_stop")
+    __slots__ = ("role", "term", "leader", "leader_heard_ms", "known_term", "blank", "mute", "fit", "unfit_because", "drained", "hears", "controllee", "replica", "led", "longest_lease_ms", "config", "drained_because", "unready_because", "other_mode", "lock", "mark", "mark_is_stored", "is_unable", "declines", "has_made_way", "twins", "faults", "service", "killed_stop", "unfit_name", "unready_name", "fault_names")
     ROLE_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     LEADER_FIELD_NUMBER: _ClassVar[int]
@@ -228,6 +228,9 @@ class Standing(_message.Message):
     FAULTS_FIELD_NUMBER: _ClassVar[int]
     SERVICE_FIELD_NUMBER: _ClassVar[int]
     KILLED_STOP_FIELD_NUMBER: _ClassVar[int]
+    UNFIT_NAME_FIELD_NUMBER: _ClassVar[int]
+    UNREADY_NAME_FIELD_NUMBER: _ClassVar[int]
+    FAULT_NAMES_FIELD_NUMBER: _ClassVar[int]
     role: Role
     term: int
     leader: str
@@ -257,7 +260,10 @@ class Standing(_message.Message):
     faults: _containers.RepeatedScalarFieldContainer[str]
     service: ServiceReport
     killed_stop: KilledStop
-    def __init__(self, role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader: _Optional[str] = ..., leader_heard_ms: _Optional[int] = ..., known_term: _Optional[int] = ..., blank: _Optional[bool] = ..., mute: _Optional[bool] = ..., fit: _Optional[bool] = ..., unfit_because: _Optional[str] = ..., drained: _Optional[bool] = ..., hears: _Optional[_Iterable[str]] = ..., controllee: _Optional[_Union[Controllee, _Mapping]] = ..., replica: _Optional[_Union[_replication_pb2.Replica, _Mapping]] = ..., led: _Optional[int] = ..., longest_lease_ms: _Optional[int] = ..., config: _Optional[_Union[ConfigId, _Mapping]] = ..., drained_because: _Optional[str] = ..., unready_because: _Optional[str] = ..., other_mode: _Optional[bool] = ..., lock: _Optional[str] = ..., mark: _Optional[_Union[_replication_pb2.StateMark, _Mapping]] = ..., mark_is_stored: _Optional[bool] = ..., is_unable: _Optional[bool] = ..., declines: _Optional[bool] = ..., has_made_way: _Optional[bool] = ..., twins: _Optional[_Iterable[str]] = ..., faults: _Optional[_Iterable[str]] = ..., service: _Optional[_Union[ServiceReport, _Mapping]] = ..., killed_stop: _Optional[_Union[KilledStop, _Mapping]] = ...) -> None: ...
+    unfit_name: str
+    unready_name: str
+    fault_names: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, role: _Optional[_Union[Role, str]] = ..., term: _Optional[int] = ..., leader: _Optional[str] = ..., leader_heard_ms: _Optional[int] = ..., known_term: _Optional[int] = ..., blank: _Optional[bool] = ..., mute: _Optional[bool] = ..., fit: _Optional[bool] = ..., unfit_because: _Optional[str] = ..., drained: _Optional[bool] = ..., hears: _Optional[_Iterable[str]] = ..., controllee: _Optional[_Union[Controllee, _Mapping]] = ..., replica: _Optional[_Union[_replication_pb2.Replica, _Mapping]] = ..., led: _Optional[int] = ..., longest_lease_ms: _Optional[int] = ..., config: _Optional[_Union[ConfigId, _Mapping]] = ..., drained_because: _Optional[str] = ..., unready_because: _Optional[str] = ..., other_mode: _Optional[bool] = ..., lock: _Optional[str] = ..., mark: _Optional[_Union[_replication_pb2.StateMark, _Mapping]] = ..., mark_is_stored: _Optional[bool] = ..., is_unable: _Optional[bool] = ..., declines: _Optional[bool] = ..., has_made_way: _Optional[bool] = ..., twins: _Optional[_Iterable[str]] = ..., faults: _Optional[_Iterable[str]] = ..., service: _Optional[_Union[ServiceReport, _Mapping]] = ..., killed_stop: _Optional[_Union[KilledStop, _Mapping]] = ..., unfit_name: _Optional[str] = ..., unready_name: _Optional[str] = ..., fault_names: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class KilledStop(_message.Message):
     __slots__ = ("member", "term", "at", "because", "resigns")
@@ -274,7 +280,7 @@ class KilledStop(_message.Message):
     def __init__(self, member: _Optional[str] = ..., term: _Optional[int] = ..., at: _Optional[str] = ..., because: _Optional[str] = ..., resigns: _Optional[bool] = ...) -> None: ...
 
 class ServiceReport(_message.Message):
-    __slots__ = ("unserved", "term", "facts", "ids", "warnings", "is_served", "remedies")
+    __slots__ = ("unserved", "term", "facts", "ids", "warnings", "is_served", "remedies", "warning_names")
     UNSERVED_FIELD_NUMBER: _ClassVar[int]
     TERM_FIELD_NUMBER: _ClassVar[int]
     FACTS_FIELD_NUMBER: _ClassVar[int]
@@ -282,6 +288,7 @@ class ServiceReport(_message.Message):
     WARNINGS_FIELD_NUMBER: _ClassVar[int]
     IS_SERVED_FIELD_NUMBER: _ClassVar[int]
     REMEDIES_FIELD_NUMBER: _ClassVar[int]
+    WARNING_NAMES_FIELD_NUMBER: _ClassVar[int]
     unserved: str
     term: int
     facts: _containers.RepeatedCompositeFieldContainer[ServiceFact]
@@ -289,7 +296,8 @@ class ServiceReport(_message.Message):
     warnings: _containers.RepeatedScalarFieldContainer[str]
     is_served: bool
     remedies: int
-    def __init__(self, unserved: _Optional[str] = ..., term: _Optional[int] = ..., facts: _Optional[_Iterable[_Union[ServiceFact, _Mapping]]] = ..., ids: _Optional[_Union[JobIds, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ..., is_served: _Optional[bool] = ..., remedies: _Optional[int] = ...) -> None: ...
+    warning_names: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, unserved: _Optional[str] = ..., term: _Optional[int] = ..., facts: _Optional[_Iterable[_Union[ServiceFact, _Mapping]]] = ..., ids: _Optional[_Union[JobIds, _Mapping]] = ..., warnings: _Optional[_Iterable[str]] = ..., is_served: _Optional[bool] = ..., remedies: _Optional[int] = ..., warning_names: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class ServiceFact(_message.Message):
     __slots__ = ("name", "value")

@@ -96,7 +96,7 @@ class Break(_message.Message):
     def __init__(self, term: _Optional[int] = ..., sequence: _Optional[int] = ..., cause: _Optional[str] = ...) -> None: ...
 
 class Replica(_message.Message):
-    __slots__ = ("version", "known", "ready", "lag_ms", "problem", "led", "unreachable", "warnings", "fetched_percent", "forgotten_term", "hindrance", "state_id")
+    __slots__ = ("version", "known", "ready", "lag_ms", "problem", "led", "unreachable", "warnings", "fetched_percent", "forgotten_term", "hindrance", "state_id", "problem_name", "warning_names", "needs_consent")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     KNOWN_FIELD_NUMBER: _ClassVar[int]
     READY_FIELD_NUMBER: _ClassVar[int]
@@ -109,6 +109,9 @@ class Replica(_message.Message):
     FORGOTTEN_TERM_FIELD_NUMBER: _ClassVar[int]
     HINDRANCE_FIELD_NUMBER: _ClassVar[int]
     STATE_ID_FIELD_NUMBER: _ClassVar[int]
+    PROBLEM_NAME_FIELD_NUMBER: _ClassVar[int]
+    WARNING_NAMES_FIELD_NUMBER: _ClassVar[int]
+    NEEDS_CONSENT_FIELD_NUMBER: _ClassVar[int]
     version: Version
     known: Version
     ready: bool
@@ -121,7 +124,10 @@ class Replica(_message.Message):
     forgotten_term: int
     hindrance: str
     state_id: str
-    def __init__(self, version: _Optional[_Union[Version, _Mapping]] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., ready: _Optional[bool] = ..., lag_ms: _Optional[int] = ..., problem: _Optional[str] = ..., led: _Optional[int] = ..., unreachable: _Optional[_Iterable[_Union[Unreachable, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., fetched_percent: _Optional[int] = ..., forgotten_term: _Optional[int] = ..., hindrance: _Optional[str] = ..., state_id: _Optional[str] = ...) -> None: ...
+    problem_name: str
+    warning_names: _containers.RepeatedScalarFieldContainer[str]
+    needs_consent: bool
+    def __init__(self, version: _Optional[_Union[Version, _Mapping]] = ..., known: _Optional[_Union[Version, _Mapping]] = ..., ready: _Optional[bool] = ..., lag_ms: _Optional[int] = ..., problem: _Optional[str] = ..., led: _Optional[int] = ..., unreachable: _Optional[_Iterable[_Union[Unreachable, _Mapping]]] = ..., warnings: _Optional[_Iterable[str]] = ..., fetched_percent: _Optional[int] = ..., forgotten_term: _Optional[int] = ..., hindrance: _Optional[str] = ..., state_id: _Optional[str] = ..., problem_name: _Optional[str] = ..., warning_names: _Optional[_Iterable[str]] = ..., needs_consent: _Optional[bool] = ...) -> None: ...
 
 class Unreachable(_message.Message):
     __slots__ = ("member", "because")

@@ -13,6 +13,7 @@ from hadelect import __version__
 from hadelect.config.model import Config
 from hadelect.core import member
 from hadelect.core.events import ActionFinished, Event, KilledStopFound, MakeWay
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Hello, Message
 from hadelect.core.queries import role_to_tell
@@ -150,7 +151,7 @@ class Member:
         self.datagrams = Datagrams(rules, self.book, self, self.metrics)
         self._reloads = Reloader(self._new_reload_handler(), around.read or (lambda: config))
         self._drill = self._new_drill()
-        unready = self._readiness.add_source(unable=True)
+        unready = self._readiness.add_source(FaultName.RESTORE_UNFINISHED, unable=True)
         self._restorer = Restorer(self.driver, config, unready, self.in_force.command_timeout)
         self._activator = Activator(self.driver, config.state_dir, prepared.activation)
         self._address = self._new_address_keeper()
@@ -228,7 +229,7 @@ class Member:
             self.driver,
             config=lambda: self.config,
             drill_results=self._prepared.drill_results,
-            unready=self._readiness.add_source(),
+            unready=self._readiness.add_source(FaultName.DRILL_RUNS),
             address_trouble=lambda: self._address.trouble if self._address else "",
             hand_over=hand_over,
         )
@@ -238,7 +239,7 @@ class Member:
         address = self.config.service_address
         if address is None or self.config.witness:
             return None
-        unready = self._readiness.add_source(unable=True)
+        unready = self._readiness.add_source(FaultName.SERVICE_ADDRESS, unable=True)
         deps = AddressKeeperDeps(self.driver, unready, self._make_way, self.log.warning)
         return AddressKeeper(self.config, deps)
 
@@ -353,7 +354,12 @@ class Member:
             self._start_task(self._ad.keep())
             config, state = lambda: self.config, lambda: self.driver.state
             self._start_task(
-                keep_asking(config, state, self._readiness.add_source(), self._make_way)
+                keep_asking(
+                    config,
+                    state,
+                    self._readiness.add_source(FaultName.READY_CHECK_FAILS),
+                    self._make_way,
+                )
             )
         if self._address is not None:
             self._start_task(self._address.keep())

@@ -17,6 +17,7 @@ from functools import partial
 from hadelect.config.errors import printable
 from hadelect.config.model import ActionSpec, Address, Config
 from hadelect.core.events import Event, ReadinessChanged
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.state import State
 from hadelect.runtime.threads import in_a_daemon_thread
@@ -46,14 +47,14 @@ class Readiness:
         self._hear = hear
         self._reasons: list[ReadinessChanged] = []
 
-    def add_source(self, *, unable: bool = False) -> Tell:
+    def add_source(self, name: FaultName, *, unable: bool = False) -> Tell:
         """Return a new function with which the caller reports why this member is not ready.
 
         Each call of that function replaces the caller's previous reason, and "" withdraws it. If
         `unable` is set, these reasons are so serious that they also prevent a planned move to this
         member.
         """
-        self._reasons.append(ReadinessChanged("", unable))
+        self._reasons.append(ReadinessChanged("", unable, name.value))
         return partial(self._tell, len(self._reasons) - 1)
 
     def add_graded_source(self) -> Callable[[ReadinessChanged], None]:

@@ -34,6 +34,7 @@ from hadelect.core.events import (
     ReplicaChanged,
     ReplicationLogged,
 )
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Hello
 from hadelect.core.replication.events import LeaderUpdate
@@ -381,7 +382,11 @@ class ReplicationClient(Observer):
             for number in self._asked:
                 loop.call_later(SILENT_SECONDS, self._look_again, number)
         self._outbox, self._answers = None, False
-        self._reported = replace(self._doubted(SILENT_SECONDS), problem=self._no_answer_text())
+        self._reported = replace(
+            self._doubted(SILENT_SECONDS),
+            problem=self._no_answer_text(),
+            problem_name=FaultName.REPLICATION_DOWN.value,
+        )
         self._changed(self._reported, silent=True)
 
     def _overdue(self) -> None:

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from hadelect.config.errors import printable
+from hadelect.core.fault_names import FaultName
 from hadelect.schedulers.recipe import SYSTEM_PATH
 from hadelect.schedulers.service import Obstacle, Severity
 
@@ -122,17 +123,21 @@ def disk_obstacles(state: Path, bytes_to_save: int) -> Iterator[Obstacle]:
     has_limit = disk.f_files > 0 and 0 <= disk.f_favail <= disk.f_files
     files = disk.f_favail if has_limit else WARN_FACTOR * LEAST_FILES
     if disk.f_flag & os.ST_RDONLY:
-        yield Obstacle(Severity.CANNOT_SAVE, f"the disk of {state} is read-only; see `dmesg`")
+        yield Obstacle(
+            Severity.CANNOT_SAVE,
+            f"the disk of {state} is read-only; see `dmesg`",
+            FaultName.DISK_READ_ONLY,
+        )
         return
     # The texts give the limit instead of the free room, so that they do not change at every write.
-    for factor, severity, what in (
-        (1, Severity.CANNOT_SAVE, "is full"),
-        (WARN_FACTOR, Severity.WARNING, "will soon be full"),
+    for factor, severity, what, name in (
+        (1, Severity.CANNOT_SAVE, "is full", FaultName.DISK_FULL),
+        (WARN_FACTOR, Severity.WARNING, "will soon be full", FaultName.DISK_FILLING),
     ):
         if free < factor * needed or files < factor * LEAST_FILES:
             left = f"{factor * needed // MB} MB or {factor * LEAST_FILES} files"
             yield Obstacle(
-                severity, f"the disk of {state} {what}: less than {left} are free; make room"
+                severity, f"the disk of {state} {what}: less than {left} are free; make room", name
             )
             return
 
@@ -150,6 +155,7 @@ def enabled_unit_obstacles(name: str) -> Iterator[Obstacle]:
             Severity.NOT_READY,
             f"{unit} is enabled, so a reboot would start a second scheduler;"
             f" run `systemctl disable {name}; systemctl mask {name}`",
+            FaultName.OWN_SERVICE_ENABLED,
         )
 
 

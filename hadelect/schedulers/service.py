@@ -28,6 +28,7 @@ from enum import IntEnum
 from pathlib import Path
 
 from hadelect.config.model import Config
+from hadelect.core.fault_names import FaultName
 from hadelect.core.messages import Facts
 from hadelect.core.vocabulary import Outcome
 
@@ -83,6 +84,7 @@ class Obstacle:
 
     severity: Severity
     text: str  # `text` is shown to the administrator, and must include the remedy.
+    name: FaultName
 
 
 @dataclass(frozen=True, slots=True)

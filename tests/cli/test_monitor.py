@@ -16,7 +16,6 @@ from hadelect.monitor import memory
 from hadelect.monitor.failures import CRITICAL, Failure, What
 from hadelect.monitor.memory import Known, Memory, Reading
 from hadelect.pb.control_pb2 import ReplicaStatus, TaggedWarning
-from hadelect.runtime.admin.health import add_warnings
 from hadelect.runtime.clock import stamp
 from hadelect.runtime.telemetry.milestones import Mark, Milestone
 from tests.cli.conftest import Terminal

@@ -7,6 +7,7 @@ from google.protobuf.json_format import ParseDict
 from hadelect.cli.client import Answers, NoAnswer, merge_answers
 from hadelect.config.model import Address, PoolView
 from hadelect.core.texts.sentences import stranger
+from hadelect.faults.rows import leaders
 from hadelect.pb.control_pb2 import (
     Agreement,
     MemberStatus,
@@ -14,8 +15,8 @@ from hadelect.pb.control_pb2 import (
     StatusReply,
     TaggedWarning,
 )
-from hadelect.runtime.admin.health import leaders
-from hadelect.runtime.admin.status import NOBODY_FIT, status_dict
+from hadelect.runtime.admin.status import NOBODY_FIT
+from hadelect.runtime.admin.status_json import status_dict
 from tests.cli.stand_in_members import leading, row, view
 
 A, B, C = "a:1", "b:2", "c:3"

@@ -2,7 +2,7 @@
 
 from hadelect.core.events import ActivationChanged
 from hadelect.core.messages import Report
-from hadelect.core.queries import peer_state_of
+from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import Role, VoteDenial
 from tests.core.member import A, B, C, Member, leader_of, peer_state, reasons, rules_of
 from tests.core.test_voter import claim, refusals

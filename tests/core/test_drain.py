@@ -4,7 +4,7 @@ from hadelect.core.effects import Answer, Record
 from hadelect.core.events import Drain, Shutdown
 from hadelect.core.frozen import replace
 from hadelect.core.messages import AskState, Report, StateReply
-from hadelect.core.queries import peer_state_of
+from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import Hold, Millis, Role, Term
 from tests.core.member import A, B, C, Member, leader_of, of, peer_state, rules_of, sent
 from tests.core.test_pool_config import config_of

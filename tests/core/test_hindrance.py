@@ -3,9 +3,10 @@
 from hadelect.core.events import Drain, Handover, ReplicaChanged, Shutdown
 from hadelect.core.frozen import replace
 from hadelect.core.messages import AskHandover, Report
-from hadelect.core.queries import peer_state_of, seniors_ahead
+from hadelect.core.queries import seniors_ahead
 from hadelect.core.replication.events import Warned
 from hadelect.core.scheduler.start_gate import successor
+from hadelect.core.self_report import peer_state_of
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import because
 from hadelect.core.vocabulary import ControlleeState

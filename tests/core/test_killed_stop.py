@@ -6,7 +6,7 @@ from hadelect.core.effects import Emit
 from hadelect.core.events import KilledStopFound, Persisted, Restart, Shutdown
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Alive, KilledStop, Report, Resign, Vote
-from hadelect.core.queries import peer_state_of
+from hadelect.core.self_report import peer_state_of
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.log_events import Kind
 from hadelect.core.texts.sentences import explained, happening

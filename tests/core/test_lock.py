@@ -37,8 +37,9 @@ from hadelect.core.messages import (
     VoteRequest,
     Withdraw,
 )
-from hadelect.core.queries import lock_trouble, peer_state_of
+from hadelect.core.queries import lock_trouble
 from hadelect.core.replication.versions import StateMark
+from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import Phase
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import Topic, promise_in_words

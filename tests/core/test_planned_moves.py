@@ -16,7 +16,8 @@ from hadelect.core.events import (
 )
 from hadelect.core.frozen import replace
 from hadelect.core.messages import AskHandover, Report, Resign
-from hadelect.core.queries import best_successor, declines, peer_state_of
+from hadelect.core.queries import best_successor, declines
+from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import ActionKind, Arbitration, Millis, Outcome, Role
 from tests.core import test_replica_gate as gate
 from tests.core.member import (

@@ -28,7 +28,7 @@ from hadelect.core.messages import (
     Vote,
     VoteRequest,
 )
-from hadelect.core.queries import copy_now, peer_state_of, unfit_because
+from hadelect.core.queries import copy_now, unfit_because
 from hadelect.core.queries import copy_of as copy_of_peer
 from hadelect.core.replication.events import UNKNOWN_MS
 from hadelect.core.replication.versions import Replica, Version
@@ -43,6 +43,7 @@ from hadelect.core.scheduler.start_gate import (
     prepare,
     too_old,
 )
+from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import (
     MAX_TERM,
     NO_TERM,

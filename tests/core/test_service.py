@@ -13,7 +13,7 @@ from hadelect.core.events import (
     ServiceLogged,
 )
 from hadelect.core.messages import Alive, JobIds, ServiceReport
-from hadelect.core.queries import peer_state_of
+from hadelect.core.self_report import peer_state_of
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.texts.sentences import happening
 from hadelect.core.vocabulary import ControlleeState, Term

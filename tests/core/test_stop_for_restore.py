@@ -2,9 +2,10 @@
 
 from hadelect.core.effects import Answer, Cancel, Effect, EndRun, Start
 from hadelect.core.events import ReadinessChanged, Restart, Shutdown
-from hadelect.core.queries import is_idle, peer_state_of
+from hadelect.core.queries import is_idle
 from hadelect.core.replication.versions import Replica
 from hadelect.core.scheduler.start_gate import leader_update
+from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import ActionKind, ControlleeState
 from tests.core.member import B, Member, leader_of, of, rules_of
 from tests.core.test_commands import DONE, begins, ended, running_with, tree

@@ -14,8 +14,9 @@ from hadelect.core.messages import (
     Vote,
     VoteRequest,
 )
-from hadelect.core.queries import has_learned, known_term, next_own_term, obstacle, peer_state_of
+from hadelect.core.queries import has_learned, known_term, next_own_term, obstacle
 from hadelect.core.replication.versions import Replica, Version
+from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import (
     MAX_TERM,
     TERM_LEAP,

@@ -8,7 +8,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.membership import twins
 from hadelect.core.membership.pool_config import rules_in_force, settings_with
 from hadelect.core.messages import Hello, Report
-from hadelect.core.queries import peer_state_of
+from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import Arbitration, Hold, Millis
 from tests.core.member import A, B, C, Member, ack, peer_state, reasons, rules_of
 from tests.core.test_pool_config import agree, agreed, config_of

@@ -13,8 +13,8 @@ PROMISES = (
     ),
     Mutant(
         "votes while its own tree may live",
-        "core/election/lease.py",
-        "    if state.controllee.state is not ControlleeState.STOPPED:\n",
+        "core/queries.py",
+        "    if not is_tree_dead(state):\n",
         "    if state.controllee.state is ControlleeState.RUNNING:\n",
         "the winner starts beside a tree that is still dying here",
         test("core/test_voter.py::test_nothing_is_granted_beside_an_own_dying_tree"),
@@ -37,7 +37,7 @@ PROMISES = (
     ),
     Mutant(
         "votes while mute",
-        "core/election/lease.py",
+        "core/queries.py",
         "    if is_vote_embargoed(rules, state, now) or state.role is Role.PRE:\n",
         "    if state.role is Role.PRE:\n",
         "who lost its memory may have promised silence to another",
@@ -45,7 +45,7 @@ PROMISES = (
     ),
     Mutant(
         "votes before it is ready",
-        "core/election/lease.py",
+        "core/queries.py",
         "    if is_vote_embargoed(rules, state, now) or state.role is Role.PRE:\n",
         "    if now < state.embargo_until:\n",
         "something of an earlier life may still run here",

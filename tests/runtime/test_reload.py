@@ -23,7 +23,7 @@ from hadelect.pb.control_pb2 import ReloadReply, ReloadRequest, RestartRequest, 
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.runtime import reload as reload_module
 from hadelect.runtime.admin import commands
-from hadelect.runtime.admin.status import status_dict
+from hadelect.runtime.admin.status_json import status_dict
 from tests.certificates import certify
 from tests.runtime.members import LONG, Running, addresses, config_of, led, pool_of, until
 from tests.runtime.net.test_tls import spoiled

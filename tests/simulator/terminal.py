@@ -25,7 +25,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.membership.pool_config import id_of, settings_of
 from hadelect.core.queries import reached
 from hadelect.core.vocabulary import Hold, Name, Role
-from hadelect.runtime.admin.health import judge_pool
+from hadelect.faults.health import judge_pool
 from hadelect.runtime.admin.status import Facts, leads_or_follows, status_of
 
 if TYPE_CHECKING:

@@ -41,12 +41,12 @@ from hadelect.core.queries import (
     leader_lives,
     next_own_term,
     obstacle,
-    peer_state_of,
     reached,
     seniors_ahead,
     waits_for_embargoed_senior,
 )
 from hadelect.core.scheduler import actions
+from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import LONG_AGO, NEVER, Candidacy, Draft, Phase, State
 from hadelect.core.texts.log_events import Kind, LogEvent, logged
 from hadelect.core.vocabulary import (

@@ -35,12 +35,12 @@ from hadelect.core.queries import (
     last_led,
     next_own_term,
     outranks,
-    peer_state_of,
     reaches,
     yields_to,
 )
 from hadelect.core.replication.versions import UNREPLICATED, StateMark
 from hadelect.core.scheduler import cooldown, start_gate
+from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import Candidacy, Draft, LeaderState, State
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import (

@@ -12,16 +12,13 @@ from hadelect.core.frozen import replace
 from hadelect.core.messages import Alive, AliveAck, DeathProof, Vote, VoteRequest
 from hadelect.core.queries import (
     active_promise,
-    blocking_misfits,
     copy_now,
-    has_learned,
-    is_vote_embargoed,
+    denial_to_anybody,
     leader_lives,
 )
 from hadelect.core.scheduler import marks
 from hadelect.core.state import LONG_AGO, Draft, KnownLeadership, LeaderState, Promise, State
 from hadelect.core.vocabulary import (
-    ControlleeState,
     Leadership,
     Millis,
     Name,
@@ -138,14 +135,8 @@ def grant_refusal(
         return VoteDenial.LEADER_ALIVE
     if leader_lives(state, now) and not is_known_only_indirectly(state, proof):
         return VoteDenial.LEADER_ALIVE
-    if state.controllee.state is not ControlleeState.STOPPED:
-        return VoteDenial.PROMISED
-    if blocking_misfits(rules, state):
-        return VoteDenial.INCOMPATIBLE
-    if is_vote_embargoed(rules, state, now) or state.role is Role.PRE:
-        return VoteDenial.MUTE
-    if not has_learned(rules, state, now):
-        return VoteDenial.BLANK
+    if denial := denial_to_anybody(rules, state, now):
+        return denial
     promise = active_promise(state, now)
     if promise and not is_owed_to(state, promise, sender):
         return VoteDenial.PROMISED

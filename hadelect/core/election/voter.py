@@ -36,10 +36,10 @@ from hadelect.core.queries import (
     obstacle,
     outranks,
     own_turn,
-    peer_state_of,
     turn_of,
 )
 from hadelect.core.scheduler import marks
+from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import LONG_AGO, Draft, Phase, State
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import (

@@ -15,15 +15,9 @@ from hadelect.core.election.roles import to_passive
 from hadelect.core.events import Drain
 from hadelect.core.frozen import replace
 from hadelect.core.messages import AskState, StateReply
-from hadelect.core.queries import (
-    is_candidate_peer,
-    leader_lives,
-    leads,
-    peer_state_of,
-    reached,
-    reaches,
-)
+from hadelect.core.queries import is_candidate_peer, leader_lives, leads, reached, reaches
 from hadelect.core.scheduler.start_gate import successor
+from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import Draft, PeerView, PendingDrain, ResignState, State
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.texts.pool_name import HADELECT

@@ -7,6 +7,7 @@ Messages carry ages, never instants, so the clocks of two hosts are never compar
 
 from enum import Enum
 
+from hadelect.core.fault_names import with_subject
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.records import LagRecord, Provenance
 from hadelect.core.replication.versions import Lineage, StateMark, TermEnd, Version
@@ -239,11 +240,16 @@ class Warned:
     `texts` replaces all earlier warnings about that topic. An empty `texts` ends them.
     """
 
-    topic: str
+    topic: str  # From fault_names.py.
     texts: tuple[str, ...]
     hinders: bool = False  # `hinders` means that the first text is also a `Replica.hindrance`.
     # If `shown` is False, the texts are no warnings yet, because the cause may pass by itself.
     shown: bool = True
+    subjects: tuple[str, ...] = ()  # If given, what each text is about, such as a saved copy.
+
+    @property
+    def labels(self) -> list[str]:
+        return [with_subject(self.topic, one) for one in self.subjects or [""] * len(self.texts)]
 
 
 @frozen_struct

@@ -65,7 +65,7 @@ def needs_no_work(rules: ReplicationRules, state: State) -> bool:
     It may if its files are ready, no newer version is known, and the previous leader is not still
     searching its own files for last writes.
     """
-    if state.writes or newer(state.known, state.version) or not verdict(rules, state)[0]:
+    if state.writes or newer(state.known, state.version) or not verdict(rules, state).ready:
         return False
     last_leader = rules.leader_of(state.terms.last_start)
     return not any(
@@ -164,13 +164,22 @@ def start_on_own_copy(rules: ReplicationRules, state: Draft, preparing: Preparin
         work.begin(state, work.install(rules, state, state.held))
         return
     lost = what_would_be_lost(rules, state, preparing)
-    refused = (
-        state.held is None or lag.too_old(rules, state) or may_fetch_later(rules, state, preparing)
-    )
+    refused = may_lack_too_much(rules, state) or may_fetch_later(rules, state, preparing)
     if lost and refused and not state.consent.loss:
         refuse_prepare(state, preparing, f"{lost}; {how_to_get_it(rules, state)}")
     else:
         finish_prepare(rules, state, preparing.id, lost)
+
+
+def may_lack_too_much(rules: ReplicationRules, state: State) -> bool:
+    return state.held is None or lag.too_old(rules, state)
+
+
+def needs_consent(rules: ReplicationRules, state: State) -> bool:
+    """Return whether a start on the local copy would be refused if the leader failed now."""
+    if lag.shares_newest(rules, state) or not may_lack_too_much(rules, state):
+        return False
+    return bool(what_would_be_lost(rules, state, Preparing(0, 0, state.now)))
 
 
 def may_start_unrepaired(state: State) -> bool:

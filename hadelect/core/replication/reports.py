@@ -8,8 +8,9 @@ next run.
    the note must never understate the age.
 """
 
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
-from hadelect.core.replication import lag, lineages, provenance, terms, unflushed
+from hadelect.core.replication import lag, lineages, prepare, provenance, terms, unflushed
 from hadelect.core.replication.effects import Announce, Note, Persist, Report
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, Warned
 from hadelect.core.replication.records import Phase, shifted
@@ -89,18 +90,18 @@ def report(rules: ReplicationRules, state: Draft) -> None:
     """Send HAD a report about the local copy: its version, its lag, its warnings, and whether a
     scheduler could start on it. Do nothing unless the report has changed or is due.
     """
-    ready, problem = verdict(rules, state)
+    found = verdict(rules, state)
     warned = state.warned
     if is_written_by_stranger(rules, state):
-        warned += (Warned("stranger", (STRANGER_WRITES,), hinders=True),)
+        warned += (Warned(FaultName.STRANGER_WRITES, (STRANGER_WRITES,), hinders=True),)
     if state.unflushed:
-        warned += (Warned("unflushed", (unflushed.warning(rules, state),)),)
+        warned += (Warned(FaultName.LAST_WRITES_MISSING, (unflushed.warning(rules, state),)),)
     replica = Replica(
         state.version,
         state.known,
-        ready,
+        found.ready,
         lag.lag_ms(rules, state),
-        problem,
+        found.problem,
         led=state.had.update.term,
         unreachable=lineages.unreachable(rules, state),
         warnings=tuple([text for one in warned if one.shown for text in one.texts]),
@@ -108,6 +109,9 @@ def report(rules: ReplicationRules, state: Draft) -> None:
         forgotten_term=forgotten_term(rules, state),
         hindrance=next((one.texts[0] for one in warned if one.hinders and one.texts), ""),
         state_id=state.held.origin.state_id if state.held and state.held.origin else "",
+        problem_name=found.problem and found.name.value,
+        warning_names=tuple([label for one in warned if one.shown for label in one.labels]),
+        needs_consent=prepare.needs_consent(rules, state),
     )
     old = state.sent.report
     if old is None or replace(replica, lag_ms=old.lag_ms) != old or lag_is_due(state, replica, old):

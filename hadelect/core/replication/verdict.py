@@ -6,75 +6,77 @@ so that it does not become the leader. If the copy is ready, HAD may start the s
 further work on the files (prepare.py).
 """
 
+from hadelect.core.fault_names import FaultName
+from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication import lag, late_leader, lineages, provenance, terms, work
 from hadelect.core.replication.state import Activity, Peer, ReplicationRules, State
 from hadelect.core.replication.versions import UNREPLICATED, StateMark, newer
 from hadelect.core.texts.pool_name import HADELECT
 
 
-def verdict(rules: ReplicationRules, state: State) -> tuple[bool, str]:
-    """Return a pair: whether a scheduler could start on the files here now, and the problem to show
-    to operators.
+@frozen_struct
+class CopyVerdict:
+    """Whether a scheduler could start on the files here now.
 
-    The problem is "" if there is none. A start can be impossible without a problem, for example
-    while a newer version is being fetched.
+    A start can be impossible without a problem, for example while a newer version is being fetched.
     """
-    ready, problem = judge_start(rules, state)
+
+    ready: bool
+    problem: str = ""  # For operators.
+    name: FaultName = FaultName.COPY_NOT_UPDATED  # That of `problem`.
+
+
+NOT_YET = CopyVerdict(ready=False)
+
+
+def verdict(rules: ReplicationRules, state: State) -> CopyVerdict:
+    found = judge_start(rules, state)
     if not state.writes and (state.consent.loss or state.consent.empty):
-        return ready, ""  # An operator knows the problem and wants a start.
-    return ready, problem
+        return CopyVerdict(found.ready)  # An operator knows the problem and wants a start.
+    return found
 
 
-def judge_start(rules: ReplicationRules, state: State) -> tuple[bool, str]:
-    """Return a pair: whether a scheduler could start on the files here now, and the problem to show
-    to operators, or "" if there is none.
-
-    The problem is returned even if an operator has already accepted it with `hadelect state
-    accept`.
-    """
+def judge_start(rules: ReplicationRules, state: State) -> CopyVerdict:
+    """Return the verdict, with its problem even if `hadelect state accept` has accepted that."""
     hopeless = state.job.failures >= work.TRIES
     if state.shares_with and not state.writes:
-        return False, ""  # Prepare finds out whether the last leader wrote to these shared files.
+        return NOT_YET  # Prepare finds out whether the last leader wrote to these shared files.
     if state.live.missing and not (hopeless and state.job.lacks_room):
         # The remedy is named only when nothing is left to try.
         hint = how_to_go_on(state) if hopeless or state.activity is Activity.WRITING else ""
-        return False, f"the state is missing: {state.live.missing}{hint}"
+        problem = f"the state is missing: {state.live.missing}{hint}"
+        return CopyVerdict(False, problem, FaultName.STATE_MISSING)
     if hopeless:
         trouble = f"{state.job.trouble}{how_to_go_on(state)}"
-        return (
-            state.activity is Activity.WRITING,
-            f"its copy of the state cannot be kept up to date: {trouble}",
-        )
+        problem = f"its copy of the state cannot be kept up to date: {trouble}"
+        return CopyVerdict(state.activity is Activity.WRITING, problem)
     if state.writes:
         ready = state.activity is Activity.WRITING or state.clean
         may_write = lineages.may_write(state, state.had.update.term)
-        return ready, "" if may_write else later_state_problem(state)
+        return CopyVerdict(ready, "" if may_write else later_state_problem(state))
     return verdict_on_copy(rules, state)
 
 
-def verdict_on_copy(rules: ReplicationRules, state: State) -> tuple[bool, str]:
-    """Return a pair: whether a scheduler could start on the local copy now, and the problem to show
-    to operators, or "" if there is none.
-
-    This is for a standby, or for a new leader that has not started its scheduler yet.
-    """
+def verdict_on_copy(rules: ReplicationRules, state: State) -> CopyVerdict:
+    """Return the verdict for a standby, or for a new leader that has not started its scheduler."""
     if not state.live.scanned or provenance.has_unsaved_writes(state) or state.restoring:
-        return False, ""
+        return NOT_YET
     # This is no problem, because a start repairs the files first.
     if is_written_by_stranger(rules, state):
-        return False, ""
+        return NOT_YET
     lineage, holder = lineages.newest_reachable(rules, state)
     if holder is not None or any(peer.failures for peer in state.peers if is_needed(state, peer)):
         lost = terms.is_abandoned(rules, state) and not lag.too_old(rules, state)
-        return False, "" if lost else fetch_problem(state)  # Some head node has to lead.
+        return CopyVerdict(False, "" if lost else fetch_problem(state))  # Some head node must lead.
     if state.held is None:  # A silent peer may have a state that we never had, or have lost.
-        return may_start_without_copy(rules, state) and all_sure(rules, state), ""
+        return CopyVerdict(may_start_without_copy(rules, state) and all_sure(rules, state))
     if lag.too_old(rules, state):
         lacks = newer(state.known, lineage.version if lineage else None)
-        return False, too_old_problem(state, lacks=lacks) + too_old_remedy(state)
+        problem = too_old_problem(state, lacks=lacks) + too_old_remedy(state)
+        return CopyVerdict(False, problem, FaultName.COPY_TOO_OLD)
     heard = state.now >= state.began + rules.young_ms or all_sure(rules, state)
     heard = heard and late_leader.awaited(rules, state) is None
-    return heard and not state.live.dirty and not terms.others_led_since(state), ""
+    return CopyVerdict(heard and not state.live.dirty and not terms.others_led_since(state))
 
 
 def may_start_without_copy(rules: ReplicationRules, state: State) -> bool:

@@ -212,6 +212,11 @@ class Replica:
     hindrance: str = ""
     # `state_id` is the id of the installed version's state. Only our own HAD needs it.
     state_id: str = ""
+    # The names (fault_names.py) for `problem` and each of `warnings`, but none before 0.5.0.
+    problem_name: str = ""
+    warning_names: tuple[str, ...] = ()
+    # A start on this copy would be refused if the leader failed now. None before 0.5.0.
+    needs_consent: bool | None = None
 
 
 def newer(one: Version | None, other: Version | None) -> bool:

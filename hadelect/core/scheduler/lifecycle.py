@@ -157,7 +157,9 @@ def on_readiness(state: Draft, asked: ReadinessChanged) -> None:
     Readiness decides which head node becomes a candidate first, and whether a planned move may
     begin.
     """
-    fitness = replace(state.fitness, unready=asked.because, is_unable=asked.is_unable)
+    fitness = replace(
+        state.fitness, unready=asked.because, is_unable=asked.is_unable, unready_name=asked.name
+    )
     if fitness == state.fitness:
         return
     state.fitness, state.report_due = fitness, state.now
@@ -313,7 +315,7 @@ def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> Non
     if event.exec_failed:
         resign_unfit(rules, state, because)
         return
-    state.leading = leading = replace(leading, has_run=True)
+    state.leading = leading = replace(leading, has_run=True, failure="" if planned else because)
     actions.run_post_stop(rules, state, Cause.RESTART)
     mark_stopped(rules, state)
     if leading.stays_stopped:
@@ -446,6 +448,8 @@ def resign_unfit(rules: Rules, state: Draft, because: str) -> None:
     If no other head node could lead, try the scheduler here again, because a cooldown would only
     leave the pool without a scheduler. In a pause, leave the scheduler stopped.
     """
+    assert state.leading is not None
+    state.leading = replace(state.leading, failure=because)
     if rules.paused:
         wait_for_resume(rules, state)
     elif successor := start_gate.successor(rules, state):

@@ -19,6 +19,7 @@ standby. The module also chooses a successor whose copy is recent enough.
 from collections.abc import Iterator
 
 from hadelect.core.effects import Cancel, Run
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.queries import (
     best_successor,
@@ -53,7 +54,10 @@ from hadelect.core.vocabulary import (
     next_term,
 )
 
-UNKNOWN_YET = Replica(problem="the replication daemon has not answered yet")
+UNKNOWN_YET = Replica(
+    problem="the replication daemon has not answered yet",
+    problem_name=FaultName.REPLICATION_DOWN.value,
+)
 
 
 # --- The steps of a start ---

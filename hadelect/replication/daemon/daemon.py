@@ -556,9 +556,9 @@ class Daemon:
         self.state_view.refresh()
         self.catch_up_task.wake()
 
-    def _alarm(self, texts: tuple[str, ...]) -> None:
+    def _alarm(self, warned: Warned) -> None:
         self.metrics.alarming_asides = sum(copy.alarms for copy in self.state_view.asides)
-        self.driver.submit(Warned("store", texts))
+        self.driver.submit(warned)
 
     def _roots(self) -> str:
         return ", ".join(str(root) for root in self.spec.roots)

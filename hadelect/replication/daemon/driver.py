@@ -14,6 +14,7 @@ from functools import partial
 from tempfile import TemporaryFile
 from typing import IO, Any, Protocol, TypeVar
 
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication import effects
 from hadelect.core.replication.effects import Decided, carry_out
@@ -696,7 +697,7 @@ class FileWork:
         """
         if texts != self._not_copied:
             self._not_copied = texts
-            self._submit(Warned("files", texts))
+            self._submit(Warned(FaultName.FILES_UNREADABLE, texts))
 
     def _warn(self, warnings: tuple[str, ...]) -> None:
         """Log those of the store's warnings that are new, such as one about a socket or device that

@@ -8,6 +8,7 @@ make room.
 import asyncio
 from collections.abc import Callable
 
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Event, Warned
 from hadelect.replication.files.disk import ParentReplacedError, StoreError, Worker
@@ -54,7 +55,7 @@ class RoomWatch:
     def _tell(self, report: RoomReport) -> None:
         deps = self._deps
         if report.warnings != self._warnings:
-            deps.submit(Warned("room", report.warnings))
+            deps.submit(Warned(FaultName.ROOM_SHORT, report.warnings))
             for text in () if self._warnings else report.warnings:
                 deps.warn(text)
             self._warnings = report.warnings

@@ -18,6 +18,7 @@ from hadelect.config.errors import ConfigError
 from hadelect.config.model import Config, ControlleeSpec
 from hadelect.config.mounts import file_system_of
 from hadelect.config.shared_place import LOCAL_FILE_SYSTEMS
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Event, SharesFiles, Warned
 from hadelect.core.vocabulary import Name
@@ -142,7 +143,7 @@ class SetupWatch:
         if sharing != self._sharing:
             self._sharing = sharing
             self._deps.submit(SharesFiles(sharing))
-            self._warn("shared", self._sharing_faults())
+            self._warn(FaultName.STATE_SHARED, self._sharing_faults())
 
     def _sharing_faults(self) -> tuple[str, ...]:
         if not (sharing := self._sharing):
@@ -181,8 +182,8 @@ class SetupWatch:
             return own_accounts(user, roots), tuple(state_faults.path_faults(roots)), others
 
         self.accounts, paths, accounts = await in_a_daemon_thread("setup", check)
-        self._warn("paths", paths)
-        self._warn("accounts", accounts)
+        self._warn(FaultName.STATE_PATH, paths)
+        self._warn(FaultName.ACCOUNTS_DIFFER, accounts)
         await self._log_uncompared()
 
     async def _check_scheduler(self) -> None:
@@ -202,8 +203,8 @@ class SetupWatch:
             return faults, tuple(crowded_state(scheduler, self._roots))
 
         faults, crowded = await in_a_daemon_thread("setup", check)
-        self._warn("scheduler", faults, hinders=True)
-        self._warn("other programs", crowded)
+        self._warn(FaultName.STATE_ELSEWHERE, faults, hinders=True)
+        self._warn(FaultName.STATE_CROWDED, crowded)
 
     def _warn(self, topic: str, texts: tuple[str, ...], *, hinders: bool = False) -> None:
         before = self._warned.get(topic, ())

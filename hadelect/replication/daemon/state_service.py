@@ -12,8 +12,9 @@ from typing import Any
 import grpc
 
 from hadelect.config.errors import printable
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.replication.events import Accept, Advert, AskRestore
+from hadelect.core.replication.events import Accept, Advert, AskRestore, Warned
 from hadelect.core.replication.room import Series
 from hadelect.core.replication.versions import BreakCause, Replica, Version
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
@@ -61,8 +62,7 @@ class StateSources:
     downloads: Downloads
     replica: Callable[[], Replica]
     peers: Callable[[], Sequence[PeerView]]
-    # `alarm` is called with all warnings about the store whenever they change.
-    alarm: Callable[[tuple[str, ...]], None]
+    alarm: Callable[[Warned], None]  # Called whenever the warnings about the store change.
     finder: CopyFinder
     state_dir: Path
 
@@ -79,7 +79,7 @@ class StateView:
         self._versions: Sequence[KeptVersion] = ()
         self.asides: Sequence[SavedCopy] = ()
         self.warnings: tuple[str, ...] = ()
-        self._alarms: tuple[str, ...] = ()
+        self._alarms: dict[str, Warned] = {}
         self._reading: asyncio.Task[None] | None = None
         self._again = False
         self._closed = False
@@ -132,12 +132,16 @@ class StateView:
         advice depends on who leads and on which head nodes are reachable.
         """
         sources = self._sources
-        alarms = [self._warning_of(copy) for copy in self.asides if copy.alarms]
-        if sources.store.provenance_file.is_away_from_home:
-            alarms.insert(0, directory_warning(sources.roots))
-        if tuple(alarms) != self._alarms:
-            self._alarms = tuple(alarms)
-            sources.alarm(self._alarms)
+        alarms = {copy.name: self._warning_of(copy) for copy in self.asides if copy.alarms}
+        is_away = sources.store.provenance_file.is_away_from_home
+        warned = (
+            Warned(FaultName.OTHER_DISK, (directory_warning(sources.roots),) if is_away else ()),
+            Warned(FaultName.SAVED_COPY_ALARM, tuple(alarms.values()), subjects=tuple(alarms)),
+        )
+        for one in warned:
+            if one != self._alarms.get(one.topic, Warned(one.topic, ())):
+                self._alarms[one.topic] = one
+                sources.alarm(one)
 
     def _warning_of(self, copy: SavedCopy) -> str:
         """Return the warning about a saved copy that has an alarm, with advice on whether to

@@ -22,6 +22,7 @@ from pathlib import Path
 
 from hadelect.config.bind_mounts import BindMount, bind_mounts, other_namespaces
 from hadelect.config.model import Config
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.effects import Concern, Save
 from hadelect.core.replication.events import Event, Warned
@@ -212,10 +213,14 @@ class ViewWatch:
         present = [one for one in self._sightings.values() if one.last == now]
         longest = max(present, key=lambda one: one.lasted, default=None)
         if longest is None or longest.lasted < timing.confirm:
-            self._report(Warned("detached", ()))
+            self._report(Warned(FaultName.DETACHED_FILE, ()))
             return
         text = _detached_text(self._deps.config().controllee.name, longest.file)
-        self._report(Warned("detached", (text,), hinders=True, shown=longest.lasted >= timing.warn))
+        self._report(
+            Warned(
+                FaultName.DETACHED_FILE, (text,), hinders=True, shown=longest.lasted >= timing.warn
+            )
+        )
 
     def _drop(self, closed: list[Sighting]) -> None:
         """Forget the detached files that the running scheduler has `closed`.
@@ -237,7 +242,7 @@ class ViewWatch:
             return
         self._save(self._lasting(self.timing.confirm))
         self._search, self._sightings = None, {}
-        self._report(Warned("detached", ()))
+        self._report(Warned(FaultName.DETACHED_FILE, ()))
 
     # --- The saved copy ---
 
@@ -281,7 +286,7 @@ class ViewWatch:
         return is_due
 
     def _on_saved(self, text: str) -> None:
-        self._report(Warned("unsaved", ()))
+        self._report(Warned(FaultName.WRITES_UNSAVED, ()))
         if text:
             self._deps.warn(text)
             self._deps.local.tell(text, warning=True)
@@ -294,7 +299,7 @@ class ViewWatch:
             f" in the state, and is not saved yet: {error}. Make room there, and do not stop this"
             f" replication daemon: it tries again every {self.timing.retry:g} s"
         )
-        self._report(Warned("unsaved", (text,)))
+        self._report(Warned(FaultName.WRITES_UNSAVED, (text,)))
 
     # --- Bind mounts ---
 
@@ -313,7 +318,7 @@ class ViewWatch:
         leads, before = self._deps.local.update.leads, self._mounts
         self._mounts = {one.point: one.fault for one in found if one.shows_second_copy or not leads}
         lasting = tuple(text for point, text in self._mounts.items() if point in before)
-        self._report(Warned("mounts", lasting, hinders=bool(lasting)))
+        self._report(Warned(FaultName.BIND_MOUNT, lasting, hinders=bool(lasting)))
 
     def _report(self, warned: Warned) -> None:
         before = self._warned.get(warned.topic, Warned(warned.topic, ()))

@@ -15,6 +15,7 @@ import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Changed, Checked, Warned
 from hadelect.core.vocabulary import Millis
@@ -205,7 +206,7 @@ class SnapshotTrigger:
         if problem != self._problem:
             self._problem = problem
             self._warn(problem or "changes of STATE_FILE are seen at once again")
-            self._submit(Warned("watches", (problem,) if problem else ()))
+            self._submit(Warned(FaultName.TOO_FEW_WATCHES, (problem,) if problem else ()))
 
     def _seen(self) -> None:
         """Tell the event loop that a file was written. A watcher's thread calls this."""

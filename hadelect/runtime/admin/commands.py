@@ -60,8 +60,9 @@ from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.pb.election_pb2 import ExamineRequest, OperateRequest
 from hadelect.runtime.activation import Activator
 from hadelect.runtime.admin import killed_stops
+from hadelect.runtime.admin.explanation import explain_reply
 from hadelect.runtime.admin.restore import Restorer
-from hadelect.runtime.admin.status import explain_reply, held_in_words, leads_or_follows
+from hadelect.runtime.admin.status import held_in_words, leads_or_follows
 from hadelect.runtime.driver import Driver
 from hadelect.runtime.net import transport
 from hadelect.runtime.net.tls import Credentials, admits

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.runtime.admin.status import stamp_of
+from hadelect.runtime.clock import stamp_of
 from hadelect.runtime.threads import in_a_daemon_thread
 
 FILE = "drill.json"  # This file is in HAD_STATE_DIR.

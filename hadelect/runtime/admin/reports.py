@@ -6,29 +6,26 @@ values of the member's parts. It changes none of these parts except the metrics.
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.queries import reaches
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import explained, unfenced
 from hadelect.core.vocabulary import LOCK, ControlleeState, Role
-from hadelect.pb.control_pb2 import StatusReply, TaggedWarning
+from hadelect.faults.health import judge_pool
+from hadelect.faults.notices import warnings
+from hadelect.pb.control_pb2 import Notice, StatusReply
 from hadelect.runtime.activation import Activator
 from hadelect.runtime.admin import killed_stops
 from hadelect.runtime.admin.drill_results import DrillResults
-from hadelect.runtime.admin.health import judge_pool
+from hadelect.runtime.admin.explanation import explain_dict, explain_reply
 from hadelect.runtime.admin.http import HttpView, WebView
-from hadelect.runtime.admin.status import (
-    explain_dict,
-    explain_reply,
-    line_of,
-    outdated_program,
-    page,
-    status_dict,
-    status_of,
-)
+from hadelect.runtime.admin.pages import line_of, page
+from hadelect.runtime.admin.status import outdated_program, status_of
+from hadelect.runtime.admin.status_json import status_dict
 from hadelect.runtime.config_in_force import ConfigInForce
 from hadelect.runtime.driver import Driver, Pulse
 from hadelect.runtime.net import tls
@@ -79,41 +76,51 @@ class StatusReporter:
         sources, driver, in_force = self._sources, self._driver, self._in_force
         links = [sources.peers.link(name) for name in in_force.rules.others]
         digests = {link.name: link.config_digest for link in links}
-        warnings = tuple(self._warnings())
         other_files = tuple((link.name, link.file_differs) for link in links)
-        facts = replace(in_force.facts, warnings=warnings, other_files=other_files)
+        notices = (*self._warnings(), *self._notes())
+        facts = replace(in_force.facts, notices=notices, other_files=other_files)
         reply = status_of(facts, digests, driver.state, driver.now)
         reply.replication = sources.replication
         reply.activation.CopyFrom(sources.activator.to_wire(driver.state))
-        reply.notes.extend(sources.service.ledger.notes(time.time()) if sources.service else ())
-        reply.notes.extend(
-            killed_stops.notes(in_force.rules, driver.state.killed_stop, time.time())
-        )
         if address := in_force.config.service_address:
             reply.service_address = str(address.interface)
         for row in reply.members:
             row.proved_at = sources.drill_results.passed.get(row.member, 0)
         return reply
 
-    def _warnings(self) -> list[str | TaggedWarning]:
-        sources, in_force = self._sources, self._in_force
-        own = (in_force.warning_about_list(), in_force.refused_reload, tls.ends_soon(sources.tls))
-        files = (sources.log.trouble, sources.history.trouble)
-        warnings: list[str | TaggedWarning] = [
-            *in_force.still_true(in_force.file_warnings),
-            *filter(None, own + files),
-            *filter(None, sources.address.warnings if sources.address else ()),
-            *in_force.changes_for_next_start(),
-            *sources.drill_results.warnings(in_force.rules.identity.members),
-            *outdated_program(in_force.rules, self._driver.state.controllee),
-        ]
-        if sources.is_unfenced():
-            warnings.append(unfenced(in_force.rules))
+    def _warnings(self) -> Iterator[Notice]:
+        sources, in_force, rules = self._sources, self._in_force, self._in_force.rules
+        about_list = FaultName.MEMBER_LIST_DIFFERS if rules.is_voter else FaultName.NOT_A_MEMBER
+        replaced = outdated_program(rules, self._driver.state.controllee)
+        own: dict[FaultName, Iterable[str]] = {
+            FaultName.CONFIG_WARNING: in_force.still_true(in_force.file_warnings),
+            about_list: [in_force.warning_about_list()],
+            FaultName.RELOAD_REFUSED: [in_force.refused_reload],
+            FaultName.CERTIFICATE_EXPIRES: [tls.ends_soon(sources.tls)],
+            FaultName.LOG_FAILS: [sources.log.trouble, sources.history.trouble],
+            FaultName.SERVICE_ADDRESS: sources.address.warnings if sources.address else (),
+            FaultName.RESTART_PENDING: [*in_force.changes_for_next_start(), *replaced],
+            FaultName.UNFENCED: [unfenced(rules)] if sources.is_unfenced() else (),
+        }
+        for name, texts in own.items():
+            yield from warnings(name, texts, rules.me)
+        for head in rules.identity.members:
+            yield from warnings(
+                FaultName.DRILL_FAILED, sources.drill_results.warnings([head]), head
+            )
         for peer in self._driver.state.peers:
             # A refusal is in the status already, with its reason.
             if not peer.refused_because and peer.name != LOCK:
-                warnings += sources.peers.link(peer.name).warnings()
-        return warnings
+                yield from sources.peers.link(peer.name).warnings()
+
+    def _notes(self) -> Iterator[Notice]:
+        service, stop, now = self._sources.service, self._driver.state.killed_stop, time.time()
+        notes = {
+            FaultName.JOBS_LOST: service.ledger.notes(now) if service else [],
+            FaultName.STOP_KILLED: killed_stops.notes(self._in_force.rules, stop, now),
+        }
+        for name, texts in notes.items():
+            yield from (Notice(name=name, text=text, is_note=True) for text in texts)
 
     async def log_regularly(self) -> None:
         """Log one line of status at regular intervals, until the task is cancelled.
@@ -195,7 +202,7 @@ class HttpAnswers:
             peer = driver.state.peer(name)
             differs = bool(digest) and digest != own and reaches(rules, peer, driver.now)
             metrics.mismatch.labels(name).set(bool(peer.refused_because) or differs)
-        metrics.pool_status.set(judge_pool(sources.status()).code)
+        metrics.show_health(judge_pool(sources.status()))
         metrics.proved.clear()
         for name in rules.identity.members:
             metrics.proved.labels(name).set(sources.drill_results.passed.get(name, 0))

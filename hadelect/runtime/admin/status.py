@@ -1,51 +1,38 @@
-"""This file turns the state of one member into its view of the pool: a StatusReply, JSON, or a page
-of text.
-
-1. The functions change nothing, so any thread may call them.
-2. Users' scripts rely on the names and the nesting of the JSON, so keys are only ever added.
-"""
+"""Turns the state of one member into its view of the pool. Any thread may call these functions."""
 
 import contextlib
-from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
-from datetime import UTC, datetime
-from enum import StrEnum, auto
 from pathlib import Path
-from typing import Any
 
 from hadelect.core import vocabulary
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.messages import Controllee, PeerState
 from hadelect.core.queries import (
-    UNKNOWN_LAG_SECONDS,
     copy_now,
     copy_of,
-    lag_in_words,
     leader_lives,
     leads,
     misfit_leaders,
-    peer_state_of,
     reached,
     reaches,
     seconds,
     unfit_because,
 )
-from hadelect.core.replication.versions import Replica, Version, conflicting
-from hadelect.core.scheduler.start_gate import replicas
+from hadelect.core.replication.versions import Replica
+from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import Check, PeerView, State
-from hadelect.core.texts.explain import explain, explain_peer, misfits, recent_ends, two_leaders
-from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
-from hadelect.core.texts.sentences import Fact as Value
+from hadelect.core.texts.explain import misfits, recent_ends, two_leaders
+from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import (
-    Reason,
     because,
     end_of,
-    explained,
     held,
     promise_in_words,
     refused,
 )
 from hadelect.core.vocabulary import (
+    LOCK,
     ActionKind,
     ControlleeState,
     Millis,
@@ -54,37 +41,22 @@ from hadelect.core.vocabulary import (
     Role,
     Rules,
 )
+from hadelect.faults.notices import put_notices, warnings
+from hadelect.faults.rows import UNREACHABLE, named
 from hadelect.pb.control_pb2 import (
     Agreement,
     CheckStatus,
     ControlleeStatus,
-    ExplainReply,
-    Fact,
-    Hold,
     MemberStatus,
+    Notice,
     PoolProposal,
-    ReasonLine,
     ReplicaStatus,
     StatusReply,
-    TaggedWarning,
 )
-from hadelect.runtime.admin.health import (
-    LEADER,
-    RUNNING,
-    UNREACHABLE,
-    Fault,
-    FaultKind,
-    add_warnings,
-    hold_warning,
-    how_it_starts,
-    is_held_back,
-    judge_pool,
-    leaders_copy_warning,
-    link_warning,
-    other_warnings,
-)
+from hadelect.runtime import takeover
+from hadelect.runtime.clock import stamp_of
 from hadelect.runtime.net.wire import put_hold
-from hadelect.runtime.telemetry.redundancy import failures_survived, unusable_copies
+from hadelect.runtime.takeover import failures_survived
 
 NOBODY_FIT = "no leader: no member that is reachable is fit and undrained"
 
@@ -104,7 +76,7 @@ class Facts:
     version: str
     config_digest: str
     file: PoolSettings  # These are the lists and the lease in this member's hadelect.conf.
-    warnings: tuple[str | TaggedWarning, ...] = ()
+    notices: tuple[Notice, ...] = ()
     # `other_files` has, for each peer, its own words on how its file differs from the agreed lists.
     other_files: tuple[tuple[Name, str], ...] = ()
 
@@ -121,6 +93,7 @@ def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> Stat
     rows[rules.me] = _own_row(facts, state, now)
     for name in misfit_leaders(rules, state, now) if leader else ():
         rows[name].role = Role.LEADER.value
+    _put_takeover(rules, state, now, rows)
     left = failures_survived(rules, state, now)
     reply = StatusReply(
         pool=rules.identity.pool,
@@ -134,8 +107,21 @@ def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> Stat
         agreed=_agreement(facts, state),
         paused=put_hold(hold) if hold else None,
     )
-    add_warnings(reply, [*facts.warnings, *_warnings(facts, digests, state, now)])
+    put_notices(reply, [*facts.notices, *_warnings(facts, digests, state, now)])
     return reply
+
+
+def _put_takeover(rules: Rules, state: State, now: Millis, rows: dict[Name, MemberStatus]) -> None:
+    """Add to each standby's row what would stand in its way if the leader failed now."""
+    said = takeover.reports(rules, state, now)
+    for name in rules.identity.members:
+        if name not in said or said[name].role is Role.LEADER:
+            continue
+        row, copy = rows[name], said[name].replica
+        if copy is not None:
+            row.replica.needs_consent = takeover.needs_consent(rules, state, copy)
+        row.too_few_voters = not takeover.would_be_elected(rules, said, name)
+        row.lacks_votes_of.extend(takeover.lacks_votes_of(rules, said, name))
 
 
 def _shown_hold(rules: Rules, state: State, now: Millis) -> vocabulary.Hold | None:
@@ -172,11 +158,6 @@ def held_in_words(rules: Rules, state: State, now: Millis) -> str:
         f"{words}; {holder} does not answer: start hadelect there, or repair its network; if that"
         f" machine is gone for good, switch it off, then type `{end_of(known)} --lost {holder}`"
     )
-
-
-def stamp_of(seconds: int) -> str:
-    """Return these seconds since 1970 as a time in UTC, such as "2026-11-25T17:01:22Z"."""
-    return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def _agreement(facts: Facts, state: State) -> Agreement | None:
@@ -311,6 +292,8 @@ def _put_peer_state(rules: Rules, row: MemberStatus, peer_state: PeerState) -> N
     row.unfit_because = peer_state.unfit_because
     row.unready_because = peer_state.unready_because
     row.faults.extend(peer_state.faults)
+    row.unfit_name, row.unready_name = peer_state.unfit_name, peer_state.unready_name
+    row.fault_names.extend(peer_state.fault_names)
     row.mute = peer_state.vote_embargoed
     row.leader = peer_state.leader or ""
     row.hears.extend(peer_state.hears)
@@ -338,40 +321,51 @@ def _controllee(rules: Rules, controllee: Controllee) -> ControlleeStatus:
     )
 
 
-def _warnings(
-    facts: Facts, digests: Digests, state: State, now: Millis
-) -> Iterator[str | TaggedWarning]:
-    rules = facts.rules
-    if paused := held_in_words(rules, state, now):
-        yield TaggedWarning(kind=TaggedWarning.KIND_HOLD, text=paused)
+def _warnings(facts: Facts, digests: Digests, state: State, now: Millis) -> Iterator[Notice]:
+    rules, me = facts.rules, facts.rules.me
+    if hold := _shown_hold(rules, state, now):
+        name = FaultName.PAUSED if hold.is_pause else FaultName.DISABLED
+        yield Notice(name=name, text=held_in_words(rules, state, now))
     yield from _other_configurations(facts, digests, state, now)
     for peer in state.peers:
         if peer.refused_because:
-            yield because(refused(peer.name, peer.refused_because))
+            name = (
+                FaultName.LOCK_OUT_OF_REACH if peer.name == LOCK else FaultName.INCOMPATIBLE_MEMBER
+            )
+            yield from warnings(
+                name, [because(refused(peer.name, peer.refused_because))], peer.name
+            )
         elif reaches(rules, peer, now) and peer.version not in ("", facts.version):
-            yield f"{peer.name} runs version {peer.version}, this member {facts.version}"
-    yield from _probe_warning(rules, state.check)
-    heard = [peer.peer_state for peer in state.peers if reaches(rules, peer, now)]
-    for report in filter(None, (state.service, *(says.service for says in heard if says))):
-        yield from report.warnings
+            text = f"{peer.name} runs version {peer.version}, this member {facts.version}"
+            yield Notice(name=FaultName.RELEASE_DIFFERS, text=text, member=peer.name)
+    yield from warnings(FaultName.PROBE_FAILS, _probe_warning(rules, state.check), me)
+    heard = {peer.name: peer.peer_state for peer in state.peers if reaches(rules, peer, now)}
+    reports = {me: state.service} | {name: says and says.service for name, says in heard.items()}
+    for member, report in reports.items():
+        for label, _, text in named(report.warnings, report.warning_names) if report else ():
+            yield Notice(name=label, text=text, member=member)
+    yield from warnings(FaultName.SCHEDULER_EXITS, _exits(rules, state, now), me)
+    yield from warnings(FaultName.TWO_LEADERS, map(because, two_leaders(rules, state, now)))
+    yield from warnings(FaultName.INCOMPATIBLE_MEMBER, map(because, misfits(rules, state)))
+    led = state.role is Role.LEADER or any(leads(rules, peer, now) for peer in state.peers)
+    if not (led or hold or _is_shut_out(rules, state) or _anybody_fit(rules, state, now)):
+        yield Notice(name=FaultName.NOBODY_MAY_LEAD, text=NOBODY_FIT)
+
+
+def _exits(rules: Rules, state: State, now: Millis) -> Iterator[str]:
+    """Yield a warning if the leader's scheduler has exited repeatedly, even if it runs now."""
     ends = recent_ends(rules, state, now) if state.role is Role.LEADER else 0
-    if ends > 1:  # The scheduler may be running now, but it may exit again.
+    if ends > 1:
         yield (
             f"{rules.identity.controllee} ended {ends} times within"
             f" {seconds(rules.restart_window_ms):g} s: `{HADELECT} history --member {rules.me}`"
             " says why"
         )
-    yield from (because(one) for one in two_leaders(rules, state, now))
-    yield from (because(one) for one in misfits(rules, state))
-    yield from replica_warnings(rules, state, now)
-    led = state.role is Role.LEADER or any(leads(rules, peer, now) for peer in state.peers)
-    if not (led or paused or _is_shut_out(rules, state) or _anybody_fit(rules, state, now)):
-        yield TaggedWarning(kind=TaggedWarning.KIND_NOBODY_FIT, text=NOBODY_FIT)
 
 
 def _other_configurations(
     facts: Facts, digests: Digests, state: State, now: Millis
-) -> Iterator[str]:
+) -> Iterator[Notice]:
     """Yield warnings about reachable members whose configurations differ. There are two kinds.
 
     One names the members whose hadelect.conf has other members, or another lease, than the pool has
@@ -390,8 +384,9 @@ def _other_configurations(
             alike.setdefault(files.get(name, ""), []).append(name)
     for differs, names in alike.items():
         if differs:
-            yield file_warning(names, differs, rules)
-        yield from _other_digests(names, known)
+            text = file_warning(names, differs, rules)
+            yield Notice(name=FaultName.MEMBER_LIST_DIFFERS, text=text)
+        yield from warnings(FaultName.CONFIG_DIFFERS, _other_digests(names, known))
 
 
 def _other_digests(names: list[Name], digests: Digests) -> Iterator[str]:
@@ -466,413 +461,6 @@ def _anybody_fit(rules: Rules, state: State, now: Millis) -> bool:
     )
 
 
-# --- The status as JSON, for scripts ---
-
-
-def status_dict(reply: StatusReply) -> dict[str, Any]:
-    """Return the status as the JSON of `hadelect status` and /status.json.
-
-    An unknown value is None, never a missing key.
-    """
-    return {
-        "pool": reply.pool,
-        "leader": reply.leader or None,
-        "term": reply.term,
-        "arbitration": reply.arbitration or None,
-        "promise": reply.promise or None,
-        "failures_left": reply.failures_left if reply.HasField("failures_left") else None,
-        "paused": _paused_dict(reply.paused) if reply.HasField("paused") else None,
-        "service_address": reply.service_address or None,
-        "answered_by": reply.answered_by or None,
-        "members": [_member_dict(row) for row in reply.members],
-        "faults": list(judge_pool(reply).faults),
-        "warnings": list(reply.warnings),
-        "notes": list(reply.notes),
-        "tagged": [_tagged_dict(one) for one in reply.tagged],
-        "agreed": _agreed_dict(reply.agreed) if reply.HasField("agreed") else None,
-        "page": _page_dict(reply),
-    }
-
-
-def _tagged_dict(one: TaggedWarning) -> dict[str, Any]:
-    kind = TaggedWarning.Kind.Name(one.kind) if one.kind in TaggedWarning.Kind.values() else None
-    return {"kind": kind, "text": one.text, "member": one.member, "because": one.because}
-
-
-def _paused_dict(known: Hold) -> dict[str, Any]:
-    return {
-        "holder": known.holder,
-        "kind": "paused" if known.untouched else "disabled",
-        "because": known.because,
-        "since": stamp_of(known.since),
-        "until": stamp_of(known.until) if known.until else None,
-    }
-
-
-def _agreed_dict(agreed: Agreement) -> dict[str, Any]:
-    return {
-        "term": agreed.term,
-        "number": agreed.number,
-        "changing": agreed.changing,
-        "now": _proposal_dict(agreed.now),
-        "file": _proposal_dict(agreed.file),
-    }
-
-
-def _proposal_dict(proposal: PoolProposal) -> dict[str, Any]:
-    return {
-        "members": list(proposal.members),
-        "witnesses": list(proposal.witnesses),
-        "lease_seconds": proposal.lease_seconds,
-    }
-
-
-def _member_dict(row: MemberStatus) -> dict[str, Any]:
-    heard = row.last_heard_seconds if row.HasField("last_heard_seconds") else None
-    return {
-        "member": row.member,
-        "priority": row.priority if row.HasField("priority") else None,
-        "primary": row.primary,
-        "role": row.role,
-        "reachable": row.reachable,
-        "fit": row.fit,
-        "unfit_because": row.unfit_because,
-        "drained": row.drained,
-        "drained_because": row.drained_because,
-        "unready_because": row.unready_because,
-        "faults": list(row.faults),
-        "mute": row.mute,
-        "term": row.term,
-        "leader": row.leader or None,
-        "last_heard_seconds": None if heard is None else round(heard, 3),
-        "hears": list(row.hears),
-        "version": row.version or None,
-        "config_digest": row.config_digest or None,
-        "witness": row.witness,
-        "proved_at": stamp_of(row.proved_at) if row.proved_at else None,
-        "controllee": _controllee_dict(row.controllee),
-        "replica": replica_dict(row),
-    }
-
-
-def _controllee_dict(controllee: ControlleeStatus) -> dict[str, Any]:
-    return {
-        "name": controllee.name or None,
-        "state": controllee.state or None,
-        "pid": controllee.pid or None,
-        "since": controllee.since or None,
-        "restarts": controllee.restarts,
-        "check": _check_dict(controllee.check) if controllee.HasField("check") else None,
-    }
-
-
-def _check_dict(check: CheckStatus) -> dict[str, Any]:
-    return {"state": check.state, "failures": check.failures, "because": check.because}
-
-
-# --- What the web page shows where ---
-#
-# Each fault stands once: in the banner if possible, else among the warnings, else beside its
-# member. That is decided here, so that the page's script does not have to read any text.
-
-
-class Situation(StrEnum):
-    """A Situation is the pool's overall condition, such as running, paused or without a leader.
-
-    It selects the headline of the web page.
-    """
-
-    TWO_LEADERS = auto()
-    NO_LEADER = auto()
-    LEADER_OUT_OF_REACH = auto()
-    NO_SCHEDULER = auto()
-    PAUSED = auto()
-    RUNNING = auto()
-
-
-@frozen_struct
-class BannerLine:
-    """A BannerLine is one line below the headline of the web page, which states a problem or gives
-    advice.
-
-    It may end with a command for the operator to type.
-    """
-
-    text: str
-    fault: Fault | None = None  # The page says since when this fault lasts.
-    command: str = ""  # The page shows `command` after `text`, and shortens no name in it.
-
-
-def _page_dict(reply: StatusReply) -> dict[str, Any]:
-    """Return the part of the status JSON that tells the web page which texts to show where.
-
-    `situation` selects the headline. `banner` has the lines right below the headline, such as
-    faults. `below` has the warnings that the banner does not already state. `below_stale` has all
-    warnings, and replaces `below` when the member stops answering the browser.
-    """
-    situation, faults = _situation(reply), judge_pool(reply).details
-    banner = _banner(reply, situation, faults)
-    above = [line.text for line in banner]
-    alarms = [fault.text for fault in faults if fault.kind is FaultKind.ALARM]
-    warnings = [*alarms, *reply.warnings, *reply.notes]
-    away = {row.member for row in reply.members if not row.reachable}
-    in_other_words = {
-        one.text
-        for one in reply.tagged
-        if one.kind == TaggedWarning.KIND_NOBODY_FIT
-        or (one.kind == TaggedWarning.KIND_UNREACHABLE and one.member in away)
-        or (one.kind == TaggedWarning.KIND_HOLD and situation is Situation.PAUSED)
-    }
-    rest = [text for text in warnings if text not in in_other_words and not _is_quoted(text, above)]
-    return {
-        "situation": situation.value,
-        "banner": list(_banner_dicts(banner)),
-        "below": {"warnings": rest, "quoted": _quoted_causes(reply, [*above, *rest])},
-        "below_stale": {"warnings": warnings, "quoted": _quoted_causes(reply, warnings)},
-    }
-
-
-def _situation(reply: StatusReply) -> Situation:
-    leader = next((row for row in reply.members if row.member == reply.leader), None)
-    if sum(row.role == LEADER for row in reply.members) > 1:
-        return Situation.TWO_LEADERS
-    if not reply.leader:
-        return Situation.NO_LEADER
-    if leader is None or not leader.reachable:
-        return Situation.LEADER_OUT_OF_REACH
-    if leader.controllee.state != RUNNING:
-        return Situation.NO_SCHEDULER
-    return Situation.PAUSED if reply.HasField("paused") else Situation.RUNNING
-
-
-def _banner(reply: StatusReply, situation: Situation, faults: Iterable[Fault]) -> list[BannerLine]:
-    """Return the lines that the web page shows below its headline: the pool's faults, and what to
-    do.
-
-    `situation` is the condition that the headline states, such as "paused". A fault that says the
-    same is left out.
-    """
-    if situation is Situation.NO_LEADER:
-        return list(_why_nobody_leads(reply))
-    if situation is Situation.TWO_LEADERS:
-        return [BannerLine(text) for text in reply.warnings]
-    lines, in_headline = [], set()
-    if not any(how_it_starts(reply, row) for row in reply.members if row.member == reply.leader):
-        in_headline.add(FaultKind.SCHEDULER)
-    if situation is Situation.PAUSED:
-        in_headline.add(FaultKind.HOLD)
-        end = f"{HADELECT} {'resume' if reply.paused.untouched else 'enable'}"
-        lines.append(BannerLine("To end this, on any member:", command=end))
-    shown = (fault for fault in faults if fault.kind not in in_headline)
-    return lines + [BannerLine(fault.cause or fault.text, fault) for fault in shown]
-
-
-def _why_nobody_leads(reply: StatusReply) -> Iterator[BannerLine]:
-    """Yield what keeps the members from electing a leader, and what to do."""
-    if gone := [row.member for row in reply.members if not row.reachable]:
-        *others, last = gone
-        who = f"{', '.join(others)} and {last} do" if others else f"{last} does"
-        text = f"{who} not answer. Switch on what is off, then there:"
-        yield BannerLine(text, command=f"systemctl start {HAD_UNIT}")
-    yield from map(BannerLine, hold_warning(reply))
-    for row in (row for row in reply.members if row.reachable):
-        name = row.member
-        if row.drained:
-            drain = Fault(FaultKind.DRAINED, name, f"{name} is drained:")
-            yield BannerLine(drain.text, drain, f"{HADELECT} undrain {name}")
-        if not row.fit and not row.witness and not is_held_back(reply, row):
-            yield BannerLine(f"{name} cannot lead: {row.unfit_because}")
-
-
-def _banner_dicts(banner: Iterable[BannerLine]) -> Iterator[dict[str, str | None]]:
-    """Yield a JSON object for each line that the web page shows below its headline.
-
-    A line about a fault has a key "id", by which the page recognises that fault in the next status,
-    even if its text has changed. The id is made of the fault's kind, its members and a serial
-    number.
-    """
-    seen = Counter[str]()
-    for line in banner:
-        about: dict[str, str | None] = {"kind": None, "member": None, "id": None}
-        if fault := line.fault:
-            name = f"{fault.kind}/{fault.member}/{fault.peer}"
-            seen[name] += 1
-            about = {
-                "kind": fault.kind.value,
-                "member": fault.member or None,
-                "id": f"{name}/{seen[name]}",
-            }
-        yield {**about, "text": line.text, "command": line.command or None}
-
-
-def _quoted_causes(reply: StatusReply, above: list[str]) -> list[str]:
-    """Return the reasons in the members' rows that already appear within one of the texts in
-    `above`.
-
-    Such a reason says why a member is unfit or unreachable, or what is wrong with its copy. `above`
-    has the warnings that the web page shows anyway. The page leaves the returned reasons out of its
-    table of members.
-    """
-    causes = [one.because for one in reply.tagged]
-    causes += [text for row in reply.members for text in (row.unfit_because, row.replica.problem)]
-    return [cause for cause in causes if cause and _is_quoted(cause, above)]
-
-
-def _is_quoted(text: str, above: Iterable[str]) -> bool:
-    """Return whether one of the texts in `above` contains the whole of `text`."""
-    return any(text in other for other in above)
-
-
-# --- The status as text, for people ---
-
-
-def page(reply: StatusReply, explanation: Iterable[str] = ()) -> str:
-    """Return the status as plain text, for `curl`.
-
-    `explanation` has the lines of `explain` for the answering member.
-    """
-    lines = [
-        f"pool {reply.pool}: leader {reply.leader or '(none)'}, term {reply.term}",
-        line_of(reply),
-        "",
-    ]
-    width = max(len(row.member) for row in reply.members)
-    lines += [f"{row.member:<{width}}  {_row_words(reply, row)}" for row in reply.members]
-    lines += ["", *explanation, ""]
-    health = judge_pool(reply)
-    is_member = any(row.member == reply.answered_by for row in reply.members)
-    lines += [
-        f"warning: {text}" for text in (other_warnings(reply) if is_member else reply.warnings)
-    ]
-    if health.faults and is_member:  # Add the advice that `hadelect status` gives.
-        lines += ["", f"as {reply.answered_by} sees it; before you act, see `{HADELECT} status`:"]
-        lines += [health.line, *health.fault_lines()]
-    return "\n".join(lines).rstrip() + "\n"
-
-
-def _row_words(reply: StatusReply, row: MemberStatus) -> str:
-    words = [row.role]
-    if row.controllee.state:
-        words.append(f"{row.controllee.name} {row.controllee.state}")
-    words += [f"pid {row.controllee.pid}"] if row.controllee.pid else []
-    words += [replica_words(row.replica)] if row.HasField("replica") else []
-    why = f": {row.drained_because}" if row.drained_because else ""
-    words += [f"drained{why}"] if row.drained else []
-    words += ["no vote yet"] if row.mute else []
-    words += [row.unfit_because] if row.unfit_because and not is_held_back(reply, row) else []
-    if row.role == UNREACHABLE:
-        heard = row.HasField("last_heard_seconds")
-        words = [
-            UNREACHABLE,
-            f"last heard {row.last_heard_seconds:.1f} s ago" if heard else "never heard",
-        ]
-    return ", ".join(words)
-
-
-def line_of(reply: StatusReply) -> str:
-    """Return the leader, the term and the role of each member as one line, for the log."""
-    rows = ", ".join(f"{row.member} {row.role}" for row in reply.members)
-    return f"leader {reply.leader or '(none)'}, term {reply.term}; {rows}"
-
-
-# --- Explanations: turns the core's reasons into ExplainReply and JSON ---
-#
-# These are pure functions; any thread may call them. Topics, facts and keys are only ever
-# added.
-
-
-def explain_reply(rules: Rules, state: State, name: Name, now: Millis) -> ExplainReply:
-    """Return the answer to `hadelect explain` for the member `name`, which is this member or one of
-    its peers.
-    """
-    live = state.role is Role.LEADER or leader_lives(state, now)
-    reply = ExplainReply(member=name, answered_by=rules.me)
-    if name == rules.me:
-        reply.role, reply.term = state.role.value, state.term
-        reply.leader = state.leader or "" if live else ""
-        reply.lines.extend(lines_of(explain(rules, state, now)))
-        if rules.me in rules.voters:
-            reply.lines.append(_redundancy(rules, failures_survived(rules, state, now)))
-        return reply
-    peer_state = state.peer(name).peer_state
-    reply.role = UNREACHABLE
-    if peer_state is not None:
-        reply.term, reply.leader = peer_state.term, peer_state.leader or ""
-    reply.lines.extend(lines_of(explain_peer(rules, state, name, now)))
-    return reply
-
-
-def _redundancy(rules: Rules, left: int) -> ReasonLine:
-    """Return the last line of `hadelect explain`, which says what the pool guarantees.
-
-    `left` is how many more failures the pool survives at present.
-    """
-    text = f"promise: {promise_in_words(rules, left)}"
-    return ReasonLine(topic="redundancy", text=text, facts=[_fact("count", left)])
-
-
-def lines_of(reasons: Iterable[Reason]) -> list[ReasonLine]:
-    return [
-        ReasonLine(
-            topic=one.topic.value,
-            text=explained(one),
-            holds_back=one.holds_back,
-            facts=[_fact(name, value) for name, value in one.facts],
-        )
-        for one in reasons
-    ]
-
-
-def _fact(name: str, value: Value) -> Fact:
-    match value:
-        case bool():
-            return Fact(name=name, truth=value)
-        case int():
-            return Fact(name=name, count=value)
-        case float():
-            return Fact(name=name, number=value)
-        case str():
-            return Fact(name=name, text=value)
-
-
-def explain_dict(reply: ExplainReply) -> dict[str, Any]:
-    """Return an explanation as the JSON of `hadelect explain`.
-
-    An unknown value is None, never a missing key.
-    """
-    return {
-        "member": reply.member,
-        "answered_by": reply.answered_by,
-        "role": reply.role,
-        "term": reply.term,
-        "leader": reply.leader or None,
-        "lines": [
-            {
-                "topic": line.topic,
-                "text": line.text,
-                "holds_back": line.holds_back,
-                "facts": {fact.name: _value(fact) for fact in line.facts},
-            }
-            for line in reply.lines
-        ],
-    }
-
-
-def _value(fact: Fact) -> Value | None:
-    kind = fact.WhichOneof("value")
-    if kind is None:
-        return None
-    value: Value = getattr(fact, kind)
-    return round(value, 3) if isinstance(value, float) else value
-
-
-# --- Copies of the state, in text and JSON, and warnings about them ---
-#
-# `lag_seconds` is what would be lost if that member were promoted: what the member last
-# reported, plus the time since (core/queries.py). A member without a known copy, or without
-# replication, has no replica (null).
-
-
 def put_replica(row: MemberStatus, replica: Replica | None) -> None:
     if replica is None:
         return
@@ -888,90 +476,8 @@ def put_replica(row: MemberStatus, replica: Replica | None) -> None:
             unreachable=[name for name, _ in replica.unreachable],
             warnings=replica.warnings,
             fetched_percent=replica.fetched_percent,
+            problem_name=replica.problem_name,
+            warning_names=replica.warning_names,
+            unreachable_because=[why for _, why in replica.unreachable],
         )
     )
-
-
-def replica_dict(row: MemberStatus) -> dict[str, Any] | None:
-    if not row.HasField("replica"):
-        return None
-    copy = row.replica
-    return {
-        "version": copy.version or None,
-        "lag_seconds": round(copy.lag_seconds, 3),
-        "digest": copy.digest or None,
-        "known": copy.known or None,
-        "ready": copy.ready,
-        "problem": copy.problem,
-        "unreachable": list(copy.unreachable),
-        "warnings": list(copy.warnings),
-        "fetched_percent": copy.fetched_percent if copy.HasField("fetched_percent") else None,
-    }
-
-
-def replica_words(copy: ReplicaStatus) -> str:
-    """Describe a copy of the state in words, such as "copy 7.42, 3.1 s behind"."""
-    if not copy.version:
-        return "no copy yet"
-    behind = f", {lag_in_words(copy.lag_seconds)}" if copy.lag_seconds >= 1 else ""
-    return f"copy {copy.version}{behind}"
-
-
-def replica_warnings(rules: Rules, state: State, now: Millis) -> Iterator[str | TaggedWarning]:
-    """Yield the warnings about the head nodes' copies of the state.
-
-    They report a problem with the leader's copy, a lag above the limit, two replication daemons
-    that cannot talk to each other, and two copies whose versions conflict. The problem of a
-    standby's copy is left out, because the status shows it as the reason why that standby is unfit.
-    """
-    copies = [(peer.name, copy) for peer, copy in replicas(rules, state)]
-    leading = [peer.name for peer in state.peers if leads(rules, peer, state.now)]
-    if state.replica is not None:
-        copies.insert(0, (rules.me, state.replica))
-        leading += [rules.me] if state.role is Role.LEADER else []
-    unusable = unusable_copies(rules, state, now)
-    for name, replica in copies:
-        if name in leading and replica.problem:
-            yield leaders_copy_warning(name, replica.problem)
-        if name in unusable:
-            kind, text = TaggedWarning.KIND_UNUSABLE_COPY, _too_old(rules, name, replica)
-            yield TaggedWarning(kind=kind, text=text, member=name, because=text)
-        elif replica.lag_ms > rules.max_lag_ms:
-            yield _too_old(rules, name, replica)
-    yield from _no_links(rules, state, copies)
-    yield from _conflicts([(name, replica.version) for name, replica in copies])
-
-
-def _too_old(rules: Rules, name: Name, replica: Replica) -> str:
-    behind, limit = seconds(replica.lag_ms), seconds(rules.max_lag_ms)
-    if replica.version is None:
-        return f"{name} has no copy of the state"
-    if behind >= UNKNOWN_LAG_SECONDS:
-        return f"the lag of {name}'s state is unknown"
-    return f"{name}'s state is {behind:.0f} s behind (REPLICATION_MAX_LAG = {limit:g})"
-
-
-def _no_links(rules: Rules, state: State, copies: list[tuple[Name, Replica]]) -> Iterator[str]:
-    """Yield one warning for each two reachable members whose replication daemons cannot talk to
-    each other.
-
-    All members yield the same text.
-    """
-    there = {rules.me, *reached(rules, state, state.now)}
-    found: dict[tuple[Name, ...], str] = {}
-    for name, replica in sorted(copies, key=lambda copy: rules.position(copy[0])):
-        for other, cause in replica.unreachable:
-            if other in there:
-                found.setdefault(tuple(sorted((name, other), key=rules.position)), cause)
-    for (one, other), cause in found.items():
-        yield link_warning(one, other, cause)
-
-
-def _conflicts(held: list[tuple[Name, Version | None]]) -> Iterator[str]:
-    for place, (name, version) in enumerate(held):
-        for other, theirs in held[place + 1 :]:
-            if conflicting(version, theirs):
-                yield (
-                    f"{name} and {other} hold different states {version}:"
-                    f" `{HADELECT} state list` on both"
-                )

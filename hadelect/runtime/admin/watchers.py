@@ -13,8 +13,8 @@ import asyncio
 from collections.abc import Callable
 
 from hadelect.core.messages import PeerState
-from hadelect.core.queries import peer_state_of
 from hadelect.core.replication.versions import Replica
+from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import State
 from hadelect.core.vocabulary import Rules
 from hadelect.pb.control_pb2 import StatusReply

@@ -17,9 +17,10 @@ import grpc.aio
 from tenacity import RetryCallState
 
 from hadelect.core.events import HandshakeFailed, Received
+from hadelect.core.fault_names import FaultName
 from hadelect.core.messages import Alive, AliveAck, Hello, Message
 from hadelect.core.vocabulary import CALL_MS, Millis, Name, Rules, public_name
-from hadelect.pb.control_pb2 import TaggedWarning
+from hadelect.pb.control_pb2 import Notice
 from hadelect.runtime.net import transport
 from hadelect.runtime.net.knock import Found, knock
 from hadelect.runtime.net.redial import backoff, failure_of, redial
@@ -540,14 +541,13 @@ class Link:
             if self._local.rules.is_voter:
                 self._note((f"{self.name} is not connected: {because}", kind is Trouble.RIVAL))
 
-    def warnings(self) -> Iterator[TaggedWarning]:
+    def warnings(self) -> Iterator[Notice]:
         """Yield a warning for `status` if the peer is not connected. Any thread may call this."""
         if self.session is None and self.because:
-            text, kind = (
-                f"{self.name} is not connected: {self.because}",
-                TaggedWarning.KIND_UNREACHABLE,
+            text = f"{self.name} is not connected: {self.because}"
+            yield Notice(
+                name=FaultName.NO_DIRECT_LINK, text=text, member=self.name, because=self.because
             )
-            yield TaggedWarning(kind=kind, text=text, member=self.name, because=self.because)
 
 
 class Peers:

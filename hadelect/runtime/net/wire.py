@@ -272,7 +272,19 @@ def put_replica(replica: Replica) -> replication_pb2.Replica:
         forgotten_term=replica.forgotten_term,
         hindrance=fit_warnings([replica.hindrance])[0],
         state_id=replica.state_id,
+        problem_name=replica.problem_name,
+        warning_names=fit_names(replica.warning_names),
+        needs_consent=replica.needs_consent,
     )
+
+
+def fit_names(names: Sequence[str]) -> tuple[str, ...]:
+    """Return the names for the result of `fit_warnings`, each printable and of a limited length."""
+    return tuple([fit_name(name) for name in names[:MAX_WARNINGS]])
+
+
+def fit_name(name: str) -> str:
+    return printable(name[:MAX_TEXT])[:MAX_TEXT]
 
 
 def fit_warnings(warnings: Sequence[str]) -> tuple[str, ...]:
@@ -329,6 +341,9 @@ def take_replica(message: replication_pb2.Replica) -> Replica:
         forgotten_term=Term(bounded(message.forgotten_term, "forgotten_term", MAX_NUMBER)),
         hindrance=fit_warnings([message.hindrance])[0],
         state_id=take_state_id(message.state_id),
+        problem_name=fit_name(message.problem_name),
+        warning_names=fit_names(message.warning_names),
+        needs_consent=message.needs_consent if message.HasField("needs_consent") else None,
     )
 
 
@@ -597,6 +612,9 @@ def put_peer_state(peer_state: core.PeerState) -> pb.Standing:
         has_made_way=peer_state.has_made_way,
         twins=peer_state.twins,
         faults=fit_warnings(peer_state.faults),
+        unfit_name=fit_name(peer_state.unfit_name),
+        unready_name=fit_name(peer_state.unready_name),
+        fault_names=fit_names(peer_state.fault_names),
         service=put_service(peer_state.service) if peer_state.service else None,
         killed_stop=put_killed_stop(peer_state.killed_stop) if peer_state.killed_stop else None,
     )
@@ -624,6 +642,7 @@ def put_service(report: core.ServiceReport) -> pb.ServiceReport:
         facts=put_facts(report.facts),
         ids=pb.JobIds(**asdict(report.ids)),
         warnings=fit_warnings(report.warnings),
+        warning_names=fit_names(report.warning_names),
         is_served=report.is_served,
         remedies=report.remedies,
     )
@@ -971,6 +990,9 @@ def peer_state_in(data: bytes) -> core.PeerState:
         has_made_way=peer_state.has_made_way,
         twins=tuple(named(name, "twins") for name in peer_state.twins[: 2 * TERM_STRIDE]),
         faults=fit_warnings(peer_state.faults),
+        unfit_name=fit_name(peer_state.unfit_name),
+        unready_name=fit_name(peer_state.unready_name),
+        fault_names=fit_names(peer_state.fault_names),
         service=take_service(peer_state.service) if peer_state.HasField("service") else None,
         killed_stop=killed_stop_within(peer_state),
     )
@@ -1006,6 +1028,7 @@ def take_service(report: pb.ServiceReport) -> core.ServiceReport:
             ids.is_misread,
         ),
         warnings=fit_warnings(report.warnings),
+        warning_names=fit_names(report.warning_names),
         is_served=report.is_served,
         remedies=report.remedies,
     )

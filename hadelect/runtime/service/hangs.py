@@ -18,6 +18,7 @@ from enum import Enum, auto
 
 from hadelect.config.model import Config
 from hadelect.core.events import SchedulerStuck
+from hadelect.core.fault_names import FaultName
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Outcome
 from hadelect.runtime.driver import Driver
@@ -52,7 +53,7 @@ def obstacle_for(remedy: Remedy, sign: Sign | None, tried: int) -> Obstacle | No
     by_hand = f"read its log; `{HADELECT} restart` restarts it"
     if remedy is Remedy.MOVE and sign is not None:
         text = f"a restart has not helped the scheduler: {sign.value}; {by_hand}"
-        return Obstacle(Severity.UNABLE, text)
+        return Obstacle(Severity.UNABLE, text, FaultName.SCHEDULER_SILENT)
     if remedy is not Remedy.REPORT:
         return None
     because = (
@@ -61,7 +62,7 @@ def obstacle_for(remedy: Remedy, sign: Sign | None, tried: int) -> Obstacle | No
         else "it may be busy, or wait for something else"
     )
     text = f"the scheduler answers nobody, and is left alone, because {because}; {by_hand}"
-    return Obstacle(Severity.NOT_READY, text)
+    return Obstacle(Severity.NOT_READY, text, FaultName.SCHEDULER_SILENT)
 
 
 class HangWatch:

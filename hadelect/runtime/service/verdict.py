@@ -18,7 +18,9 @@ No function here waits or does I/O. A query is a request to the scheduler, as a 
 """
 
 from collections.abc import Iterable
+from dataclasses import replace
 
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.messages import ServiceReport
 from hadelect.core.queries import reaches
@@ -28,7 +30,11 @@ from hadelect.core.vocabulary import Name, Rules
 from hadelect.schedulers.service import Obstacle, Severity
 
 AGREEING = 2
-UNPROVED = Obstacle(Severity.NOT_READY, "it has had no answer from the scheduler since its start")
+UNPROVED = Obstacle(
+    Severity.NOT_READY,
+    "it has had no answer from the scheduler since its start",
+    FaultName.NOT_CHECKED_YET,
+)
 
 
 @frozen_struct
@@ -61,8 +67,8 @@ class Verdict:
     # `gravest` is the most severe reason why this member is not ready, or None. A leader hands over
     # if that reason means that it cannot serve users.
     gravest: Obstacle | None = None
-    faults: tuple[str, ...] = ()
-    warnings: tuple[str, ...] = ()
+    faults: tuple[Obstacle, ...] = ()
+    warnings: tuple[Obstacle, ...] = ()
     unserved: str = ""  # `unserved` tells the other members why the scheduler does not answer here.
 
 
@@ -125,17 +131,20 @@ def verdict_on(rules: Rules, state: State, confirmed: ConfirmedFindings) -> Verd
     answer. The other members' reports in `state` show whether only this member gets no answer.
     """
 
-    def named(obstacles: Iterable[Obstacle]) -> list[str]:
-        return [f"on {rules.me}: {one.text}" for one in obstacles]
+    def named(obstacles: Iterable[Obstacle]) -> list[Obstacle]:
+        return [replace(one, text=f"on {rules.me}: {one.text}") for one in obstacles]
 
     warnings = named(one for one in confirmed.obstacles if one.severity is Severity.WARNING)
     obstacles = [one for one in confirmed.obstacles if one.severity > Severity.WARNING]
     if rules.never_leads:
         opinion = confirmed.unserved if confirmed.was_served else ""
         return Verdict(None, tuple(named(obstacles)), unserved=opinion)
-    unserved = f"users are not served, as {rules.me} finds: {confirmed.unserved}"
     # The commands of a newer release need not work with the leader's scheduler.
-    faults = [unserved] if confirmed.unserved and not confirmed.conversion else []
+    faults = (
+        [_unserved(rules, state, confirmed)]
+        if confirmed.unserved and not confirmed.conversion
+        else []
+    )
     if state.leading is None:
         obstacles += _standby_obstacles(rules, state, confirmed)
     else:  # `status` never shows a leader as "not ready", so these become faults.
@@ -146,17 +155,37 @@ def verdict_on(rules: Rules, state: State, confirmed: ConfirmedFindings) -> Verd
     return Verdict(gravest, tuple(faults), tuple(warnings), confirmed.unserved)
 
 
+def _unserved(rules: Rules, state: State, confirmed: ConfirmedFindings) -> Obstacle:
+    """Return the fault that this head node gets no answer. It is an outage if others agree."""
+    leaders = report_of(rules, state, state.leader)
+    if leaders and not leaders.unserved and not unserved_peers(rules, state):
+        text = f"{rules.me} gets no answer from the scheduler: {confirmed.unserved}"
+        return Obstacle(Severity.NOT_READY, text, FaultName.NO_ANSWER_HERE)
+    text = f"users are not served, as {rules.me} finds: {confirmed.unserved}"
+    return Obstacle(Severity.NOT_READY, text, FaultName.USERS_NOT_SERVED)
+
+
 def _standby_obstacles(rules: Rules, state: State, confirmed: ConfirmedFindings) -> list[Obstacle]:
-    found = [Obstacle(Severity.UNABLE, confirmed.difference)] if confirmed.difference else []
+    found = (
+        [Obstacle(Severity.UNABLE, confirmed.difference, FaultName.SETUP_DIFFERS)]
+        if confirmed.difference
+        else []
+    )
     if confirmed.conversion and not _needs_relief(rules, state, confirmed):
         text = f"its {confirmed.conversion}; to upgrade the pool, run `{HADELECT} handover`"
-        found.append(Obstacle(Severity.NOT_READY, text))
+        found.append(Obstacle(Severity.NOT_READY, text, FaultName.SCHEDULER_NEWER))
     leaders = report_of(rules, state, state.leader)
     agreeing = bool(confirmed.unserved) + len(unserved_peers(rules, state))
     if (leaders and leaders.unserved) or agreeing >= AGREEING:
         return found
     if confirmed.unserved and leaders and not confirmed.conversion:
-        found.append(Obstacle(Severity.UNABLE, cannot_reach(state.leader, confirmed.unserved)))
+        found.append(
+            Obstacle(
+                Severity.UNABLE,
+                cannot_reach(state.leader, confirmed.unserved),
+                FaultName.NO_ANSWER_HERE,
+            )
+        )
     return found if confirmed.has_fitted else [*found, UNPROVED]
 
 
@@ -174,15 +203,19 @@ def _leader_obstacles(rules: Rules, state: State, confirmed: ConfirmedFindings) 
         f"its scheduler serves here, but not on {' and '.join(unserved_peers(rules, state))};"
         " compare the credentials, the clocks and the firewalls of these machines"
     )
-    return [Obstacle(Severity.UNABLE, text)]
+    return [Obstacle(Severity.UNABLE, text, FaultName.NO_ANSWER_HERE)]
 
 
-def _without_module(rules: Rules, state: State) -> list[str]:
+def _without_module(rules: Rules, state: State) -> list[Obstacle]:
     """Return a warning for each reachable head node that runs without HAD_SCHEDULER."""
     heads = (peer for peer in state.peers if peer.name in rules.identity.members)
+    harm = "so it checks and repairs nothing; add that line there, and restart it"
     return [
-        f"{peer.name} runs without HAD_SCHEDULER, so it checks and repairs nothing; add that line"
-        " there, and restart it"
+        Obstacle(
+            Severity.WARNING,
+            f"{peer.name} runs without HAD_SCHEDULER, {harm}",
+            FaultName.MODULE_MISSING,
+        )
         for peer in heads
         if peer.peer_state and peer.peer_state.service is None and reaches(rules, peer, state.now)
     ]

@@ -21,6 +21,7 @@ from hadelect.core.events import (
     ServiceChanged,
     ServiceLogged,
 )
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Facts, ServiceReport
 from hadelect.core.queries import best_successor, reaches
@@ -82,6 +83,11 @@ class WatchDeps:
     timing: Timing = Timing()
 
 
+def _readiness(obstacle: Obstacle) -> ReadinessChanged:
+    is_unable = obstacle.severity >= Severity.UNABLE
+    return ReadinessChanged(obstacle.text, is_unable, obstacle.name.value)
+
+
 class ServiceWatch(Observer):
     """A ServiceWatch queries the scheduler and checks this machine,
     and tells the core what it finds.
@@ -127,7 +133,7 @@ class ServiceWatch(Observer):
         self.actions = ServiceActions(deps, supervisor)
         self._publish()
         if not self._driver.rules.never_leads:
-            self._deps.readiness(ReadinessChanged(UNPROVED.text))
+            self._deps.readiness(_readiness(UNPROVED))
         return self.actions
 
     async def keep(self) -> None:
@@ -283,7 +289,9 @@ class ServiceWatch(Observer):
         return LocalCheck(obstacles, facts, comparison, next_id)
 
     def _failed_check(self, because: str) -> LocalCheck:
-        return LocalCheck((Obstacle(Severity.NOT_READY, because),), self._report.facts)
+        return LocalCheck(
+            (Obstacle(Severity.NOT_READY, because, FaultName.CHECKS_FAIL),), self._report.facts
+        )
 
     def _with_ids(self, checked: LocalCheck) -> LocalCheck:
         """Record the next job id in `checked` for all members, and return `checked`, perhaps with
@@ -295,7 +303,7 @@ class ServiceWatch(Observer):
         known, actions = self.ledger.newest, self.actions
         if actions is not None and self._leads:
             texts = filter(None, (actions.unrepaired, self._left_over))
-            warnings = (Obstacle(Severity.WARNING, text) for text in texts)
+            warnings = (Obstacle(Severity.WARNING, text, FaultName.NOT_REPAIRED) for text in texts)
             checked = replace(checked, obstacles=(*checked.obstacles, *warnings))
         if not checked.next_id or checked.next_id == known.next_id:
             return checked
@@ -306,7 +314,13 @@ class ServiceWatch(Observer):
             f"the scheduler gives job ids below {known.next_id}, which may have been given before;"
             f" read the log of its start, then run `{HADELECT} restart`"
         )
-        return replace(checked, obstacles=(*checked.obstacles, Obstacle(Severity.NOT_READY, text)))
+        return replace(
+            checked,
+            obstacles=(
+                *checked.obstacles,
+                Obstacle(Severity.NOT_READY, text, FaultName.JOB_IDS_GO_BACK),
+            ),
+        )
 
     async def _judge(self, checked: LocalCheck) -> None:
         """Decide whether this member is ready, and tell the core and the other members.
@@ -326,14 +340,16 @@ class ServiceWatch(Observer):
             facts=checked.facts,
             unserved=verdict.unserved,
             term=state.term if verdict.unserved else ServiceReport().term,
-            faults=verdict.faults,
-            warnings=verdict.warnings,
+            faults=tuple([one.text for one in verdict.faults]),
+            fault_names=tuple([one.name.value for one in verdict.faults]),
+            warnings=tuple([one.text for one in verdict.warnings]),
+            warning_names=tuple([one.name.value for one in verdict.warnings]),
             is_served=confirmed.was_served and not confirmed.unserved,
         )
         self._publish()
-        gravest = verdict.gravest or Obstacle(Severity.WARNING, "")
-        self._deps.readiness(ReadinessChanged(gravest.text, gravest.severity >= Severity.UNABLE))
-        if self._leads and not state.leaving and gravest.severity >= Severity.UNABLE:
+        gravest = verdict.gravest
+        self._deps.readiness(_readiness(gravest) if gravest else ReadinessChanged(""))
+        if gravest and self._leads and not state.leaving and gravest.severity >= Severity.UNABLE:
             await self._make_way(gravest)
 
     async def _make_way(self, obstacle: Obstacle) -> None:

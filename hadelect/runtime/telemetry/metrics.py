@@ -37,9 +37,10 @@ from hadelect.core.scheduler.start_gate import no_link
 from hadelect.core.state import State
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Cause, ControlleeState, Millis, Name, Role, Rules
+from hadelect.faults.health import Health
 from hadelect.pb.replication_pb2 import Counts
 from hadelect.runtime.net.tls import NEVER
-from hadelect.runtime.telemetry.redundancy import failures_survived
+from hadelect.runtime.takeover import failures_survived
 
 HOOKS = ("pre_start", "post_start", "pre_stop", "post_stop", "on_leader_change", "fence_command")
 STANDS_BY = (Cause.COLD_START, Cause.SILENCE, Cause.NOTICE, Cause.RESIGN, Cause.HANDOVER)
@@ -122,6 +123,10 @@ class Metrics:
             "members_fit", "Head nodes that could lead, including this member."
         )
         self.pool_status = gauge("pool_status", f"The exit code of `{HADELECT} status` here.")
+        self.fault = gauge(
+            "fault", f"1 for each fault in `{HADELECT} status` here.", "name", "member", "severity"
+        )
+        self.users_served = gauge("users_served", "0 while this member finds that users wait.")
         self.redundancy = gauge("redundancy", "How many more members may fail.")
         self.lease_remaining = gauge(
             "lease_remaining_seconds", "Time until the leader's lease ends; 0 on other members."
@@ -226,6 +231,13 @@ class Metrics:
             self._leaderless_since = None
 
     # --- read at each scrape ---
+
+    def show_health(self, health: Health) -> None:
+        self.pool_status.set(health.code)
+        self.users_served.set(health.serves_users)
+        self.fault.clear()
+        for fault in health.all:
+            self.fault.labels(fault.name, fault.member, fault.severity.name.lower()).set(1)
 
     def text(self, rules: Rules, state: State, now: Millis) -> bytes:
         """Set the gauges from this snapshot of the core,

@@ -8,9 +8,6 @@ import re
 
 from hadelect.core.texts.log_events import Kind
 
-# The old releases show this warning in their status.
-NOBODY_FIT = "no leader: no member that is reachable is fit"
-
 # The first pattern that matches the whole sentence is used.
 PATTERNS = tuple(
     (kind, re.compile(pattern, re.DOTALL))

@@ -14,6 +14,7 @@ from typing import ClassVar
 
 from hadelect.config import parser, values
 from hadelect.config.model import Config
+from hadelect.core.fault_names import FaultName
 from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.htcondor import accounting
 from hadelect.schedulers.htcondor.program import NEGOTIATOR
@@ -144,7 +145,13 @@ class NegotiatorService(CondorService):
             settings = tools.settings(*SETTINGS)
         # A negotiator that runs has not read this mistake, so a leader need not move.
         except OSError as error:
-            return [Obstacle(Severity.NOT_READY if leads else Severity.UNABLE, str(error))]
+            return [
+                Obstacle(
+                    Severity.NOT_READY if leads else Severity.UNABLE,
+                    str(error),
+                    FaultName.SCHEDULER_MISCONFIGURED,
+                )
+            ]
         host = config.me.host
         own = collector_entry(host, list(values.entries(settings["COLLECTOR_HOST"])))
         found = list(_daemons_of_the_master(settings["DAEMON_LIST"]))
@@ -156,7 +163,7 @@ class NegotiatorService(CondorService):
             is_on = _port_of(own, settings["COLLECTOR_PORT"]) in listening_ports()
             stays = leads and is_on and not _is_stopped(COLLECTOR)
             severity = Severity.NOT_READY if stays else Severity.UNABLE
-            return [*found, Obstacle(severity, _silent(host, ran))]
+            return [*found, Obstacle(severity, _silent(host, ran), FaultName.COLLECTOR_SILENT)]
         found += self._refusals.obstacles(tools, own, Path(settings["COLLECTOR_LOG"]))
         if self.is_in_daemon and (address_file := settings["COLLECTOR_ADDRESS_FILE"]):
             found += self._startds.obstacles(tools, own, Path(address_file), config.state_dir)
@@ -200,6 +207,7 @@ def _daemons_of_the_master(daemon_list: str) -> Iterator[Obstacle]:
             Severity.NOT_READY,
             f"DAEMON_LIST contains {', '.join(named)}, so condor_master may start a second"
             " negotiator; take that out, and run `condor_reconfig`",
+            FaultName.OWN_SERVICE_ENABLED,
         )
 
 

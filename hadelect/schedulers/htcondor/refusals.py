@@ -16,6 +16,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+from hadelect.core.fault_names import FaultName
 from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.service import Obstacle, Severity
 
@@ -71,6 +72,7 @@ class Refusals:
                 Severity.WARNING if has_slots else Severity.NOT_READY,
                 f"the collector refuses {named}{'' if has_slots else ', and knows no slots'};"
                 f" see {log}, and compare the tokens and TRUST_DOMAIN of the machines",
+                FaultName.COLLECTOR_REFUSES,
             )
 
     def _follow(self, log: Path) -> None:

@@ -22,6 +22,7 @@ from typing import ClassVar
 
 from hadelect.config import parser, values
 from hadelect.config.model import Config
+from hadelect.core.fault_names import FaultName
 from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.htcondor import job_log
 from hadelect.schedulers.htcondor.machines import host_of
@@ -185,26 +186,38 @@ class ScheddService(CondorService):
         try:
             log = Path(self._read_settings()["JOB_QUEUE_LOG"])
         except OSError as error:
-            return [Obstacle(grave, str(error))]
+            return [Obstacle(grave, str(error), FaultName.SCHEDULER_MISCONFIGURED)]
         if not log.parent.is_dir():
             remedy = f"run `install -d -o condor -g condor {log.parent}`, or mount it"
-            return [Obstacle(grave, f"the spool {log.parent} is missing; {remedy}")]
+            return [
+                Obstacle(
+                    grave,
+                    f"the spool {log.parent} is missing; {remedy}",
+                    FaultName.SCHEDULER_MISCONFIGURED,
+                )
+            ]
         found = room_obstacles(log)
         # A standby reads only the header, because each new copy would have to be searched anew.
         if self._has_unknown_format(log, whole=(leads and not in_doubt) or not self.is_in_daemon):
-            found.append(Obstacle(Severity.WARNING, _unknown_format(log)))
+            found.append(Obstacle(Severity.WARNING, _unknown_format(log), FaultName.UNKNOWN_FORMAT))
         if leads and self._times_unknown >= UNKNOWN_TIMES:
-            found.append(Obstacle(Severity.NOT_READY, NOT_ADVERTISED))
+            found.append(
+                Obstacle(Severity.NOT_READY, NOT_ADVERTISED, FaultName.SCHEDD_NOT_ADVERTISED)
+            )
         if self.is_in_daemon and not leads and not self.pid:
             found += self._port_obstacles()
         state = self._config().state_paths
         if state and not any(log.resolve().is_relative_to(one.resolve()) for one in state):
             text = f"STATE_FILE does not contain {log}, so the next leader would have another queue"
-            found.append(Obstacle(grave, f"{text}; correct SPOOL or JOB_QUEUE_LOG"))
+            found.append(
+                Obstacle(
+                    grave, f"{text}; correct SPOOL or JOB_QUEUE_LOG", FaultName.STATE_ELSEWHERE
+                )
+            )
         if closed := closed_directory("condor", [log.parent]):
             remedy = f"chown condor: {closed}" if closed == log.parent else f"chmod o+x {closed}"
             text = f"the schedd cannot save its queue, because {closed} is closed to condor"
-            found.append(Obstacle(grave, f"{text}; run `{remedy}`"))
+            found.append(Obstacle(grave, f"{text}; run `{remedy}`", FaultName.STATE_NOT_WRITABLE))
         return found
 
     def _port_obstacles(self) -> Iterator[Obstacle]:
@@ -213,7 +226,7 @@ class ScheddService(CondorService):
         for port in port_in(self._argv):
             if address and _is_taken(str(address.interface.ip), port):
                 text = f"another program has the schedd's port; see `ss -ltnp sport = {port}`"
-                yield Obstacle(Severity.UNABLE, text)
+                yield Obstacle(Severity.UNABLE, text, FaultName.SCHEDULER_MISCONFIGURED)
 
     def _has_unknown_format(self, log: Path, *, whole: bool) -> bool:
         if whole:

@@ -9,6 +9,7 @@ from collections import defaultdict
 from pathlib import Path
 from typing import ClassVar
 
+from hadelect.core.fault_names import FaultName
 from hadelect.core.messages import Facts
 from hadelect.schedulers.htcondor.defaults import NOT_RESPONDING_TIMEOUT
 from hadelect.schedulers.htcondor.tools import Tools
@@ -91,7 +92,7 @@ def room_obstacles(journal: Path) -> list[Obstacle]:
     size = journal.stat().st_size if journal.exists() else 0
     if not found and shutil.disk_usage(journal.parent).free < COPIES * size:
         text = f"the disk of {journal} has no room for {COPIES} more copies of that file; make room"
-        found.append(Obstacle(Severity.WARNING, text))
+        found.append(Obstacle(Severity.WARNING, text, FaultName.DISK_FILLING))
     return found
 
 

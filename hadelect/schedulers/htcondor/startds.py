@@ -15,6 +15,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+from hadelect.core.fault_names import FaultName
 from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.machine import read_below
 from hadelect.schedulers.service import Obstacle, Severity
@@ -101,17 +102,17 @@ def _missing(slots: dict[str, list[int]], nodes_before: int, file: Path) -> Obst
     remedy = f"to fill it now, run `xargs condor_reconfig < {shlex.quote(str(file))}` there twice"
     if not slots:
         text = "its collector has known no slots since its start, so no job starts"
-        return Obstacle(Severity.NOT_READY, f"{text}; {remedy}")
+        return Obstacle(Severity.NOT_READY, f"{text}; {remedy}", FaultName.COLLECTOR_INCOMPLETE)
     # A busy slot reports by itself, long before the idle slots of its node. Dynamic slots come and
     # go, so an older ad may have too high a total: the lowest one counts.
     known, total = sum(map(len, slots.values())), sum(map(min, slots.values()))
     if known < ENOUGH * total:
         text = f"its collector has learned of only {known} of {total} slots since its start"
-        return Obstacle(Severity.NOT_READY, f"{text}; {remedy}")
+        return Obstacle(Severity.NOT_READY, f"{text}; {remedy}", FaultName.COLLECTOR_INCOMPLETE)
     # A node that has not reported at all may be switched off, so this is only a warning.
     if len(slots) < ENOUGH * nodes_before:
         text = "its collector knows fewer execute nodes than before its start"
-        return Obstacle(Severity.WARNING, f"{text}; {remedy}")
+        return Obstacle(Severity.WARNING, f"{text}; {remedy}", FaultName.COLLECTOR_INCOMPLETE)
     return None
 
 

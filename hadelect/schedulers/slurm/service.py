@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from hadelect.config.model import Config
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Facts
 from hadelect.core.texts.pool_name import SUFFIX
@@ -206,12 +207,24 @@ class SlurmService(Service):
         if conf is not None:
             state, grave = self._state(conf), Severity.NOT_READY if leads else Severity.UNABLE
             # A leader stays despite a wrong owner, because its successor would get the same owner.
-            found += [Obstacle(grave, text) for text in unwritable_state(conf, state)]
+            found += [
+                Obstacle(grave, text, FaultName.STATE_NOT_WRITABLE)
+                for text in unwritable_state(conf, state)
+            ]
             # A slurmctld that has served users has not read the wrong line, so it may stay.
             role = Severity.UNABLE if in_doubt and not self._has_served else grave
-            found += [Obstacle(role, text) for text in not_primary_here(conf)]
+            found += [
+                Obstacle(role, text, FaultName.SCHEDULER_MISCONFIGURED)
+                for text in not_primary_here(conf)
+            ]
             if (counter := self.counter()) and not counter.next_id:
-                found.append(Obstacle(Severity.WARNING, unknown_format(state / JOB_STATE)))
+                found.append(
+                    Obstacle(
+                        Severity.WARNING,
+                        unknown_format(state / JOB_STATE),
+                        FaultName.UNKNOWN_FORMAT,
+                    )
+                )
             if state.is_dir():
                 found += disk_obstacles(
                     state, sum(one.stat().st_size for one in state.glob("*_state"))
@@ -232,7 +245,11 @@ class SlurmService(Service):
         # A slow munge may only show a busy machine, and one that cannot be run shows nothing.
         if self._has_failed if ran.code is None else ran.code not in {0, NOT_STARTED}:
             remedy = "see `systemctl status munge`"
-            yield Obstacle(Severity.UNABLE, f"munge does not work ({ran.complaint}); {remedy}")
+            yield Obstacle(
+                Severity.UNABLE,
+                f"munge does not work ({ran.complaint}); {remedy}",
+                FaultName.MUNGE_FAILS,
+            )
 
     def facts(self, *, leads: bool) -> Facts:
         """Return (name, value) pairs that describe Slurm here, for the comparison with the leader.

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from hadelect.config.own_entry import own_addresses, resolve_within_limit
+from hadelect.core.fault_names import FaultName
 from hadelect.schedulers import machine
 from hadelect.schedulers.owners import is_started_by
 from hadelect.schedulers.recipe import host_in
@@ -90,7 +91,11 @@ class Daemons:
         )
         expected = "" if starter_among(running) else self._last_starter or next(enabled, "")
         if AUTHORIZER not in running and leads and not (expected or starter_among(running)):
-            yield Obstacle(Severity.NOT_READY, missing_daemon(AUTHORIZER, "no command works").text)
+            yield Obstacle(
+                Severity.NOT_READY,
+                missing_daemon(AUTHORIZER, "no command works").text,
+                FaultName.TORQUE_DAEMON_DOWN,
+            )
         elif AUTHORIZER not in running:  # pbs_sched exits without trqauthd.
             yield missing_daemon(AUTHORIZER, "no command works and no job starts", expected)
         elif expected:
@@ -111,7 +116,7 @@ def missing_daemon(daemon: str, harm: str, other_daemon: str = "") -> Obstacle:
     """
     units = f"{daemon} {other_daemon}".strip()
     text = f"{daemon} does not run, so {harm} there; run `systemctl restart {units}`"
-    return Obstacle(Severity.UNABLE, text)
+    return Obstacle(Severity.UNABLE, text, FaultName.TORQUE_DAEMON_DOWN)
 
 
 def name_of(ip: str) -> str:

@@ -8,6 +8,7 @@ import re
 import time
 from collections.abc import Callable, Iterator
 
+from hadelect.core.fault_names import FaultName
 from hadelect.schedulers.machine import ToolResult
 from hadelect.schedulers.service import Obstacle, Severity
 
@@ -69,7 +70,7 @@ class Nodes:
         since = self._silent_since
         if since is not None and time.monotonic() - since > SILENT_SECONDS:
             text = f"no node reports to pbs_server, so no job starts; if the nodes are on, {REMEDY}"
-            yield Obstacle(Severity.NOT_READY, text)
+            yield Obstacle(Severity.NOT_READY, text, FaultName.NODES_REFUSE)
 
     def refusal_obstacles(self, *, in_doubt: bool) -> Iterator[Obstacle]:
         """Yield a fault if the compute nodes refuse connections from this standby.
@@ -89,4 +90,4 @@ class Nodes:
             return
         self._accepted_at = -math.inf
         text = f"pbs_mom on {nodes[0]} refuses this head node, so no job would start; {REMEDY}"
-        yield Obstacle(Severity.UNABLE, text)
+        yield Obstacle(Severity.UNABLE, text, FaultName.NODES_REFUSE)

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from hadelect.config.errors import printable
 from hadelect.config.model import Config
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Facts
 from hadelect.core.texts.pool_name import HADELECT
@@ -206,7 +207,7 @@ class TorqueService(Service):
             found += disk_obstacles(state, (state / SERVERDB).stat().st_size)
         with contextlib.suppress(OSError):
             if unknown := job_ids.unknown_format(state):
-                found.append(Obstacle(Severity.WARNING, unknown))
+                found.append(Obstacle(Severity.WARNING, unknown, FaultName.UNKNOWN_FORMAT))
         if leads:
             found += self._nodes.silence_obstacles()
             return [*found, *self._refused_starter(), *self._late_cycle()]
@@ -229,6 +230,7 @@ class TorqueService(Service):
                 severity,
                 "clients would not find pbs_server there; name every head node, or the service"
                 f" address, in {self._home / SERVER_NAME} of every machine, and restart trqauthd",
+                FaultName.SCHEDULER_MISCONFIGURED,
             )
 
     def _refused_starter(self) -> Iterator[Obstacle]:
@@ -245,6 +247,7 @@ class TorqueService(Service):
                 Severity.NOT_READY,
                 f"pbs_server refuses {starter} at the service address, so no job starts; run"
                 f" `qmgr -c 'set server managers += root@{name}' localhost` there",
+                FaultName.PBS_SCHED_WAITS,
             )
 
     def _late_cycle(self) -> Iterator[Obstacle]:
@@ -264,6 +267,7 @@ class TorqueService(Service):
                 f"after this start, jobs may wait {seconds} s for pbs_sched; to begin a cycle now,"
                 " run `qmgr -c 'set server scheduling = true'`; to avoid such waits, run"
                 " `qmgr -c 'set server scheduler_iteration = 30'`",
+                FaultName.PBS_SCHED_WAITS,
             )
 
     def facts(self, *, leads: bool) -> Facts:

@@ -21,15 +21,14 @@ from hadelect.core.vocabulary import (
     Rules,
     Term,
 )
-from hadelect.runtime.admin.health import Verdict, hold_warning, judge_pool, other_warnings
-from hadelect.runtime.admin.status import (
-    Facts,
-    explain_reply,
-    line_of,
-    page,
-    status_dict,
-    status_of,
-)
+from hadelect.faults.fault import Severity
+from hadelect.pb.control_pb2 import Notice
+from hadelect.faults.health import Verdict, judge_pool
+from hadelect.faults.notices import hold_warning
+from hadelect.runtime.admin.explanation import explain_reply
+from hadelect.runtime.admin.pages import line_of, page
+from hadelect.runtime.admin.status import Facts, status_of
+from hadelect.runtime.admin.status_json import status_dict
 from hadelect.runtime.telemetry.metrics import Metrics
 from tests.core.member import with_peer
 from tests.core.test_commands import DONE, FAILED, checked, probe
@@ -38,7 +37,7 @@ A, B, C = (Name(f"cm{number}:1") for number in (1, 2, 3))
 RULES = Rules(
     B, Identity("pool", (A, B), (C,), Arbitration.MAJORITY, "NEGOTIATOR"), use_primary=True
 )
-FACTS = Facts(RULES, "0.1.0", "c0ffee", settings_of(RULES), ("a warning of the configuration",))
+FACTS = Facts(RULES, "0.1.0", "c0ffee", settings_of(RULES), (Notice(name="config_warning", text="a warning of the configuration"),))
 NOW = Millis(100_000)
 LEADS = PeerState(
     role=Role.LEADER,
@@ -319,7 +318,7 @@ def test_the_text_page_gives_advice() -> None:
     """That of `hadelect status`, below all other lines."""
     lines = page(status_of(FACTS, {}, follower(), Millis(NOW + 9000))).splitlines()
     advice = next(line for line in lines if line.startswith("what to do: start the members"))
-    assert lines.index(advice) > lines.index(f"warning: {FACTS.warnings[0]}")
+    assert lines.index(advice) > lines.index(f"warning: {FACTS.notices[0].text} [config_warning]")
 
 
 def test_a_machine_that_is_no_member_does_not_judge_the_pool() -> None:
@@ -437,7 +436,7 @@ def whole_pool(me: Name, standbys_copy: Replica) -> tuple[Facts, State]:
     state = replace(state, role=mine.role, controllee=mine.controllee, replica=mine.replica)
     state = replace(state, term=Term(64), leader=A, patience_until=Millis(NOW + 2800))
     state = replace(state, now=NOW, replica_at=NOW, secret_hash="ab")
-    return replace(FACTS, rules=rules, warnings=()), state
+    return replace(FACTS, rules=rules, notices=()), state
 
 
 CURRENT = Replica(OWN.version, ready=True)
@@ -464,7 +463,7 @@ def test_a_standby_that_would_not_start_degrades_the_pool(
     assert health.code == (Verdict.DEGRADED if said else Verdict.OK)
     assert [said in text for text in health.faults] == [True] * bool(said)
     assert [line["text"] for line in shown["banner"]] == list(health.faults)
-    assert other_warnings(view) == shown["below"]["warnings"] == []
+    assert health.of(Severity.WARNING) == shown["below"]["warnings"] == []
     assert view.failures_left == (0 if said else 1)
     metrics = Metrics().text(facts.rules, state, NOW).decode()
     assert f"hadelect_redundancy {view.failures_left}.0" in metrics

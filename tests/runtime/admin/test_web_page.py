@@ -20,9 +20,9 @@ from hadelect.core.replication.versions import Replica
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import Hold, Role
 from hadelect.pb.control_pb2 import StatusReply, TaggedWarning
-from hadelect.runtime.admin.health import add_warnings
 from hadelect.runtime.admin.http import HttpServer, HttpView, WebView
-from hadelect.runtime.admin.status import status_dict, status_of
+from hadelect.runtime.admin.status import status_of
+from hadelect.runtime.admin.status_json import status_dict
 from hadelect.runtime.admin.timeline import ReadHistory, timeline_dict
 from hadelect.runtime.clock import stamp
 from hadelect.runtime.telemetry.history import entry_for

@@ -1,0 +1,75 @@
+"""`hadelect help` explains a fault that `status` has named."""
+
+import difflib
+import posixpath
+import re
+import shutil
+import textwrap
+
+import click
+
+from hadelect.config.errors import printable
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT, REPLICATION_UNIT
+from hadelect.faults.explanations import explanations, groups
+
+WIDEST = 100
+LINK = re.compile(r"\[([^]]*)\]\(([^)#]*)#?([^)]*)\)")
+
+
+@click.command("help")
+@click.argument("name", default="")
+@click.pass_context
+def help_(context: click.Context, name: str) -> None:
+    """Explain the fault NAME, and say what to type.
+
+    `hadelect status` shows the name of each fault in brackets. Without NAME, the command lists all
+    names. NAME may also be a command, whose options are then shown.
+    """
+    wanted, root = name.strip("[] ").lower().replace("-", "_"), context.find_root()
+    assert isinstance(root.command, click.Group)
+    width = min(WIDEST, shutil.get_terminal_size().columns)
+    if not name:
+        click.echo(
+            f"`{HADELECT} --help` lists the commands. `{HADELECT} help NAME` explains these:"
+        )
+        for title, group in groups().items():
+            click.echo(f"\n{title}:\n{_wrapped(' '.join(group), width, '  ', '  ')}")
+    elif wanted in explanations():
+        click.echo(f"{wanted}\n\n{for_terminal(explanations()[wanted], width)}")
+    elif command := root.command.get_command(root, wanted):
+        click.echo(command.get_help(click.Context(command, root, wanted)))
+    else:
+        near = difflib.get_close_matches(wanted, explanations(), n=1)
+        hint = f"did you mean {near[0]}?" if near else f"`{HADELECT} help` lists the names"
+        raise click.UsageError(f"no fault has the name {printable(name)}; {hint}")
+
+
+def for_terminal(markdown: str, width: int) -> str:
+    """Return an explanation as plain text, with the commands and the units of the chosen pool."""
+    text = LINK.sub(_reference, markdown.replace("**", ""))
+    text = re.sub(r"(`|^ +)hadelect ", rf"\1{HADELECT} ", text, flags=re.MULTILINE)
+    text = text.replace("hadelect-had", f"{HAD_UNIT}")
+    lines = text.replace("hadelect-replication", f"{REPLICATION_UNIT}").splitlines()
+    return "\n".join(_paragraph(line, width) for line in lines)
+
+
+def _reference(link: re.Match[str]) -> str:
+    words, page, anchor = link.groups()
+    if page:
+        return f"{words} ({posixpath.normpath(f'docs/reference/{page}')})"
+    command = f"`hadelect help {anchor}`"
+    return command if words == anchor else f"{words} ({command})"
+
+
+def _paragraph(line: str, width: int) -> str:
+    if line.startswith(" "):  # A command stays on one line.
+        return line
+    mark = re.match(r"(\d\. |- )?", line)
+    return _wrapped(line, width, "", " " * (mark.end() if mark else 0))
+
+
+def _wrapped(text: str, width: int, first: str, later: str) -> str:
+    wrapper = textwrap.TextWrapper(
+        width, first, later, break_on_hyphens=False, break_long_words=False
+    )
+    return wrapper.fill(text)

@@ -1,0 +1,102 @@
+"""The faults of the head nodes' copies of the state."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+from itertools import chain, combinations, repeat
+
+from hadelect.core.fault_names import FaultName
+from hadelect.core.queries import UNKNOWN_LAG_SECONDS
+from hadelect.core.texts.pool_name import HADELECT, REPLICATION_UNIT
+from hadelect.faults.fault import Effect, Fault, Severity
+from hadelect.faults.rows import is_held_back, leaders, named
+from hadelect.pb.control_pb2 import MemberStatus, StatusReply
+
+
+def copy_faults(view: StatusReply) -> Iterator[Fault]:
+    for fault in chain(warned_too(view), _others(view)):
+        yield replace(fault, facts={**fault.facts, "of": "copy"})
+
+
+def _others(view: StatusReply) -> Iterator[Fault]:
+    heads = _heads(view)
+    if any(row.HasField("replica") for row in heads):
+        for name in (row.member for row in heads if not row.HasField("replica")):
+            text = f"{name} replicates no state: HAD_USE_REPLICATION is not true there"
+            yield Fault(
+                FaultName.REPLICATION_OFF, Severity.DEGRADED, text, name, Effect.NO_TAKEOVER
+            )
+    for row in heads:
+        for name, subject, text in named(row.replica.warnings, row.replica.warning_names):
+            facts = {"because": text, "subject": subject}
+            yield Fault(name, Severity.DEGRADED, f"{row.member}: {text}", row.member, facts=facts)
+
+
+def warned_too(view: StatusReply) -> Iterator[Fault]:
+    """Yield the faults that also stand in `StatusReply.warnings`, where scripts have found them."""
+    heads, leading = _heads(view), leaders(view)
+    for row in heads:
+        copy, name = row.replica, row.member
+        if copy.problem and row in leading:
+            text = f"the changes of the leader {name} reach no standby: {copy.problem}"
+            facts = {"because": copy.problem}
+            yield Fault(
+                copy.problem_name or FaultName.UNNAMED, Severity.DEGRADED, text, name, facts=facts
+            )
+    yield from _broken_links(heads)
+    for row in heads:
+        # A problem is shown as the reason why the standby is unfit.
+        is_told = row.replica.problem and not is_held_back(view, row)
+        if row not in leading and not is_told and _needs_consent(view, row):
+            yield _unusable(row)
+    for one, other in combinations([row for row in heads if row.replica.version], 2):
+        version = one.replica.version
+        if version == other.replica.version and one.replica.digest != other.replica.digest:
+            text = (
+                f"{one.member} and {other.member} hold different states {version}:"
+                f" `{HADELECT} state list` on both"
+            )
+            facts = {"subject": other.member}
+            yield Fault(FaultName.COPIES_CONFLICT, Severity.CRITICAL, text, one.member, facts=facts)
+
+
+def _heads(view: StatusReply) -> list[MemberStatus]:
+    return [row for row in view.members if row.reachable and not row.witness]
+
+
+def _needs_consent(view: StatusReply, row: MemberStatus) -> bool:
+    if row.replica.HasField("needs_consent") or not row.HasField("replica"):
+        return row.replica.needs_consent
+    # A member of an earlier release does not judge, but shows that a copy is missing.
+    is_elsewhere = any(one.replica.version for one in view.members)
+    return (
+        is_elsewhere and not row.replica.version
+    ) or row.replica.lag_seconds >= UNKNOWN_LAG_SECONDS
+
+
+def _unusable(row: MemberStatus) -> Fault:
+    name, lag = row.member, row.replica.lag_seconds
+    why = f"{name}'s copy is {lag:.0f} s behind, which is too much for REPLICATION_MAX_LAG"
+    if not row.replica.version:
+        why = f"{name} has no copy of the state"
+    elif lag >= UNKNOWN_LAG_SECONDS:
+        why = f"the lag of {name}'s copy is unknown"
+    text = (
+        f"{why}, so it could not take over; wait for the transfer, or see"
+        f" `journalctl -u {REPLICATION_UNIT}` there"
+    )
+    return Fault(FaultName.COPY_UNUSABLE, Severity.DEGRADED, text, name, Effect.NO_TAKEOVER)
+
+
+def _broken_links(heads: list[MemberStatus]) -> Iterator[Fault]:
+    """Yield one fault for each two head nodes whose replication daemons cannot talk."""
+    there = [row.member for row in heads]
+    causes: dict[tuple[str, ...], str] = {}
+    for row in heads:
+        reasons = chain(row.replica.unreachable_because, repeat(""))
+        for peer, why in zip(row.replica.unreachable, reasons, strict=False):
+            if peer in there:
+                causes.setdefault(tuple(sorted((row.member, peer), key=there.index)), why)
+    for (one, other), why in causes.items():
+        text = f"the replication daemons of {one} and {other} cannot talk{why and f': {why}'}"
+        facts = {"subject": other, "because": why}
+        yield Fault(FaultName.REPLICATION_CUT, Severity.DEGRADED, text, one, facts=facts)

@@ -1,0 +1,51 @@
+"""One fault of the pool, as a value."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from enum import IntEnum, StrEnum, auto
+
+
+class Severity(IntEnum):
+    NOTE = auto()  # Something has happened, and is over.
+    WARNING = auto()  # `check pool` exits with 1.
+    DEGRADED = auto()  # `status` does not exit with 0 either.
+    CRITICAL = auto()  # `check pool` exits with 2.
+
+
+class Effect(StrEnum):
+    """What a fault means for users, or for a failover to its member."""
+
+    NONE = auto()
+    LAST_RESORT = auto()  # The member takes over only if no other head node can.
+    NO_TAKEOVER = auto()
+    OUTAGE = auto()  # Users are not served.
+
+
+@dataclass(frozen=True, slots=True)
+class Fault:
+    """Programs use every field but `text`.
+
+    These keys of `facts` are used:
+
+    - `because`: the cause, in the words of whoever has found it.
+    - `subject`: what tells this fault from others of its name and member, such as a saved copy.
+    - `advice`: how the pool gets a leader or a scheduler again.
+    - `of`: "copy" if the fault is about the replicated state.
+    """
+
+    name: str  # A FaultName, unless a later release has sent it.
+    severity: Severity
+    text: str
+    member: str = ""  # Empty if the fault is about the whole pool.
+    effect: Effect = Effect.NONE
+    facts: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def degrades(self) -> bool:
+        return self.severity >= Severity.DEGRADED
+
+    def fact(self, key: str) -> str:
+        return self.facts.get(key, "")
+
+    def __str__(self) -> str:
+        return f"{self.text} [{self.name}]"

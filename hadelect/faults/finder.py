@@ -1,0 +1,184 @@
+"""Makes the one list of a pool's faults from its status.
+
+Whether a head node could take over is not decided here. Each member asks the rules of the election
+and of the start, and reports their answers in its row.
+"""
+
+from collections.abc import Iterator
+
+from hadelect.core.fault_names import FaultName
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
+from hadelect.core.vocabulary import Arbitration
+from hadelect.faults.copies import copy_faults
+from hadelect.faults.fault import Effect, Fault, Severity
+from hadelect.faults.leadership import leadership_fault
+from hadelect.faults.notices import HOLDS, hold_name, hold_warning, notices_of
+from hadelect.faults.rows import RUNNING, could_lead, is_held_back, leaders, named
+from hadelect.pb.control_pb2 import MemberStatus, StatusReply
+
+# The leader gives these as the reason why its scheduler does not run.
+WHY_DOWN = (FaultName.START_REFUSED, FaultName.SCHEDULER_EXITS)
+OUTAGES = (*WHY_DOWN, FaultName.USERS_NOT_SERVED, FaultName.LEADER_CANNOT_SERVE)
+DOWN = {"starting": FaultName.SCHEDULER_STARTING, "stop_failed": FaultName.STOP_FAILED}
+
+
+def faults_of(view: StatusReply) -> list[Fault]:
+    """Return all faults, warnings and notes. A missing or second leader comes first."""
+    first = leadership_fault(view)
+    found = [first] if first else []
+    leader = None if first else leaders(view)[0]
+    if view.answered_by:
+        found += _reported(view)
+        found += _scheduler(view, leader) if leader else ()
+        found += _hold(view)
+        for row in view.members:
+            found += _of_member(view, row, leader) if row.reachable else _unreachable(view, row)
+        found += copy_faults(view)
+    return [*found, *_noticed(view)]
+
+
+def _reported(view: StatusReply) -> Iterator[Fault]:
+    """Yield the faults that the members have found, and have put into words themselves."""
+    seen = set()  # Several members see the same twin.
+    for row in (row for row in view.members if row.reachable):
+        for name, subject, text in named(row.faults, row.fault_names):
+            if text in seen:
+                continue
+            seen.add(text)
+            if name in WHY_DOWN:
+                yield Fault(
+                    name,
+                    Severity.CRITICAL,
+                    text + _how_it_starts(view, row),
+                    row.member,
+                    Effect.OUTAGE,
+                )
+            else:
+                effect = Effect.OUTAGE if name in OUTAGES else Effect.NONE
+                yield Fault(
+                    name,
+                    Severity.DEGRADED,
+                    text,
+                    row.member,
+                    effect,
+                    {"subject": subject, "because": text},
+                )
+
+
+def _scheduler(view: StatusReply, leader: MemberStatus) -> Iterator[Fault]:
+    state = leader.controllee.state
+    if state != RUNNING and not set(WHY_DOWN).intersection(leader.fault_names):
+        severity = Severity.CRITICAL if state == "stopped" else Severity.DEGRADED
+        advice = _how_it_starts(view, leader)
+        name, text = DOWN.get(state, FaultName.SCHEDULER_STOPPED), scheduler_words(leader) + advice
+        yield Fault(name, severity, text, leader.member, Effect.OUTAGE, {"advice": advice})
+
+
+def scheduler_words(leader: MemberStatus) -> str:
+    """Return the scheduler's name and what it does, such as "SLURMCTLD running"."""
+    return f"{leader.controllee.name or 'the scheduler'} {scheduler_state(leader) or 'not known'}"
+
+
+def scheduler_state(row: MemberStatus) -> str:
+    """Return what this member's scheduler does. A start that needs a person is no progress."""
+    return "not started" if FaultName.START_REFUSED in row.fault_names else row.controllee.state
+
+
+def _how_it_starts(view: StatusReply, leader: MemberStatus) -> str:
+    """Return advice to append to the fault that the leader's scheduler is stopped, or ""."""
+    if leader.controllee.state != "stopped":
+        return ""
+    if view.paused.untouched and not leader.unready_because:  # That reason has its own advice.
+        return f" (`{HADELECT} restart` starts it)"
+    if leader.controllee.restarts and list(filter(could_lead, view.members)) == [leader]:
+        return (
+            "; it is tried again, as no other head node could lead; once it is repaired,"
+            f" `{HADELECT} retry {leader.member}` starts it at once"
+        )
+    return ""
+
+
+def _hold(view: StatusReply) -> Iterator[Fault]:
+    if view.HasField("paused"):
+        text = "; ".join(["nobody takes over", *hold_warning(view)])
+        yield Fault(hold_name(view), Severity.DEGRADED, text)
+
+
+def _unreachable(view: StatusReply, row: MemberStatus) -> Iterator[Fault]:
+    name = row.member
+    links = (one for one in notices_of(view) if one.name == FaultName.NO_DIRECT_LINK)
+    why = next((one.because for one in links if one.member == name), "")
+    text = f"{name} is unreachable{why and f' ({why})'}; see `systemctl status {HAD_UNIT}` there"
+    yield Fault(
+        FaultName.UNREACHABLE, Severity.DEGRADED, text, name, Effect.NO_TAKEOVER, {"because": why}
+    )
+    yield from _drained(row)
+    may_lead = not (row.witness or row.drained or is_held_back(view, row))
+    if view.arbitration == Arbitration.NONE.value and may_lead and view.leader not in ("", name):
+        text = (
+            f"in mode none, {name} may be running a second scheduler if only the network is"
+            " broken; look at that machine"
+        )
+        yield Fault(FaultName.POSSIBLE_SPLIT_BRAIN, Severity.WARNING, text, name)
+
+
+def _drained(row: MemberStatus) -> Iterator[Fault]:
+    if row.drained and not row.witness:
+        name, why = row.member, row.drained_because
+        text = f"{name} is drained{why and f': {why}'}; `{HADELECT} undrain {name}` ends this"
+        yield Fault(
+            FaultName.DRAINED, Severity.DEGRADED, text, name, Effect.NO_TAKEOVER, {"because": why}
+        )
+
+
+def _of_member(
+    view: StatusReply, row: MemberStatus, leader: MemberStatus | None
+) -> Iterator[Fault]:
+    """Yield what keeps this reachable member from taking over or voting."""
+
+    def fault(name: str, words: str, why: str = "", effect: Effect = Effect.NO_TAKEOVER) -> Fault:
+        text = f"{row.member} {words}{why and f': {why}'}"
+        name = name or FaultName.UNNAMED
+        return Fault(name, Severity.DEGRADED, text, row.member, effect, {"because": why})
+
+    is_unfit = not (row.fit or row.witness or is_held_back(view, row))
+    if row.role == "PRE":
+        why = row.unfit_because if is_unfit else ""
+        yield fault(
+            row.unfit_name or FaultName.MEMBER_STARTING, "does not take part yet (PRE)", why
+        )
+        return
+    yield from _drained(row)
+    if is_unfit:
+        yield fault(row.unfit_name, "is not fit", row.unfit_because)
+    elif row.unready_because and not is_held_back(view, row):
+        # A scheduler that is too old for the state would exit at once.
+        effect = (
+            Effect.NO_TAKEOVER
+            if row.unready_name == FaultName.SCHEDULER_OLDER
+            else Effect.LAST_RESORT
+        )
+        yield fault(row.unready_name, "is not ready yet", row.unready_because, effect)
+    if row.mute and row.unfit_name == FaultName.MODE_UNCONFIRMED:
+        yield from [] if is_unfit else [fault(row.unfit_name, "gives no vote", row.unfit_because)]
+    elif row.mute:  # To stop another member now may cost the leader its majority.
+        yield fault(FaultName.MEMBER_STARTING, "has just started", "its vote does not count yet")
+    elif row.lacks_votes_of:
+        why = f"it has no link with {' or '.join(row.lacks_votes_of)}"
+        yield fault(FaultName.TOO_FEW_VOTES, "could not be elected if the leader failed", why)
+    elif (row.fit or row.witness) and leader and leader.member not in (row.leader, row.member):
+        yield fault(FaultName.FOLLOWS_ANOTHER, f"follows {row.leader or 'nobody'}")
+
+
+def _noticed(view: StatusReply) -> Iterator[Fault]:
+    """Yield the warnings and notes that no other fault contains."""
+    away = {row.member for row in view.members if view.answered_by and not row.reachable}
+    told = {FaultName.NOBODY_MAY_LEAD, *(HOLDS if view.HasField("paused") else ())}
+    told |= {FaultName.TWO_LEADERS} if len(leaders(view)) > 1 else set()
+    for one in notices_of(view):
+        if one.name in told or (one.name == FaultName.NO_DIRECT_LINK and one.member in away):
+            continue
+        severity = Severity.NOTE if one.is_note else Severity.WARNING
+        if one.name == FaultName.HTCONDOR_MISCONFIGURED:
+            severity = Severity.CRITICAL
+        yield Fault(one.name, severity, one.text, one.member, facts={"because": one.because})

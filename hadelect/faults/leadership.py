@@ -1,0 +1,63 @@
+"""The fault of a pool that has no single leader in reach."""
+
+from hadelect.core.fault_names import FaultName
+from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.sentences import force_without
+from hadelect.core.vocabulary import Arbitration
+from hadelect.faults.fault import Effect, Fault, Severity
+from hadelect.faults.rows import could_lead, leaders
+from hadelect.pb.control_pb2 import StatusReply
+
+
+def leadership_fault(view: StatusReply) -> Fault | None:
+    found = leaders(view)
+    if not view.answered_by:
+        text = f"NOBODY ANSWERED: none of {len(view.members)} members"
+        return Fault(FaultName.NOBODY_ANSWERS, Severity.CRITICAL, text)
+    if len(found) > 1:
+        named = " and ".join(f"{row.member} (term {row.term or 'unknown'})" for row in found)
+        return Fault(FaultName.TWO_LEADERS, Severity.CRITICAL, f"{len(found)} LEADERS: {named}")
+    if found:
+        return None
+    if view.leader:
+        text = f"{view.leader} leads in term {view.term}, but is not reachable from here"
+        return Fault(FaultName.LEADER_OUT_OF_REACH, Severity.DEGRADED, text, view.leader)
+    reached = sum(row.reachable for row in view.members)
+    name, text = (
+        FaultName.NO_LEADER,
+        f"NO LEADER: {reached} of {len(view.members)} members are reachable",
+    )
+    if needed := _needed_for_majority(view):
+        name, text = FaultName.TOO_FEW_MEMBERS, f"{text}, and {needed} must be"
+    elif reached and not any(map(could_lead, view.members)):
+        name, text = FaultName.NOBODY_MAY_LEAD, f"{text}, and none of them may lead"
+    return Fault(name, Severity.CRITICAL, text, "", Effect.OUTAGE, {"advice": _way_out(view)})
+
+
+def _way_out(view: StatusReply) -> str:
+    """Return advice on how a pool without a leader gets one again, the harmless step first."""
+    silent = [row.member for row in view.members if not row.reachable]
+    living = [row for row in view.members if row.reachable and not row.witness]
+    start = "start the members that are off, or repair their network"
+    if not living and len(silent) < len(view.members):  # Only witnesses are reachable.
+        return start
+    if not living or _needed_for_majority(view):  # A removed member may reach nobody.
+        return f"{start}; if they are gone for good: {force_without(silent)}"
+    if _waits_for_lock(view) and not silent and not any(map(could_lead, living)):
+        on = view.paused.holder or living[0].member
+        disable = f"{HADELECT} disable --on {on} --reason …"
+        return f"bring the file server of the lock back; if it stays away: `{disable}`"
+    return ""
+
+
+def _waits_for_lock(view: StatusReply) -> bool:
+    """Return whether a leader needs the lock: the mode is lock, and no hold is in force."""
+    is_held = view.HasField("paused") and not view.agreed.changing
+    return view.arbitration == Arbitration.LOCK.value and view.HasField("agreed") and not is_held
+
+
+def _needed_for_majority(view: StatusReply) -> int:
+    """Return how many members make a majority, if the pool needs one and lacks it. Else 0."""
+    needed = len(view.members) // 2 + 1
+    few = sum(row.reachable for row in view.members) < needed
+    return needed if few and view.arbitration == Arbitration.MAJORITY.value else 0

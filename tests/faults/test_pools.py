@@ -1,0 +1,136 @@
+"""One verdict on each of some dozens of pools, compared with what release 0.4.0 said."""
+
+import json
+from pathlib import Path
+
+import pytest
+from google.protobuf.json_format import ParseDict
+
+from hadelect.cli.check_pool import report_of
+from hadelect.faults.fault import Severity
+from hadelect.faults.health import judge_pool
+from hadelect.pb.control_pb2 import StatusReply
+from hadelect.runtime.admin.status_json import reply_in, status_dict
+from hadelect.runtime.telemetry.metrics import Metrics
+from hadelect.schedulers.interface import Findings
+from tests.faults.pools import NOW, POOLS, B, paths, pool, view_of
+
+HERE = Path(__file__).parent
+THEN = {
+    one["pool"]: one for one in map(json.loads, (HERE / "0.4.0.jsonl").read_text().splitlines())
+}
+# The exit code of `status` and the verdict of `check pool`, where 0.4.0 was wrong.
+CORRECTED = {
+    "the standby has no copy": (1, "warning"),
+    "the standby's copy is too old": (1, "warning"),
+    "the standby's lag is unknown": (1, "warning"),
+    "the copies conflict": (1, "critical"),
+    "the standby replicates nothing": (1, "warning"),
+    "the standby does not hear the witness": (1, "warning"),
+    "the witness cannot write": (1, "warning"),
+}
+# The names of all faults, whether the standby takes over, and whether users are served.
+NAMED = {
+    "well, seen by the standby": ("", "yes", True),
+    "a small lag": ("", "yes", True),
+    "the standby is off": ("unreachable", "no", True),
+    "the standby is off in mode none": ("unreachable possible_split_brain", "no", True),
+    "the witness is off": ("unreachable", "no", True),
+    "only a standby is left": ("too_few_members unreachable unreachable", "no", False),
+    "the scheduler starts": ("scheduler_starting", "yes", False),
+    "the scheduler cannot be killed": ("stop_failed", "yes", False),
+    "paused": ("paused", "no", True),
+    "paused and stopped": ("scheduler_stopped paused", "no", False),
+    "disabled": ("disabled", "no", True),
+    "drained": ("drained", "no", True),
+    "drained and not ready": ("drained unnamed", "no", True),
+    "the standby is not ready": ("unnamed", "last resort", True),
+    "the standby cannot write": ("state_dir_fails", "no", True),
+    "the standby is in its cooldown": ("scheduler_exits", "no", True),
+    "a foreign scheduler on the standby": ("foreign_scheduler", "no", True),
+    "a foreign scheduler on the witness": ("foreign_scheduler", "yes", True),
+    "the replication daemons cannot talk": ("replication_cut", "yes", True),
+    "the standby has no copy": ("copy_unusable", "no", True),
+    "the copies conflict": ("copies_conflict", "yes", True),
+    "the standby replicates nothing": ("replication_off", "no", True),
+    "the standby does not hear the witness": ("too_few_votes", "no", True),
+    "the witness cannot write": ("gives_no_vote", "no", True),
+}
+each_pool = pytest.mark.parametrize("name", POOLS)
+
+
+def verdicts(view):
+    return judge_pool(view).code, report_of(view, [], Findings()).status
+
+
+@each_pool
+def test_the_exit_codes_stay_apart_from_the_corrections(name):
+    then = THEN[name]["status"], THEN[name]["check"]
+    assert CORRECTED.get(name) != then
+    assert verdicts(view_of(**POOLS[name])) == CORRECTED.get(name, then)
+
+
+def test_the_json_keys_stay():
+    keys = set().union(*(paths(status_dict(view_of(**how))) for how in POOLS.values()))
+    assert set((HERE / "0.4.0-keys.txt").read_text().split()) <= keys
+
+
+@each_pool
+def test_what_a_member_of_0_4_0_says_still_appears(name):
+    view = ParseDict(THEN[name]["reply"], StatusReply())
+    health = judge_pool(view)
+    assert health.code in (THEN[name]["status"], CORRECTED.get(name, [None])[0])
+    shown = " ".join(map(str, health.all))
+    rows = [row for row in view.members if row.reachable]
+    said = [text for row in rows for text in (*row.faults, *row.replica.warnings)]
+    said += [row.unready_because for row in rows] + [row.replica.problem for row in rows]
+    said += [text for text in view.warnings if not text.startswith("no leader")]
+    assert [text for text in said if text not in shown] in (
+        [],
+        list(view.warnings[-1:]) * ("LEADERS" in shown),
+    )
+
+
+@pytest.mark.parametrize("name", NAMED)
+def test_faults_have_names_and_effects(name):
+    view = view_of(**POOLS[name])
+    health = judge_pool(view)
+    names = " ".join(fault.name for fault in health.all)
+    assert (names, health.takeover(view.members[1])[0], health.serves_users) == NAMED[name]
+
+
+@each_pool
+def test_all_readers_select_from_one_list(name):
+    facts, state = pool(**POOLS[name])
+    view, metrics = view_of(**POOLS[name]), Metrics()
+    health, document = judge_pool(view), status_dict(view)
+    metrics.show_health(health)
+    scraped = metrics.text(facts.rules, state, NOW).decode()
+    report = report_of(view, [], Findings())
+    assert [one["name"] for one in document["all_faults"]] == [one.name for one in health.all]
+    for fault in health.all:
+        assert f'member="{fault.member}",name="{fault.name}"' in scraped
+        assert (str(fault) in report.critical) is (fault.severity is Severity.CRITICAL)
+        assert str(fault) in report.critical + report.warnings
+    if health.code == 0:
+        assert document["standbys"] == [{"member": B, "takes_over": "yes", "fault": None}]
+        assert view.failures_left == 1
+
+
+@each_pool
+def test_a_user_without_the_key_gets_the_same_status_by_http(name):
+    view = view_of(**POOLS[name])
+    view.members[0].proved_at = 1_800_000_000
+    document = json.loads(json.dumps(status_dict(view)))
+    assert status_dict(reply_in(document)) == document
+
+
+def test_the_same_from_a_paused_member_of_0_4_0():
+    document = THEN["paused for a time"]["json"]
+    assert status_dict(reply_in(document))["paused"] == document["paused"]
+
+
+@pytest.mark.parametrize("document", [[], 7, {"members": [1]}, {"paused": {"x": 1}}, {"term": "x"}])
+def test_other_json_is_refused(document):
+    with pytest.raises(ValueError, match="something else"):
+        reply_in(document)
