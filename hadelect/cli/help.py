@@ -36,7 +36,9 @@ def help_(context: click.Context, name: str) -> None:
             click.echo(f"\n{title}:\n{_wrapped(' '.join(group), width, '  ', '  ')}")
     elif wanted in explanations():
         click.echo(f"{wanted}\n\n{for_terminal(explanations()[wanted], width)}")
-    elif command := root.command.get_command(root, wanted):
+    elif wanted in root.command.list_commands(root) and (
+        command := root.command.get_command(root, wanted)
+    ):
         click.echo(command.get_help(click.Context(command, root, wanted)))
     else:
         near = difflib.get_close_matches(wanted, explanations(), n=1)

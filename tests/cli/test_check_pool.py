@@ -45,15 +45,13 @@ def test_all_well(pool: Pool, hadelect: Terminal) -> None:
 
 
 def test_what_differs_is_a_warning(pool: Pool, hadelect: Terminal) -> None:
-    """A missing copy, a bad copy, another release: exit 1, with a warning for each."""
-    replicating(pool, copy_of(5), copy_of(5, problem="a disk died"), None, version="0.0.9")
+    """A head node without replication: exit 1. A bad copy is shown as such."""
+    replicating(pool, copy_of(5), copy_of(5, problem="a disk died"), None)
     answer = hadelect("check pool")
     assert answer.code == 1
     one, two, three = pool.names
     assert answer.out.startswith(f"WARNING: {one} leads in term 7")
     assert f"warning: {three} replicates no state: HAD_USE_REPLICATION" in answer.out
-    assert f"warning: {one}, {two} run hadelect 0.1.0" in answer.out
-    assert f"warning: {three} runs hadelect 0.0.9" in answer.out
     assert f"state: {two} holds 65.5; a disk died" in answer.out
 
 
@@ -63,7 +61,7 @@ def test_two_contents_of_one_version(pool: Pool, hadelect: Terminal) -> None:
     answer = hadelect("check pool", "--format", "json")
     assert (answer.code, answer.json["status"]) == (2, "critical")
     one, two, three = pool.names
-    assert answer.json["critical"] == [
+    assert [text.partition(": ")[0] for text in answer.json["critical"]] == [
         f"{one} and {two} hold different states 65.5",
         f"{two} and {three} hold different states 65.5",
     ]

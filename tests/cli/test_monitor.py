@@ -15,7 +15,7 @@ from hadelect.core.frozen import replace
 from hadelect.monitor import memory
 from hadelect.monitor.failures import CRITICAL, Failure, What
 from hadelect.monitor.memory import Known, Memory, Reading
-from hadelect.pb.control_pb2 import ReplicaStatus, TaggedWarning
+from hadelect.pb.control_pb2 import ReplicaStatus
 from hadelect.runtime.clock import stamp
 from hadelect.runtime.telemetry.milestones import Mark, Milestone
 from tests.cli.conftest import Terminal
@@ -170,46 +170,70 @@ def test_nobody_answers(monitored: Monitored) -> None:
     assert "over: no member answers this machine" in monitored.mail()
 
 
+CURRENT = ReplicaStatus(version="64.7", ready=True)
+
+
+def with_copies(monitored: Monitored, third: ReplicaStatus) -> None:
+    """All members replicate, and the third has this copy."""
+    names = monitored.pool.names
+    for name, member in zip(names, monitored.members.values(), strict=True):
+        view = healthy(names, name)
+        for row, copy in zip(view.members, (CURRENT, CURRENT, third), strict=True):
+            row.replica.CopyFrom(copy)
+        member.change(view)
+
+
 def test_a_copy_of_the_state_that_is_behind(monitored: Monitored) -> None:
     """By more than REPLICATION_MAX_LAG, until it has caught up."""
     names = monitored.pool.names
-    late = healthy(names, names[2])
-    late.members[2].replica.MergeFrom(ReplicaStatus(version="64.7", lag_seconds=900, ready=True))
-    monitored.members[2].change(late)
+    with_copies(monitored, ReplicaStatus(version="64.7", lag_seconds=900, ready=True))
     assert monitored.run("--set", "REPLICATION_MAX_LAG=1000") == 0
     assert monitored.run() == 1
     assert f"{names[2]}: its copy of the state is 15 min behind" in monitored.mail()
-    monitored.members[2].change(healthy(names, names[2]))
+    with_copies(monitored, CURRENT)
     assert monitored.run() == 0
     assert "over: " in monitored.mail()
 
 
 def test_a_standby_without_a_copy(monitored: Monitored, hadelect: Terminal) -> None:
-    """`status`, `check pool` and `monitor` agree, also if only one member reports it."""
-    names = monitored.pool.names
-    view, text = healthy(names, names[0]), f"{names[2]} has no copy of the state"
-    kind = TaggedWarning.KIND_UNUSABLE_COPY
-    add_warnings(view, [TaggedWarning(kind=kind, text=text, member=names[2], because=text)])
-    monitored.members[0].change(view)
+    """`status`, `check pool` and `monitor` agree."""
+    text = f"{monitored.pool.names[2]} has no copy of the state"
+    with_copies(monitored, ReplicaStatus(needs_consent=True))
     for command in ("status", "check pool"):
         done = hadelect(command)
         assert (done.code, done.out.count(text)) == (1, 1)
     assert monitored.run() == 1
     assert text in monitored.mail()
-    monitored.members[0].change(healthy(names, names[0]))
+    with_copies(monitored, CURRENT)
     assert monitored.run() == 0
+
+
+def test_an_alarm_is_announced_once_however_its_words_change(monitored: Monitored) -> None:
+    """The member is upgraded to a release that names its faults, and then has other advice."""
+    alarm = ReplicaStatus(version="64.7", warnings=["look at 64.2"])
+    with_copies(monitored, alarm)
+    assert (monitored.run(), "look at 64.2" in monitored.mail()) == (1, True)
+    alarm.warning_names.append("saved_copy_alarm 64.2")
+    for words in ("64.2 may hold lost changes", "restore nothing"):
+        alarm.warnings[0] = words
+        with_copies(monitored, alarm)
+        assert (monitored.run(), monitored.mail()) == (1, "")
+    alarm.warnings.append("look at 64.5")
+    alarm.warning_names.append("saved_copy_alarm 64.5")
+    with_copies(monitored, alarm)
+    assert (monitored.run(), "look at 64.5" in monitored.mail()) == (1, True)
 
 
 def test_each_warning_about_a_copy_is_announced(monitored: Monitored) -> None:
     """A second one of the same member, too; and that they are over."""
     names = monitored.pool.names
-    warned = healthy(names, names[2])
+    warned = ReplicaStatus(version="64.7")
     for text in ("a mount: unmount it", "a saved copy: look at it"):
-        warned.members[2].replica.warnings.append(text)
-        monitored.members[2].change(warned)
+        warned.warnings.append(text)
+        with_copies(monitored, warned)
         assert monitored.run() == 1
         assert f"{names[2]}: {text}" in monitored.mail()
-    monitored.members[2].change(healthy(names, names[2]))
+    with_copies(monitored, CURRENT)
     assert monitored.run() == 0
     assert "over: " in monitored.mail()
 

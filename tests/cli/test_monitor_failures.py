@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Cause
+from hadelect.faults.fault import Fault, Severity
 from hadelect.monitor import memory
 from hadelect.monitor.failures import CLOCKS_APART, Failure, Limits, Present, What, find
 from hadelect.runtime.telemetry.milestones import Mark, Milestone, Source, milestone_of
@@ -397,6 +398,8 @@ def test_the_change_after_a_lost_holder_was_ordered() -> None:
     assert "changed 3 times" in found.text
 
 
-def test_what_several_members_see_is_one_failure_that_lasts() -> None:
-    seen = replace(present(300, "cm1"), faults=("cm1 gets no answer", "cm2 gets no answer"))
+def test_a_fault_lasts_unless_somebody_has_ordered_it() -> None:
+    names = ("users_not_served", "drained", "member_starting")
+    faults = tuple(Fault(name, Severity.DEGRADED, "words", "cm1") for name in names)
+    seen = replace(present(300, "cm1"), faults=faults)
     assert whats(find([], seen, LIMITS)) == [(What.FAULT, 300, None)]

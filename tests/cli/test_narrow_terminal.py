@@ -132,9 +132,7 @@ def test_no_word_is_broken_or_lost(show: Callable[[], None]) -> None:
     assert max(map(len, wide.splitlines())) > 80, "this case is too easy"
     assert max(map(len, narrow.splitlines())) <= 80, narrow
     assert words_in(narrow) - words_in(wide) == set(), narrow
-    dispensable = (
-        {"PRIO", "TERM", "DRAINED", "witness", "0", "1", "no"} if show is status else set()
-    )
+    dispensable = {"PRIO", "TERM", "witness", "0", "1"} if show is status else set()
     assert words_in(wide) - words_in(narrow) <= dispensable, narrow
 
 

@@ -117,14 +117,17 @@ def test_too_few_are_there(pool: Pool, hadelect: Terminal) -> None:
     gone: dict[str, object] = {"role": "UNREACHABLE", "reachable": False}
     pool.member(view(one, [row(one, 2), row(two, 1, **gone), row(three, 0, **gone)]))
     first, _, problems = hadelect("status").out.split("\n\n")
-    then, *others = problems.splitlines()
-    assert first.endswith("NO LEADER: 1 of 3 members are reachable, and 2 must be")
+    then, *others, more = problems.splitlines()
+    assert first.endswith(
+        "NO LEADER: 1 of 3 members are reachable, and 2 must be [too_few_members]"
+    )
     assert then.startswith("what to do: start the members that are off")
     assert f"`hadelect member force --lost {two} --lost {three} --reason …`" in then
     assert [line.split(" is unreachable")[0] for line in others] == [
         f"problem: {two}",
         f"problem: {three}",
     ]
+    assert more.endswith("`hadelect help too_few_members`")
 
 
 def test_a_member_that_is_away_is_one_problem(pool: Pool, hadelect: Terminal) -> None:
@@ -133,8 +136,9 @@ def test_a_member_that_is_away_is_one_problem(pool: Pool, hadelect: Terminal) ->
     tag = TaggedWarning(kind=kind, text=text, member=three, because="no route")
     rows = [leading(one, 2), row(two, 1), row(three, 0, role="UNREACHABLE", reachable=False)]
     pool.member(view(one, rows, warnings=[text], tagged=[tag]))
-    assert hadelect("status").out.split("\n\n")[2].splitlines() == [
-        f"degraded: {three} is unreachable (no route); see `systemctl status hadelect-had` there"
+    advice = "see `systemctl status hadelect-had` there"
+    assert hadelect("status").out.split("\n\n")[2].splitlines()[:-1] == [
+        f"degraded: {three} is unreachable (no route); {advice} [unreachable]"
     ]
     assert hadelect("status", "--format", "json").json["warnings"] == [text]
 

@@ -35,7 +35,7 @@ def test_eighty_columns() -> None:
     assert all(len(line) <= 80 for line in lines)
     assert "all names end in .cluster.example.org:51450" in lines
     (third,) = (line for line in lines if line.startswith("cm3 "))
-    assert " ".join(third.split()) == "cm3 0 PASSIVE (no vote) 7 - NO yes 0.1 s 0.0.9"
+    assert " ".join(third.split()) == "cm3 PASSIVE (no vote) - no: drained 0.1 s 0.0.9"
 
 
 def test_eighty_columns_with_addresses_and_copies() -> None:
@@ -43,7 +43,8 @@ def test_eighty_columns_with_addresses_and_copies() -> None:
     reply.members[2].replica.CopyFrom(ReplicaStatus(version="128.15", lag_seconds=1))
     reply.members[2].version = reply.members[0].version
     (third,) = (line for line in drawn(reply, 80) if line.startswith("10.77.0.3:51450 "))
-    assert " ".join(third.split()[1:]) == "PASSIVE (no vote) - 128.15 (-1.0 s) NO 0.1 s"
+    assert " ".join(third.split()[1:]) == "PASSIVE (no vote) - 128.15 (-1.0 s)"
+    assert any("TAKES OVER: no: drained" in line for line in drawn(reply, 80))
 
 
 def test_room_enough() -> None:
@@ -62,7 +63,7 @@ def test_a_witness() -> None:
     """A witness has no priority and no scheduler."""
     reply = view("a:1", [leading("a:1", 0), row("b:2", None)])
     (line,) = (line for line in drawn(reply, 100) if line.startswith("b:2"))
-    assert line.split() == ["b:2", "witness", "PASSIVE", "7", "-", "-", "no", "0.1", "s"]
+    assert line.split() == ["b:2", "witness", "PASSIVE", "7", "-", "-", "0.1", "s"]
 
 
 def test_whose_version_is_known() -> None:
@@ -99,7 +100,7 @@ def test_copies_of_the_state_are_shown() -> None:
     one, two, three = (next(x for x in lines if x.startswith(f"cm{i} ")) for i in (1, 2, 3))
     assert "COPY" in next(line for line in lines if line.startswith("MEMBER")).split()
     assert " 65.42 " in two
-    assert three.split()[7:9] == ["none", "NO"]
+    assert three.split()[7:9] == ["none", "no:"]
     assert one.split()[5] == "-"
     assert all(len(line) <= 80 for line in drawn(reply, 80))
 
@@ -127,4 +128,4 @@ def test_standbys_in_a_pause_are_not_shown_as_unfit() -> None:
     """They may not lead, but nothing is known to be wrong with them."""
     reply = worst(CLUSTER)
     reply.paused.holder = CLUSTER[1]
-    assert not any(" NO " in line for line in drawn(reply, 120))
+    assert not any("not fit" in line for line in drawn(reply, 120))

@@ -25,7 +25,7 @@ def test_equal_copies_show_0_and_no_copy_shows_none(keyed: Replicated, mode: str
     leader = pool.lab.calm(*two, lease=5)
     lines = typed(leader, "status", code=1).splitlines()
     (row,) = [line for line in lines if line.startswith(late.name)]
-    assert " none NO " in one_line(row), "COPY, with no lag, and FIT"
+    assert " none no: " in one_line(row), "COPY, with no lag, and TAKES OVER"
     pool.start(late)
 
     def equal() -> bool:

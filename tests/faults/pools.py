@@ -10,8 +10,16 @@ from hadelect.core.membership.pool_config import settings_of
 from hadelect.core.messages import Controllee, PeerState, ServiceReport
 from hadelect.core.replication.events import UNKNOWN_MS
 from hadelect.core.replication.versions import Replica, Version
-from hadelect.core.state import Fitness
-from hadelect.core.vocabulary import Arbitration, ControlleeState, Hold, Identity, Role, Rules
+from hadelect.core.state import Fitness, LeaderState
+from hadelect.core.vocabulary import (
+    Arbitration,
+    Cause,
+    ControlleeState,
+    Hold,
+    Identity,
+    Role,
+    Rules,
+)
 from hadelect.runtime.admin.status import Facts, status_of
 
 A, B, C = "cm1:1", "cm2:1", "cm3:1"
@@ -38,6 +46,7 @@ USUAL = {
     C: replace(FOLLOWS, fit=False, unfit_because="a witness never leads"),
 }
 OFF = None
+LEADING = LeaderState(NOW + 3000, NOW, "ab", Cause.COLD_START)
 
 
 def pool(me=C, mode="majority", hold=None, own=None, refuses="", **changes):
@@ -63,6 +72,7 @@ def pool(me=C, mode="majority", hold=None, own=None, refuses="", **changes):
         state,
         peers=tuple(peers),
         role=mine.role,
+        leading=LEADING if mine.role is Role.LEADER else None,
         controllee=mine.controllee,
         replica=mine.replica,
         term=64,

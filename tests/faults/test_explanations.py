@@ -14,7 +14,7 @@ from tests.processes import ROOT
 
 
 def helped(*words):
-    return CliRunner().invoke(cli, ["help", *words])
+    return CliRunner().invoke(cli, ["help", *words], prog_name="hadelect")
 
 
 def test_each_name_has_an_explanation():

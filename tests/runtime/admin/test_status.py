@@ -22,9 +22,9 @@ from hadelect.core.vocabulary import (
     Term,
 )
 from hadelect.faults.fault import Severity
-from hadelect.pb.control_pb2 import Notice
 from hadelect.faults.health import Verdict, judge_pool
 from hadelect.faults.notices import hold_warning
+from hadelect.pb.control_pb2 import Notice
 from hadelect.runtime.admin.explanation import explain_reply
 from hadelect.runtime.admin.pages import line_of, page
 from hadelect.runtime.admin.status import Facts, status_of
@@ -32,12 +32,19 @@ from hadelect.runtime.admin.status_json import status_dict
 from hadelect.runtime.telemetry.metrics import Metrics
 from tests.core.member import with_peer
 from tests.core.test_commands import DONE, FAILED, checked, probe
+from tests.faults import pools
 
 A, B, C = (Name(f"cm{number}:1") for number in (1, 2, 3))
 RULES = Rules(
     B, Identity("pool", (A, B), (C,), Arbitration.MAJORITY, "NEGOTIATOR"), use_primary=True
 )
-FACTS = Facts(RULES, "0.1.0", "c0ffee", settings_of(RULES), (Notice(name="config_warning", text="a warning of the configuration"),))
+FACTS = Facts(
+    RULES,
+    "0.1.0",
+    "c0ffee",
+    settings_of(RULES),
+    (Notice(name="config_warning", text="a warning of the configuration"),),
+)
 NOW = Millis(100_000)
 LEADS = PeerState(
     role=Role.LEADER,
@@ -88,6 +95,11 @@ def test_the_json_of_the_interface() -> None:
         "drained_because": "",
         "unready_because": "",
         "faults": [],
+        "unfit_name": "",
+        "unready_name": "",
+        "fault_names": [],
+        "lacks_votes_of": [],
+        "too_few_voters": False,
         "mute": False,
         "term": 64,
         "leader": A,
@@ -221,6 +233,10 @@ def test_copies_of_the_state() -> None:
         "problem": "",
         "unreachable": [],
         "warnings": [],
+        "problem_name": "",
+        "warning_names": [],
+        "unreachable_because": [],
+        "needs_consent": False,
         "fetched_percent": None,
     }
     later = status_dict(status_of(FACTS, {}, state, Millis(NOW + 500)))["members"]
@@ -233,20 +249,24 @@ def test_copies_of_the_state() -> None:
 
 
 def test_copies_that_want_an_operator() -> None:
-    """One that is too old, two of one version that differ, a leader whose state goes nowhere."""
+    """One that is too old, two of one version that differ, a leader that copies nothing."""
     facts = replace(FACTS, rules=replace(RULES, max_lag_ms=Millis(99_000)))
     assert list(status_of(facts, {}, replicating(OWN, THEIRS), NOW).warnings)[-2:] == [
-        f"{B}'s state is 100 s behind (REPLICATION_MAX_LAG = 99)",
-        f"{B} and {A} hold different states 64.5: `hadelect state list` on both",
+        (
+            f"{B}'s copy is 100 s behind, which is too much for REPLICATION_MAX_LAG, so it could not"
+            " take over; wait for the transfer, or see `journalctl -u hadelect-replication` there"
+        ),
+        f"{A} and {B} hold different states 64.5: `hadelect state list` on both",
     ]
     alone = replace(replicating(replace(THEIRS, problem="no answer"), None), role=Role.LEADER)
     told = status_of(facts, {}, alone, NOW).warnings
-    assert f"{B} leads, and its state goes nowhere: no answer" in told
+    assert f"the changes of the leader {B} reach no standby: no answer" in told
     for own in (OWN, None):  # Every other member says so, a witness, too.
         follows = replicating(OWN, replace(THEIRS, problem="no answer"))
         view = status_of(facts, {}, replace(follows, replica=own), NOW)
-        assert f"{A} leads, and its state goes nowhere: no answer" in view.warnings
-        assert f"the state of {A} goes nowhere" in judge_pool(view).faults
+        said = f"the changes of the leader {A} reach no standby: no answer"
+        assert said in view.warnings
+        assert said in judge_pool(view).faults
 
 
 def test_replication_daemons_that_cannot_talk() -> None:
@@ -257,12 +277,11 @@ def test_replication_daemons_that_cannot_talk() -> None:
     for own, theirs in ((lost[A], THEIRS), (OWN, lost[B]), (lost[A], lost[B])):
         view = status_of(FACTS, {}, replicating(own, theirs), NOW)
         told = [warning for warning in view.warnings if "cannot talk" in warning]
-        pair = f"the replication daemons of {A} and {B} cannot talk, nothing can be handed over"
-        assert told == [f"{pair} between these two: no answer"]
-        assert judge_pool(view).faults.count(f"no state goes between {A} and {B}") == 1
+        assert told == [f"the replication daemons of {A} and {B} cannot talk: no answer"]
+        assert judge_pool(view).faults.count(told[0]) == 1
     view = status_of(FACTS, {}, replicating(lost[C], lost[C]), NOW)
     assert not [warning for warning in view.warnings if "cannot talk" in warning]
-    assert not [fault for fault in judge_pool(view).faults if "no state" in fault]
+    assert not [fault for fault in judge_pool(view).faults if "cannot talk" in fault]
 
 
 def test_the_banner_has_kinds_and_causes() -> None:
@@ -270,10 +289,12 @@ def test_the_banner_has_kinds_and_causes() -> None:
     own = replace(OWN, unreachable=((A, "cut"),))
     view = status_of(FACTS, {}, replicating(own, replace(THEIRS, problem="no answer")), NOW)
     told = status_dict(view)["page"]
-    first = told["banner"][:2]
-    assert [(line["kind"], line["member"]) for line in first] == [("leaders_copy", A), ("link", A)]
-    for line in first:
-        assert line["text"] in view.warnings
+    last = told["banner"][-3:-1]
+    assert [(line["kind"], line["member"]) for line in last] == [
+        ("unnamed", A),
+        ("replication_cut", A),
+    ]
+    for line in last:
         assert line["text"] not in told["below"]["warnings"]
         assert line["text"] in told["below_stale"]["warnings"]
     assert "no answer" in told["below"]["quoted"]
@@ -284,10 +305,11 @@ def test_a_drain_hides_no_other_fault() -> None:
     view = status_of(FACTS, {}, follower(), NOW)
     own = view.members[1]
     own.drained, own.fit, own.mute, own.unready_because = True, True, True, "no address"
-    assert (
-        f"{B} is drained; `hadelect undrain {B}` ends this; it is not ready yet: no address;"
-        " it has just started: its vote does not count yet"
-    ) in judge_pool(view).faults
+    assert judge_pool(view).faults[:3] == (
+        f"{B} is drained; `hadelect undrain {B}` ends this",
+        f"{B} is not ready yet: no address",
+        f"{B} has just started: its vote does not count yet",
+    )
 
 
 def test_another_configuration_is_said_once() -> None:
@@ -419,26 +441,6 @@ def test_no_copy_is_a_year_behind(version: Version | None, said: str) -> None:
     assert status_dict(reply)["members"][1]["replica"]["lag_seconds"] == UNKNOWN_MS / 1000
 
 
-def whole_pool(me: Name, standbys_copy: Replica) -> tuple[Facts, State]:
-    """cm1 leads, cm2 is its standby, and cm3 is the witness. All hear each other."""
-    rules = replace(RULES, me=me)
-    state = boot(rules, None, False, Millis(50_000)).state
-    follows = replace(LEADS, role=Role.PASSIVE, hears=(A, B, C), controllee=Controllee())
-    says = {
-        A: replace(LEADS, replica=CURRENT),
-        B: replace(follows, replica=standbys_copy),
-        C: replace(follows, fit=False),
-    }
-    for name in rules.others:
-        heard = replace(state.peer(name), heard_at=NOW, copy_reported_at=NOW, peer_state=says[name])
-        state = with_peer(state, heard)
-    mine = says[me]
-    state = replace(state, role=mine.role, controllee=mine.controllee, replica=mine.replica)
-    state = replace(state, term=Term(64), leader=A, patience_until=Millis(NOW + 2800))
-    state = replace(state, now=NOW, replica_at=NOW, secret_hash="ab")
-    return replace(FACTS, rules=rules, notices=()), state
-
-
 CURRENT = Replica(OWN.version, ready=True)
 
 
@@ -450,6 +452,8 @@ CURRENT = Replica(OWN.version, ready=True)
         (replace(CURRENT, ready=False, lag_ms=RULES.max_lag_ms), ""),
         (replace(CURRENT, lag_ms=Millis(RULES.max_lag_ms + 1000)), "301 s behind"),
         (replace(CURRENT, lag_ms=UNKNOWN_MS), "is unknown"),
+        (replace(CURRENT, lag_ms=UNKNOWN_MS, needs_consent=False), ""),
+        (replace(CURRENT, lag_ms=Millis(298_000), needs_consent=True), "298 s behind"),
         (Replica(lag_ms=UNKNOWN_MS), "has no copy"),
     ],
 )
@@ -457,12 +461,12 @@ def test_a_standby_that_would_not_start_degrades_the_pool(
     me: Name, copy: Replica, said: str
 ) -> None:
     """Every member says so, in the status, on the page and in the metrics."""
-    facts, state = whole_pool(me, copy)
+    facts, state = pools.pool(me, cm2={"replica": copy})
     view = status_of(facts, {}, state, NOW)
     health, shown = judge_pool(view), status_dict(view)["page"]
     assert health.code == (Verdict.DEGRADED if said else Verdict.OK)
     assert [said in text for text in health.faults] == [True] * bool(said)
-    assert [line["text"] for line in shown["banner"]] == list(health.faults)
+    assert [line["text"] for line in shown["banner"]] == list(map(str, health.degrading))
     assert health.of(Severity.WARNING) == shown["below"]["warnings"] == []
     assert view.failures_left == (0 if said else 1)
     metrics = Metrics().text(facts.rules, state, NOW).decode()

@@ -19,7 +19,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication.versions import Replica
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import Hold, Role
-from hadelect.pb.control_pb2 import StatusReply, TaggedWarning
+from hadelect.pb.control_pb2 import Notice, StatusReply
 from hadelect.runtime.admin.http import HttpServer, HttpView, WebView
 from hadelect.runtime.admin.status import status_of
 from hadelect.runtime.admin.status_json import status_dict
@@ -296,10 +296,9 @@ def at(page: Any, time: str) -> str:
 def real_status(state: Any, **rules: Any) -> StatusReply:
     """Return what cm2 says: cm1 leads, and the witness cm3 was never heard."""
     facts = replace(member.FACTS, rules=replace(member.RULES, **rules))
-    reply = status_of(facts, {}, state, member.NOW)
-    kind, text = TaggedWarning.KIND_UNREACHABLE, f"{member.C} is not connected: no route"
-    add_warnings(reply, [TaggedWarning(kind=kind, text=text, member=member.C, because="no route")])
-    return reply
+    text = f"{member.C} is not connected: no route"
+    away = Notice(name="no_direct_link", text=text, member=member.C, because="no route")
+    return status_of(replace(facts, notices=(*facts.notices, away)), {}, state, member.NOW)
 
 
 def test_each_fault_is_shown_once(look: Open, serve: Serve) -> None:
@@ -310,11 +309,11 @@ def test_each_fault_is_shown_once(look: Open, serve: Serve) -> None:
     page = look(serve(status_dict(real_status(state)), past()))
     has(page, "h1", "degraded")
     text = shown(page)
-    for words in ("no route", "saved copy 7.4", "disk is full", "daemon hangs", "goes nowhere"):
+    for words in ("no route", "saved copy 7.4", "disk is full", "daemon hangs", "reach no standby"):
         assert text.count(words) == 1, words
-    assert (text.count("cannot talk"), text.count("no state goes")) == (1, 0)
+    assert text.count("cannot talk") == 1
     assert "hadelect state forget 7.4" in page.locator("#todo code").all_inner_texts()
-    has(page, "#warnings", member.FACTS.warnings[0])
+    has(page, "#warnings", member.FACTS.notices[0].text)
 
 
 def test_a_pause_is_shown_once_and_hides_no_other_fault(look: Open, serve: Serve) -> None:
