@@ -36,7 +36,7 @@ SLURM := iputils-arping munge slurm-client slurmctld slurmd  # A real scheduler,
 MACHINES := debootstrap gdb lintian rpm systemd-container
 PEERS := keepalived rsync  # What the benches compare with.
 
-.PHONY: install dev deb rpm demo test prepare-tests prepare-machines test-all test-real soak-real check format proto docs unit e2e bench performance sim sim-compiled explore soak sim-soak clean
+.PHONY: install dev deb rpm demo test prepare-tests prepare-machines test-all test-release test-real soak-real check format proto docs unit e2e bench performance sim sim-compiled explore soak sim-soak clean
 
 # What an administrator needs: .venv/bin/hadelect.
 install: $(VENV)/installed
@@ -75,13 +75,18 @@ prepare-tests: dev
 	scripts/debian-packages $(DEBIAN) || true
 	$(PYTHON) -m pytest tests --collect-only -qq >/dev/null || true
 
-# Everything: all stories in both modes, mutations, a real slurmctld. Run it before an issue is called resolved.
+# Every story, the core with its coverage, a real slurmctld. Run it before an issue is called resolved.
 test-all: dev check prepare-tests
 	scripts/debian-packages $(DEBIAN) $(MORE) $(SLURM) $(BROWSER)
 	scripts/debian-unpacked $(VENV)/debian prometheus
 	$(PYTHON) -m pytest tests/core $(ALL) --cov --cov-report= $(PYTEST)
 	scripts/core-coverage $(BIN)/coverage
-	$(PYTHON) -m tests.everything $(PYTEST)
+	$(PYTHON) -m tests.everything $(MORE_TESTS) $(PYTEST)
+
+# Before a release: also the mutants, all seeds, every story in both modes, and all parts of test-real.
+test-release:
+	$(MAKE) --no-print-directory test-all MORE_TESTS=--release
+	$(MAKE) --no-print-directory test-real
 
 prepare-machines:
 	scripts/debian-packages $(DEBIAN) $(MACHINES)

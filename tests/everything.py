@@ -1,10 +1,11 @@
 """Runs the tests, one part after the other, and sums up the results.
 
-`make test` runs the part `quick`, `make test-all` all others. A test that fails in `quick`, or a
-story of tests/e2e, runs once more, alone. If it passes then, it is listed as unstable. Two
+`make test` runs the part `quick`. `make test-all` runs the others, after the core's own tests. Only
+with --release do these parts include the tests that have this mark. A test that fails in `quick`,
+or a story of tests/e2e, runs once more, alone. If it passes then, it is listed as unstable. Two
 schedulers at once never get a second try: they end the run.
 
-    python -m tests.everything [--quick] [OPTION OF PYTEST...]
+    python -m tests.everything [--quick | --release] [OPTION OF PYTEST...]
 """
 
 import sys
@@ -22,9 +23,8 @@ MANY = 20  # So many failures are no accident: none of them runs again.
 # cores busy.
 PARTS = {
     QUICK: ("tests", "-m", "not full", "--numprocesses=6"),
-    "unit": ("tests", "--ignore=tests/e2e", "--ignore=tests/mutations", "--numprocesses=4"),
-    STORIES: ("tests/e2e", "--numprocesses=4"),
-    "mutations": ("tests/mutations", "--numprocesses=auto"),
+    "unit": ("tests", "--ignore=tests/e2e", "--ignore=tests/core", "--numprocesses=4"),
+    STORIES: ("tests/e2e", "--numprocesses=6"),
 }
 
 
@@ -68,7 +68,8 @@ def main(options: list[str]) -> int:
     unstable: list[str] = []
     failed: list[str] = []
     quick = "--quick" in options
-    options = [option for option in options if option != "--quick"]
+    marks = [] if quick or "--release" in options else ["-m", "not release"]
+    options = [*marks, *(option for option in options if option not in {"--quick", "--release"})]
     for name in [name for name in PARTS if quick == (name == QUICK)]:
         part = Part(name).run(*PARTS[name], *options)
         parts.append(part)

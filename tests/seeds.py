@@ -1,14 +1,23 @@
-"""Many days under a seed for `make test-all`, the first few of them for `make test`."""
+"""Shares many seeds out among `make test`, `make test-all` and `make test-release`."""
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 
 import pytest
 from _pytest.mark import ParameterSet
 
+MANY = 20
+RELEASE = (pytest.mark.full, pytest.mark.release)
 
-def few_first(seeds: Iterable[int], few: int) -> list[ParameterSet]:
-    """Parameters: all after the first few are marked as full."""
+
+def few_first(seeds: Sequence[int], few: int) -> list[ParameterSet]:
+    """Return parameters, of which `make test` runs the first `few`.
+
+    `make test-all` runs the others. Of a range of MANY seeds or more, it runs only a quarter.
+    """
+    usual = len(seeds) // 4 if isinstance(seeds, range) and len(seeds) >= MANY else len(seeds)
     return [
-        pytest.param(seed, marks=() if turn < few else pytest.mark.full)
+        pytest.param(
+            seed, marks=() if turn < few else pytest.mark.full if turn < usual else RELEASE
+        )
         for turn, seed in enumerate(seeds)
     ]

@@ -20,13 +20,27 @@ def is_quick(item: pytest.Item) -> bool:
     return item.get_closest_marker("quick") is not None and mode != "none"
 
 
+def twin_in_mode(item: pytest.Item, mode: str) -> str | None:
+    """Return what this story has in common with itself in other modes, if it runs in `mode`."""
+    params = dict(item.callspec.params) if hasattr(item, "callspec") else {}
+    return f"{item.path} {item.originalname} {params}" if params.pop("mode", "") == mode else None
+
+
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Stories are for `make test-all`, but those that are marked as quick, in mode majority. The
-    long ones first, so that nobody waits for one in the end.
+    """Mark each story for its target, and put the long ones first, so that none is left at the end.
+
+    `make test` has the quick stories in mode majority. Where the mode does not matter, only
+    `make test-release` repeats a story in mode none.
     """
-    for item in items:
-        if item.path.parent == STORIES and not is_quick(item):
+    stories = [item for item in items if item.path.parent == STORIES]
+    with_majority = {twin_in_mode(item, "majority") for item in stories} - {None}
+    for item in stories:
+        if not is_quick(item):
             item.add_marker("full")
+        if twin_in_mode(item, "none") in with_majority and not item.get_closest_marker(
+            "both_modes"
+        ):
+            item.add_marker("release")
     items.sort(key=lambda item: item.get_closest_marker("slow") is None)
 
 

@@ -168,6 +168,7 @@ def one_fault(day: Day, faults: tuple[Fault, ...]) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(LENGTH + 120)
 @proves("bad_day")
+@pytest.mark.both_modes
 def test_a_bad_day(build: Build, mode: str) -> None:
     """Whatever goes wrong, one thing at a time, there are never two; and one in the end."""
     # Schedulers are killed more often than any restart limit would bear.

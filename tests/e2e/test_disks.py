@@ -36,6 +36,7 @@ def on_disks(lab: Lab) -> dict[Host, Disk]:
 
 
 @EVERY_FAILURE
+@pytest.mark.both_modes
 def test_the_leaders_state_directory_fails(build: Build, mode: str, failure: Failure) -> None:
     """A leader whose state directory fails goes on; when its daemon dies another one leads."""
     lab = build(Pool(mode))

@@ -20,6 +20,7 @@ Build = Callable[[Pool], Lab]
     ],
     ids=["from the leader", "to the leader"],
 )
+@pytest.mark.both_modes
 def test_all_frames_of_one_direction_are_lost(build: Build, mode: str, outwards: bool) -> None:
     """The leader is not heard any more, or hears nobody: majority never runs two and one soon;
     mode none may run one on either side; healed, one.
@@ -70,6 +71,7 @@ def crash(lab: Lab, leader: Host, deaf: Callable[[list[Host]], list[Host]]) -> N
 
 
 @proves("udp_blocked_to_one")
+@pytest.mark.both_modes
 def test_the_death_notice_does_not_reach_one(build: Build, mode: str) -> None:
     """Who heard the notice convinces who did not: another leads at once, not after the lease."""
     lab = build(Pool(mode))
@@ -81,6 +83,7 @@ def test_the_death_notice_does_not_reach_one(build: Build, mode: str) -> None:
 
 
 @proves("udp_blocked")
+@pytest.mark.both_modes
 def test_the_death_notice_reaches_nobody(build: Build, mode: str) -> None:
     """Where a firewall drops UDP a crash costs a lease, and never two."""
     lab = build(Pool(mode))

@@ -48,6 +48,7 @@ def test_frozen_for_half_a_lease(build: Build, mode: str, part: Part) -> None:
 
 
 @EACH_PART
+@pytest.mark.both_modes
 def test_frozen_for_three_leases(build: Build, mode: str, part: Part) -> None:
     """A pause of three leases: others take over, and what thaws finds its scheduler gone."""
     lab = build(Pool(mode))
@@ -93,6 +94,7 @@ def test_a_frozen_standby_moves_nobody(build: Build, mode: str) -> None:
 @pytest.mark.quick
 @pytest.mark.slow
 @proves("daemon_and_supervisor_frozen")
+@pytest.mark.both_modes
 def test_daemon_and_supervisor_frozen(build: Build, mode: str) -> None:
     """Both stopped for two leases: the init alone keeps the deadline, and another leads."""
     lab = build(Pool(mode))
@@ -109,6 +111,7 @@ def test_daemon_and_supervisor_frozen(build: Build, mode: str) -> None:
 
 
 @proves("machine_suspended")
+@pytest.mark.both_modes
 def test_the_leaders_machine_sleeps(build: Build, mode: str) -> None:
     """Every process of the leader's machine is stopped for three leases: another leads; when it
     wakes, its scheduler dies at once. For that moment there may be two, which is said in the page.

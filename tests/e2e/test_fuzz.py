@@ -206,6 +206,7 @@ def endure(target: Host, pid: int, sender: Host, pour: Callable[[int], None]) ->
 @pytest.mark.slow
 @pytest.mark.timeout(900)  # It is long when others use the cores.
 @proves("fuzz")
+@pytest.mark.release
 def test_ten_thousand_pieces_of_junk_of_each_kind_at_every_port(build: Build, mode: str) -> None:
     """Nobody moves; no memory, no descriptor and no flood of log lines stays behind."""
     print(f"HADELECT_FUZZ={SEED}")
@@ -229,6 +230,7 @@ def test_ten_thousand_pieces_of_junk_of_each_kind_at_every_port(build: Build, mo
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 @proves("fuzz")
+@pytest.mark.release
 def test_junk_at_the_port_of_replication(replicated: Callable[..., Replicas], mode: str) -> None:
     """The same at a port of REPLICATION_LIST: the state is copied on, by the same daemon."""
     print(f"HADELECT_FUZZ={SEED}")

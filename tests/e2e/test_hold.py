@@ -3,6 +3,8 @@
 import time
 from collections.abc import Callable
 
+import pytest
+
 from tests.e2e.administrator import typed
 from tests.e2e.faults import HowLong, proves
 from tests.e2e.host import Host, Part
@@ -28,6 +30,7 @@ def running(lab: Lab) -> list[str]:
 
 
 @proves("paused")
+@pytest.mark.both_modes
 def test_a_paused_scheduler_is_left_alone(build: Build, mode: str) -> None:
     """It is killed and stays away, an operator starts it, its HAD restarts, the pause ends."""
     lab = build(Pool(mode))

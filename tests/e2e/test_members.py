@@ -203,6 +203,7 @@ def test_a_backup_from_before_the_pool_grew(build: Build) -> None:
 
 
 @proves("members_changed")
+@pytest.mark.both_modes
 def test_a_pool_that_grows_by_its_files_alone(build: Build, mode: str) -> None:
     """Its one member is off while new ones begin with the new list: it asks before it leads."""
     lab, (first,) = begun(build, among=1, hosts=3, mode=mode)

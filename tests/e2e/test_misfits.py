@@ -54,6 +54,7 @@ def misfit_by(setting: str, mode: str) -> dict[str, object]:
 
 @proves("other_arbitration_or_controllee")
 @MISFITS
+@pytest.mark.both_modes
 def test_a_misfit_is_refused_with_the_reason(build: Build, mode: str, setting: str) -> None:
     """A member with another arbitration or scheduler takes no part; status says why."""
     lab = build(Pool(mode))
@@ -103,6 +104,7 @@ def test_a_leader_is_lost_beside_a_misfit(build: Build, setting: str) -> None:
 
 
 @proves("rolling_change")
+@pytest.mark.both_modes
 def test_the_arbitration_is_changed_one_by_one(build: Build, mode: str) -> None:
     """Each member is stopped and comes back in the other mode, the leader last: never two."""
     lab = build(Pool(mode))
@@ -200,6 +202,7 @@ def beside_three(build: Build, mode: str, lease: float) -> tuple[Lab, list[Host]
 
 @proves("twice_one_name")
 @pytest.mark.parametrize("place", [0, -1], ids=["leader", "last entry"])
+@pytest.mark.both_modes
 def test_a_second_one_of_the_same_name(build: Build, mode: str, place: int) -> None:
     """A HAD on another machine under a member's name is refused with the reason. In majority it
     runs nothing and nobody moves; in mode none it may lead as if cut off, until it is stopped.

@@ -29,6 +29,7 @@ def nobody_runs_on(lab: Lab, host: Host) -> None:
 @pytest.mark.quick
 @pytest.mark.slow
 @proves("link_cut")
+@pytest.mark.both_modes
 def test_the_leaders_link_is_cut(build: Build, mode: str) -> None:
     """A leader cut off without a word: never two in majority, and one again when it is healed."""
     lab = build(Pool(mode))
@@ -54,6 +55,7 @@ def test_the_leaders_link_is_cut(build: Build, mode: str) -> None:
 
 
 @proves("link_cut", mode="majority")
+@pytest.mark.both_modes
 def test_the_leaders_link_is_cut_at_default_timing(build: Build) -> None:
     """The same at lease 3 s, where most pools live."""
     lab = build(Pool("majority", preset=""))
@@ -83,6 +85,7 @@ def test_a_blink_of_the_link_moves_nobody(build: Build, mode: str) -> None:
 
 
 @proves("standby_cut_off")
+@pytest.mark.both_modes
 def test_a_standby_is_cut_off(build: Build, mode: str) -> None:
     """A partition with the leader on the larger side moves nobody there; healed, all agree."""
     lab = build(Pool(mode))
@@ -124,6 +127,7 @@ def test_after_a_split_the_higher_priority_stays(build: Build) -> None:
 
 
 @proves("chain")
+@pytest.mark.both_modes
 def test_a_chain(build: Build, mode: str) -> None:
     """A-B-C with A and C parted: B's acks tell, and there is one scheduler all the time."""
     lab = build(Pool(mode))
@@ -139,6 +143,7 @@ def test_a_chain(build: Build, mode: str) -> None:
 
 
 @proves("chain")
+@pytest.mark.both_modes
 def test_a_chain_from_the_start(build: Build, mode: str) -> None:
     """Members that never met each other end up with one leader through the third."""
     lab = build(Pool(mode))
@@ -153,6 +158,7 @@ def test_a_chain_from_the_start(build: Build, mode: str) -> None:
 
 
 @proves("one_way_to_one")
+@pytest.mark.both_modes
 def test_a_one_way_link(build: Build, mode: str) -> None:
     """Frames from the leader to one standby are lost, the other way works: still one scheduler."""
     lab = build(Pool(mode))
@@ -169,6 +175,7 @@ def test_a_one_way_link(build: Build, mode: str) -> None:
 
 @pytest.mark.quick
 @proves("everybody_alone")
+@pytest.mark.both_modes
 def test_everybody_alone(build: Build, mode: str) -> None:
     """All links cut: nobody runs (majority) or everybody does (none); healed, exactly one."""
     lab = build(Pool(mode))
@@ -189,6 +196,7 @@ def test_everybody_alone(build: Build, mode: str) -> None:
 
 
 @proves("primary_lost")
+@pytest.mark.both_modes
 def test_the_returning_primary_takes_its_place(build: Build, mode: str) -> None:
     """With HAD_USE_PRIMARY the first entry leads again after its return, without overlap."""
     lab = build(Pool(mode, more=(("HAD_USE_PRIMARY", "true"),)))

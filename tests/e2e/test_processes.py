@@ -21,6 +21,7 @@ def cgroup_writable() -> bool:
 
 @pytest.mark.quick
 @proves("all_start")
+@pytest.mark.both_modes
 def test_cold_start(build: Build, mode: str) -> None:
     """Three members started together have one leader and one scheduler, and keep them."""
     lab = build(Pool(mode, more=(("HAD_LEASE_DURATION", CALM),)))
@@ -41,6 +42,7 @@ def test_cold_start(build: Build, mode: str) -> None:
     ],
     ids=lambda part: part.value,
 )
+@pytest.mark.both_modes
 def test_a_part_of_the_leader_is_killed(build: Build, mode: str, part: Part) -> None:
     """SIGKILL of any part of the leader takes its scheduler with it before another one starts; and
     that is soon: whoever waited for the lease would come later than this.
@@ -149,6 +151,7 @@ def test_a_killed_standby_moves_nobody(build: Build, mode: str) -> None:
 
 @pytest.mark.quick
 @proves("all_machines_lost")
+@pytest.mark.both_modes
 def test_all_are_killed_and_restarted(build: Build, mode: str) -> None:
     """After the whole pool lost power it has one scheduler again, under a higher term."""
     lab = build(Pool(mode))
@@ -166,6 +169,7 @@ def test_all_are_killed_and_restarted(build: Build, mode: str) -> None:
 
 @pytest.mark.quick
 @proves("one_of_two_and_witness")
+@pytest.mark.both_modes
 def test_two_members_and_a_witness(build: Build, mode: str) -> None:
     """With one of two members lost, the other leads; the witness votes and never leads."""
     lab = build(Pool(mode, witnesses=1))

@@ -95,6 +95,7 @@ def test_the_leaders_machine_is_lost(replicated: Replicated, mode: str) -> None:
 
 
 @proves("state_split")
+@pytest.mark.both_modes
 def test_a_cut_leader_takes_jobs_alone(replicated: Replicated, mode: str) -> None:
     """The side that leads in the end goes on with its jobs, on all members; what the other side
     took meanwhile is saved where it was taken, and listed. An operator can restore or forget it.
@@ -200,6 +201,7 @@ def test_a_winner_whose_daemon_has_just_frozen_gives_way(replicated, mode, ends)
 
 
 @proves("state_cold_start")
+@pytest.mark.both_modes
 def test_a_copy_that_comes_during_the_hook_is_started_on(replicated: Replicated, mode: str) -> None:
     """Two members have lost all, and the one that has the state comes up late."""
     pool = replicated(mode)
@@ -229,6 +231,7 @@ def test_a_copy_that_comes_during_the_hook_is_started_on(replicated: Replicated,
 
 
 @proves("state_cold_start")
+@pytest.mark.both_modes
 def test_a_cold_start_finds_the_newest_copy(replicated: Replicated, mode: str) -> None:
     """All machines are lost when only the last in HAD_LIST has the newest jobs, and one has lost
     its files: whoever leads then starts on all of them.

@@ -27,6 +27,7 @@ def adopt(host: Host) -> str:
 
 @pytest.mark.quick
 @proves("standby_damaged")
+@pytest.mark.both_modes
 def test_a_damaged_standby_does_not_win(keyed: Replicated, mode: str) -> None:
     """The pool is stopped, and a standby has damaged job scripts. It leads next, on whole ones."""
     pool = keyed(mode)
@@ -58,6 +59,7 @@ def empty_scripts(state: Path, numbers: range) -> None:
 
 
 @proves("power_cut_empties")
+@pytest.mark.both_modes
 def test_a_recent_version_wins_over_what_a_power_cut_left(keyed: Replicated, mode: str) -> None:
     """All machines lose power, and the leader's last scripts are empty. Nobody has to act."""
     pool = keyed(mode)
@@ -281,6 +283,7 @@ def test_a_leader_whose_program_never_ran_makes_way(keyed: Replicated, trouble: 
 
 
 @proves("state_cold_start")
+@pytest.mark.both_modes
 def test_copies_go_on_when_all_have_lost_their_terms(keyed: Replicated, mode, tmp_path) -> None:
     """The replication daemons remember a leadership without a start; no HAD does."""
     veto = tmp_path / "veto"

@@ -103,6 +103,7 @@ class Operator:
 @pytest.mark.slow
 @pytest.mark.timeout(LENGTH + 600)
 @pytest.mark.parametrize("mode", ["majority", "lock"])
+@pytest.mark.release
 def test_a_tired_operator(build: Callable[[Pool], Lab], mode: str) -> None:
     """Never two; and after each round a scheduler comes back, at most by what `status` names."""
     lab = build(Pool(mode, more=(("HAD_RESTART_LIMIT", 1000),)))

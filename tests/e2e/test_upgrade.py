@@ -12,9 +12,12 @@ import pytest
 from tests.e2e.administrator import typed
 from tests.e2e.host import END, Host
 from tests.e2e.lab import Lab, Pool, until
-from tests.e2e.releases import RELEASED, RELEASES, ROOT, unpacked
+from tests.e2e.releases import LAST_RELEASE, RELEASED, RELEASES, ROOT, unpacked
 from tests.e2e.test_log import Log, lag, whole
 
+EACH_RELEASE = [
+    pytest.param(one, marks=() if one == LAST_RELEASE else pytest.mark.release) for one in RELEASES
+]
 FRESH = 2.0  # Seconds that a copy may be behind while nothing is wrong.
 
 
@@ -66,7 +69,7 @@ class Site:
 
 @pytest.mark.full
 @pytest.mark.slow
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", EACH_RELEASE)
 @pytest.mark.parametrize("way", ["upgraded", "taken back"])
 def test_a_replicating_pool_changes_its_release_one_member_at_a_time(
     build: Callable[[Pool], Lab], tmp_path: Path, way: str, release: str
@@ -104,7 +107,7 @@ def test_a_replicating_pool_changes_its_release_one_member_at_a_time(
 
 @pytest.mark.full
 @pytest.mark.slow
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", EACH_RELEASE)
 @pytest.mark.timeout(900)
 def test_a_second_upgrade_follows_a_way_back(
     build: Callable[[Pool], Lab], tmp_path: Path, release: str
@@ -127,7 +130,7 @@ def test_a_second_upgrade_follows_a_way_back(
 
 @pytest.mark.full
 @pytest.mark.slow
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", EACH_RELEASE)
 def test_an_upgraded_leader_hands_over_to_an_earlier_release_in_either_order(
     build: Callable[[Pool], Lab], tmp_path: Path, release: str
 ) -> None:

@@ -45,6 +45,7 @@ def run(catcher: Catcher, place: Path) -> subprocess.CompletedProcess[str]:
 @pytest.mark.full
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
+@pytest.mark.release
 def test_a_fault_is_caught(mutant: Mutant, tmp_path: Path) -> None:
     """The mutant does not survive the catcher that is named for it."""
     plant(mutant, tmp_path)
@@ -56,6 +57,7 @@ def test_a_fault_is_caught(mutant: Mutant, tmp_path: Path) -> None:
 
 
 @pytest.mark.full
+@pytest.mark.release
 def test_without_a_fault_the_aimed_days_are_good() -> None:
     """All other catchers are among the tests; these days are lived for the mutants alone."""
     catchers = (mutant.caught_by for mutant in MUTANTS)

@@ -175,7 +175,7 @@ class Judge:
     def is_served_again(self) -> None:
         self.serves(3)
 
-    def recovers(self, *, may_lose: bool) -> None:
+    def recovers(self, *, may_lose: bool, pause: float = 2) -> None:
         """The fault is removed now. Type what `status` advises until it is OK."""
         if may_lose:
             self._crashes.append(time.time())
@@ -191,7 +191,7 @@ class Judge:
             for host, command in ADVICE_ON_A_HEAD.findall(status.stdout):
                 print(f"advised on {host}: {command}")
                 next(head for head in self.cluster.heads if head.name == host).tried(command)
-            time.sleep(2)
+            time.sleep(pause)
 
     def _check_jobs(self) -> list[Job]:
         jobs = list(self.jobs)

@@ -8,10 +8,22 @@ from random import Random
 
 import pytest
 
+from tests.real.faults import takes_over
 from tests.real.machines import journals_shown
 
 SECONDS = float(os.environ.get("HADELECT_SOAK", "3600"))
 SCHEDULER = os.environ.get("HADELECT_SOAK_WITH") or "slurm"
+TESTED = 1 / 3  # After this share of the faults, the verdict of `status` is put to the test.
+
+
+def cut_power_once_ok(judge, *, may_lose):
+    """At the first moment at which `status` is OK, a failover must need nobody's consent."""
+    controllers = judge.cluster.controllers
+    judge.recovers(may_lose=may_lose, pause=0)
+    leader, (standby,) = controllers.leader(), controllers.standbys()
+    leader.power_off()
+    takes_over(judge, standby)
+    leader.boot()
 
 
 @pytest.mark.timeout(SECONDS + 1200, method="signal")
@@ -28,9 +40,12 @@ def test_soak(root, package, tmp_path):
         controllers, end = judge.cluster.controllers, time.monotonic() + SECONDS
         while time.monotonic() < end:
             fault = dice.choice(stories.FAULTS)
-            print(time.strftime("%X"), fault.name, flush=True)
-            with judge.fault(outages, may_lose=fault.may_lose):
+            is_tested = dice.random() < TESTED
+            print(time.strftime("%X"), fault.name, "and a power cut" * is_tested, flush=True)
+            with judge.fault(outages, may_lose=fault.may_lose or is_tested):
                 fault.strike(judge, controllers.leader(), *controllers.standbys())
+                if is_tested:
+                    cut_power_once_ok(judge, may_lose=fault.may_lose)
             print(f"         {outages[-1]}", flush=True)
             judge.cluster.node_works()
             judge.thin_out()
