@@ -516,20 +516,24 @@ class Account(_message.Message):
     def __init__(self, name: _Optional[str] = ..., number: _Optional[int] = ..., is_group: _Optional[bool] = ...) -> None: ...
 
 class Greeting(_message.Message):
-    __slots__ = ("version", "members", "roots", "life", "nonce", "compares_files")
+    __slots__ = ("version", "members", "roots", "life", "nonce", "compares_files", "root_paths", "root_names")
     VERSION_FIELD_NUMBER: _ClassVar[int]
     MEMBERS_FIELD_NUMBER: _ClassVar[int]
     ROOTS_FIELD_NUMBER: _ClassVar[int]
     LIFE_FIELD_NUMBER: _ClassVar[int]
     NONCE_FIELD_NUMBER: _ClassVar[int]
     COMPARES_FILES_FIELD_NUMBER: _ClassVar[int]
+    ROOT_PATHS_FIELD_NUMBER: _ClassVar[int]
+    ROOT_NAMES_FIELD_NUMBER: _ClassVar[int]
     version: str
     members: _containers.RepeatedScalarFieldContainer[str]
     roots: int
     life: bytes
     nonce: bytes
     compares_files: bool
-    def __init__(self, version: _Optional[str] = ..., members: _Optional[_Iterable[str]] = ..., roots: _Optional[int] = ..., life: _Optional[bytes] = ..., nonce: _Optional[bytes] = ..., compares_files: _Optional[bool] = ...) -> None: ...
+    root_paths: _containers.RepeatedScalarFieldContainer[int]
+    root_names: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, version: _Optional[str] = ..., members: _Optional[_Iterable[str]] = ..., roots: _Optional[int] = ..., life: _Optional[bytes] = ..., nonce: _Optional[bytes] = ..., compares_files: _Optional[bool] = ..., root_paths: _Optional[_Iterable[int]] = ..., root_names: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class Advert(_message.Message):
     __slots__ = ("line", "known", "leads", "sure", "age_ms", "asks", "echoes", "idle_ms", "others", "sent_at", "wrote", "clean", "is_final", "planned_end")

@@ -12,8 +12,9 @@ from hadelect.core.replication.events import PeerUp, SharesFiles
 from hadelect.core.replication.versions import continued
 from hadelect.core.vocabulary import Name, Term
 from hadelect.replication.files.disk import StoreError
+from hadelect.replication.network import root_order
 from hadelect.replication.network.shared_files import SHARED_FILE
-from hadelect.replication.network.wire import Account
+from hadelect.replication.network.wire import Account, Greeting
 from tests.mounting import bound
 from tests.replication.daemons import Had, Running, addresses, config, joined, pool, running, until
 from tests.replication.machines import Member, fill, replicate, send
@@ -165,3 +166,41 @@ async def test_an_account_with_another_number(tmp_path: Path) -> None:
         assert "not here" not in warnings(one)
         setup.heard_accounts(peer, (real,))
         await until(lambda: not warnings(one))
+
+
+@pytest.mark.parametrize(
+    ("ours", "theirs", "misplaced"),
+    [
+        ("/a /b", "/a /b", None),
+        ("/a /b", "/b /a", "/a"),
+        ("/a /b", "/b /c", "/b"),
+        ("/a /b /c", "/a /c /b", "/b"),
+        ("/x/a /x/b", "/y/b /y/a", "/x/a"),
+        ("/x/a /x/b", "/y/a /y/b", None),
+        ("/x/a /x/b", "/y/b /y/c", None),
+        ("/x/a /y/a", "/y/a /x/a", "/x/a"),
+        ("/a /b", "", None),  # Release 0.4.0 sends nothing.
+    ],
+)
+def test_paths_may_differ_but_not_their_order(
+    ours: str, theirs: str, misplaced: str | None
+) -> None:
+    roots, others = ([Path(word) for word in words.split()] for words in (ours, theirs))
+    paths, names = root_order.path_digests(others), root_order.name_digests(others)
+    greeting = Greeting("", (), len(roots), b"", root_paths=paths, root_names=names)
+    assert root_order.misplaced(roots, greeting) == (misplaced and Path(misplaced))
+
+
+async def test_daemons_with_another_order_refuse_each_other(tmp_path: Path) -> None:
+    def with_roots(found: Config, *names: str) -> Config:
+        roots = tuple(found.replication.roots[0] / name for name in names)
+        return replace(found, replication=replace(found.replication, roots=roots))
+
+    first, second = pair(tmp_path)
+    async with (
+        running(with_roots(first, "state", "usage")) as one,
+        running(with_roots(second, "usage", "state")) as other,
+    ):
+        for ours, theirs in ((one, second), (other, first)):
+            peers, name = ours.daemon.peers, Name(theirs.me.name)
+            await until(lambda peers=peers, name=name: "another order" in peers.trouble(name))

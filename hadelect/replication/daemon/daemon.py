@@ -215,6 +215,7 @@ def local_member_of(prepared: Prepared) -> LocalMember:
         seal=prepared.seal,
         tls=prepared.tls,
         connection_timeout=config.connection_timeout,
+        paths=prepared.spec.roots,
     )
 
 

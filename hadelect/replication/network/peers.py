@@ -21,13 +21,14 @@ from blake3 import blake3
 from tenacity import RetryCallState
 
 from hadelect import __version__
+from hadelect.config.errors import printable
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Advert
 from hadelect.core.replication.versions import Lineage
 from hadelect.core.texts.sentences import stranger
 from hadelect.core.vocabulary import Name
 from hadelect.pb import replication_pb2 as pb
-from hadelect.replication.network import wire
+from hadelect.replication.network import root_order, wire
 from hadelect.replication.network.shared_files import Exchange
 from hadelect.replication.network.wire import NONCE, PROTOCOL, Account, Envelope, Greeting
 from hadelect.runtime.net import transport
@@ -142,6 +143,7 @@ class LocalMember:
     seal: Seal
     tls: Credentials | None
     connection_timeout: float
+    paths: tuple[Path, ...] = ()  # The entries of STATE_FILE.
 
     @property
     def peers(self) -> tuple[Name, ...]:
@@ -204,7 +206,7 @@ def check_protocol(opened: Envelope, where: str) -> None:
 def check_greeting(ours: LocalMember, opened: Envelope, greeting: Greeting, where: str) -> None:
     """Raise HandshakeRefused if the peer's first message does not fit this member's configuration.
 
-    This checks the pool's name, the members and their order, and the number of paths in STATE_FILE.
+    This checks the pool's name, the members and their order, and the entries of STATE_FILE.
     `opened` is the message's envelope, and `greeting` is its content. `where` is the peer's
     address, for the error message.
     """
@@ -240,6 +242,12 @@ def _greeting_error(ours: LocalMember, opened: Envelope, greeting: Greeting, whe
         return (
             f"{sender} has {greeting.roots} entries in STATE_FILE, we have {ours.roots}; it must"
             " name the same files in the same order on all head nodes"
+        )
+    if root := root_order.misplaced(ours.paths, greeting):
+        return (
+            f"{opened.sender} lists STATE_FILE in another order than {ours.me}, where entry"
+            f" {ours.paths.index(root) + 1} is {printable(str(root))}; use the leader's order on"
+            " all head nodes"
         )
     return ""
 
@@ -739,7 +747,14 @@ class Peers:
         ours = self._local
         nonce = secrets.token_bytes(NONCE)
         greeting = Greeting(
-            __version__, ours.members, ours.roots, ours.life, nonce, compares_files=True
+            __version__,
+            ours.members,
+            ours.roots,
+            ours.life,
+            nonce,
+            compares_files=True,
+            root_paths=root_order.path_digests(ours.paths),
+            root_names=root_order.name_digests(ours.paths),
         )
         return wire.put_greeting(greeting)
 

@@ -76,6 +76,9 @@ class Greeting:
     nonce: bytes = b""
     # `compares_files` means that the sender tests for a shared disk. 0.2.0 and earlier do not.
     compares_files: bool = False
+    # See root_order.py. Both are empty before 0.5.0.
+    root_paths: tuple[int, ...] = ()
+    root_names: tuple[int, ...] = ()
 
 
 @frozen_struct
@@ -227,6 +230,8 @@ def put_greeting(greeting: Greeting) -> bytes:
         life=greeting.life,
         nonce=greeting.nonce,
         compares_files=greeting.compares_files,
+        root_paths=greeting.root_paths,
+        root_names=greeting.root_names,
     )
     return pb.Spoken(greeting=message).SerializeToString()
 
@@ -242,7 +247,8 @@ def take_greeting(message: bytes) -> Greeting:
     members = tuple(text(name, "member") for name in greeting.members)
     version = text(greeting.version, "version")
     life, nonce = greeting.life, greeting.nonce
-    return Greeting(version, members, greeting.roots, life, nonce, greeting.compares_files)
+    order = tuple(greeting.root_paths), tuple(greeting.root_names)
+    return Greeting(version, members, greeting.roots, life, nonce, greeting.compares_files, *order)
 
 
 def put_markers(*, answer: bool) -> bytes:

@@ -1,0 +1,43 @@
+"""Finds out whether two head nodes list the entries of STATE_FILE in different orders.
+
+A version refers to an entry by its position, so each entry would get the files of another one. The
+daemons exchange digests of the paths, because a caller gets our greeting before it has proved
+anything.
+"""
+
+import os
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+
+from blake3 import blake3
+
+from hadelect.replication.network.wire import Greeting
+
+
+def path_digests(roots: Iterable[Path]) -> tuple[int, ...]:
+    return tuple(_digest(str(root)) for root in roots)
+
+
+def name_digests(roots: Iterable[Path]) -> tuple[int, ...]:
+    return tuple(_digest(root.name) for root in roots)
+
+
+def _digest(text: str) -> int:
+    return int.from_bytes(blake3(os.fsencode(text)).digest(8))
+
+
+def misplaced(roots: Sequence[Path], peer: Greeting) -> Path | None:
+    """Return one of our entries that the peer lists at another position, if there is one.
+
+    One equal name in other directories may be chance. So names are compared only if the peer has
+    all of ours, and only at positions where the paths differ.
+    """
+    names = name_digests(roots)
+    has_our_names = sorted(names) == sorted(peer.root_names)
+    for position, path in enumerate(path_digests(roots)):
+        if path in peer.root_paths:
+            if peer.root_paths.index(path) != position:
+                return roots[position]
+        elif has_our_names and peer.root_names[position] != names[position]:
+            return roots[position]
+    return None
