@@ -109,6 +109,7 @@ class FaultName(StrEnum):
     BIND_MOUNT = auto()
     STATE_SHARED = auto()
     STATE_PATH = auto()
+    STATE_LINK = auto()
     STATE_ELSEWHERE = auto()
     STATE_CROWDED = auto()
     ACCOUNTS_DIFFER = auto()

@@ -26,6 +26,7 @@ from hadelect.config.hook_warnings import missing_arping, missing_guard
 from hadelect.config.model import Config, LogSpec, ReplicationSpec
 from hadelect.config.own_entry import resolve_within_limit, same_member
 from hadelect.config.shared_place import place_warnings
+from hadelect.config.state_links import link_warning
 from hadelect.config.values import is_literal
 from hadelect.core.frozen import frozen_struct
 from hadelect.runtime.address_place import trouble_with
@@ -371,6 +372,10 @@ def state_of_others(subject: Subject, spec: ReplicationSpec) -> Iterable[str]:
     return crowded_state(subject.config.controllee, spec.roots)
 
 
+def links_out_of_state(subject: Subject, spec: ReplicationSpec) -> Iterable[str]:
+    return filter(None, [link_warning(spec.roots)])
+
+
 # --- The list ---
 
 
@@ -408,6 +413,7 @@ CHECKS = (
     Check(conflicts_of_scheduler),
     Check(_of_config(missing_guard)),
     Check(_if_replicated(state_of_others)),
+    Check(_if_replicated(links_out_of_state)),
 )
 HAD_START_CHECKS = tuple(check for check in CHECKS if check.refusal is Refusal.HAD_START)
 # `init` and `activate` leave out two checks. The steps that `init` prints remove those obstacles,

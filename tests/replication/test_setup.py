@@ -8,9 +8,11 @@ import pytest
 
 from hadelect.config.model import Config
 from hadelect.core.frozen import replace
+from hadelect.core.replication import policy
 from hadelect.core.replication.events import PeerUp, SharesFiles
 from hadelect.core.replication.versions import continued
 from hadelect.core.vocabulary import Name, Term
+from hadelect.replication.daemon import setup_watch
 from hadelect.replication.files.disk import StoreError
 from hadelect.replication.network import root_order
 from hadelect.replication.network.shared_files import SHARED_FILE
@@ -204,3 +206,19 @@ async def test_daemons_with_another_order_refuse_each_other(tmp_path: Path) -> N
         for ours, theirs in ((one, second), (other, first)):
             peers, name = ours.daemon.peers, Name(theirs.me.name)
             await until(lambda peers=peers, name=name: "another order" in peers.trouble(name))
+
+
+async def test_a_link_out_of_the_state_degrades_nothing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(setup_watch, "LINK_SECONDS", 0.01)
+    monkeypatch.setattr(setup_watch, "LINK_PAUSE_FACTOR", 0)
+    alone = config(addresses(1), 0, addresses(1), tmp_path)
+    async with running(alone, policy) as one, Had(one.daemon) as had:
+        (one.root / "jobs").symlink_to(tmp_path)
+        await had.leads(64)
+        told = await had.hears(lambda word: "jobs -> " in word.replica.link_warning)
+        assert not told.replica.warnings
+        assert not told.replica.hindrance
+        (one.root / "jobs").unlink()
+        await until(lambda: not one.daemon.driver.replica.link_warning)

@@ -112,6 +112,7 @@ def report(rules: ReplicationRules, state: Draft) -> None:
         problem_name=found.problem and found.name.value,
         warning_names=tuple([label for one in warned if one.shown for label in one.labels]),
         needs_consent=prepare.needs_consent(rules, state),
+        link_warning="".join([one.texts[0] for one in warned if one.topic == FaultName.STATE_LINK]),
     )
     old = state.sent.report
     if old is None or replace(replica, lag_ms=old.lag_ms) != old or lag_is_due(state, replica, old):

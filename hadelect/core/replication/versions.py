@@ -217,6 +217,8 @@ class Replica:
     warning_names: tuple[str, ...] = ()
     # A start on this copy would be refused if the leader failed now. None before 0.5.0.
     needs_consent: bool | None = None
+    # About links that lead out of the leader's state. Unlike `warnings`, it degrades no pool.
+    link_warning: str = ""
 
 
 def newer(one: Version | None, other: Version | None) -> bool:

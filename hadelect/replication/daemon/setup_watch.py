@@ -9,6 +9,7 @@ scheduler is not configured to use STATE_FILE, a planned move from or to this he
 
 import asyncio
 import contextlib
+import time
 from collections.abc import Awaitable, Callable, Iterable
 from itertools import chain
 from pathlib import Path
@@ -18,6 +19,7 @@ from hadelect.config.errors import ConfigError
 from hadelect.config.model import Config, ControlleeSpec
 from hadelect.config.mounts import file_system_of
 from hadelect.config.shared_place import LOCAL_FILE_SYSTEMS
+from hadelect.config.state_links import link_warning
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Event, SharesFiles, Warned
@@ -37,6 +39,9 @@ from hadelect.schedulers.table import program_of
 CHECK_SECONDS = 10.0  # This is the time between two checks of paths and accounts.
 SCHEDULER_SECONDS = 9.0  # This is the time between two checks of the scheduler's configuration.
 PROGRAM_SECONDS = 60.0  # This replaces SCHEDULER_SECONDS if each check has to run a program.
+LINK_SECONDS = 3.0  # The shortest time between two searches for links.
+# After a search for links, the pause is this many times as long as the search, up to a limit.
+LINK_PAUSE_FACTOR, LONGEST_LINK_SECONDS = 500, 600.0
 
 
 @frozen_struct
@@ -171,7 +176,27 @@ class SetupWatch:
         await asyncio.gather(
             _repeat(self._check_paths, self._paths_due, CHECK_SECONDS),
             _repeat(self._check_scheduler, self._scheduler_due, seconds),
+            self._watch_links(),
         )
+
+    async def _watch_links(self) -> None:
+        """Warn of links that lead out of the state, as long as this head node leads."""
+        warned, due = "", 0.0
+        while True:
+            text, began = warned, time.monotonic()
+            if not self._deps.leads():
+                text, due = "", 0.0
+            elif began >= due:
+                with contextlib.suppress(NoThreadError):
+                    text = await in_a_daemon_thread("links", lambda: link_warning(self._roots))
+                took = time.monotonic() - began
+                due = began + min(took * LINK_PAUSE_FACTOR, LONGEST_LINK_SECONDS)
+            if text != warned:
+                warned = text
+                self._deps.submit(Warned(FaultName.STATE_LINK, (text,), shown=False))
+                if text:
+                    self._deps.warn(text)
+            await asyncio.sleep(LINK_SECONDS)
 
     async def _check_paths(self) -> None:
         user, roots, known = self._deps.config().controllee.user, self._roots, self._peer_accounts

@@ -344,6 +344,10 @@ def _warnings(facts: Facts, digests: Digests, state: State, now: Millis) -> Iter
     for member, report in reports.items():
         for label, _, text in named(report.warnings, report.warning_names) if report else ():
             yield Notice(name=label, text=text, member=member)
+    copies = {me: state.replica} | {name: says and says.replica for name, says in heard.items()}
+    for member, copy in copies.items():
+        if copy and copy.link_warning:
+            yield from warnings(FaultName.STATE_LINK, [f"on {member}: {copy.link_warning}"], member)
     yield from warnings(FaultName.SCHEDULER_EXITS, _exits(rules, state, now), me)
     yield from warnings(FaultName.TWO_LEADERS, map(because, two_leaders(rules, state, now)))
     yield from warnings(FaultName.INCOMPATIBLE_MEMBER, map(because, misfits(rules, state)))

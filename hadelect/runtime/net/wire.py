@@ -275,6 +275,7 @@ def put_replica(replica: Replica) -> replication_pb2.Replica:
         problem_name=replica.problem_name,
         warning_names=fit_names(replica.warning_names),
         needs_consent=replica.needs_consent,
+        link_warning=fit_warnings([replica.link_warning])[0],
     )
 
 
@@ -344,6 +345,7 @@ def take_replica(message: replication_pb2.Replica) -> Replica:
         problem_name=fit_name(message.problem_name),
         warning_names=fit_names(message.warning_names),
         needs_consent=message.needs_consent if message.HasField("needs_consent") else None,
+        link_warning=fit_warnings([message.link_warning])[0],
     )
 
 

@@ -1,0 +1,54 @@
+"""Finds symbolic links that lead from the state to a directory which is not replicated."""
+
+import contextlib
+import os
+from collections.abc import Iterator, Sequence
+from itertools import islice
+from pathlib import Path
+
+from hadelect.config.errors import printable
+from hadelect.config.mounts import file_system_of, mounts_within
+from hadelect.config.shared_place import CLUSTER
+
+MOST_NAMED = 3
+# The other head nodes probably see the same files there.
+FILE_SERVERS = ("nfs", "nfs4", "cifs", "smb3", "fuse.glusterfs", *CLUSTER)
+
+
+def link_warning(roots: Sequence[Path]) -> str:
+    """Return a warning about the first such links below these entries of STATE_FILE, or "".
+
+    This reads every directory of the state, but examines no file.
+    """
+    found = sorted(islice(_leading_out(roots), MOST_NAMED))
+    links = ", ".join(f"{link} -> {target}" for link, target in found)
+    return links and printable(
+        f"STATE_FILE: the files behind a symbolic link are not replicated ({links}); add that"
+        " directory to STATE_FILE, or move it back in place of the link"
+    )
+
+
+def _leading_out(roots: Sequence[Path]) -> Iterator[tuple[Path, Path]]:
+    inside = [Path(os.path.realpath(root)) for root in roots]
+    for link in (link for root in roots for link in _links_below(root)):
+        target = Path(os.path.realpath(link))
+        is_copied = any(map(target.is_relative_to, inside))
+        # Unlike Path.is_dir, os.path.isdir never raises.
+        if not is_copied and os.path.isdir(target) and file_system_of(target) not in FILE_SERVERS:  # noqa: PTH112
+            yield link, target
+
+
+def _links_below(root: Path) -> Iterator[Path]:
+    """Yield the links of root and of the state's owner. A job's links are its user's own matter."""
+    try:
+        owners = {0, root.stat().st_uid}
+    except OSError:
+        return
+    waiting, mounted = [str(root)], set(map(str, mounts_within(root)))
+    while waiting:
+        with contextlib.suppress(OSError), os.scandir(waiting.pop()) as entries:
+            for entry in entries:
+                if entry.is_dir(follow_symlinks=False) and entry.path not in mounted:
+                    waiting.append(entry.path)
+                elif entry.is_symlink() and entry.stat(follow_symlinks=False).st_uid in owners:
+                    yield Path(entry.path)
