@@ -23,6 +23,8 @@ class Mount:
     device: str
     source: Path  # `source` is the directory or file within the device that is mounted.
     is_writable: bool
+    origin: str  # What `mount` was given, such as /dev/sda1.
+    upper: Path | None  # The directory that gets the changes of an overlay.
 
 
 def mounts(pid: int | None = None) -> tuple[Mount, ...]:
@@ -44,11 +46,21 @@ def _parsed_table(table: bytes) -> tuple[Mount, ...]:
 
 
 def _parsed(words: list[bytes]) -> Mount:
-    file_system = os.fsdecode(words[words.index(b"-") + 1])
+    file_system, origin, options = words[words.index(b"-") + 1 :][:3]
+    upper = re.search(rb"(?:^|,)upperdir=([^,]+)", options)
     device, source = words[2].decode(), _path(words[3].removesuffix(b"//deleted"))
     is_writable = words[5].startswith(b"rw")
     ids = int(words[0]), int(words[1])
-    return Mount(*ids, _path(words[4]), file_system, device, source, is_writable)
+    return Mount(
+        *ids,
+        _path(words[4]),
+        os.fsdecode(file_system),
+        device,
+        source,
+        is_writable,
+        os.fsdecode(origin),
+        _path(upper[1]) if upper else None,
+    )
 
 
 def _path(word: bytes) -> Path:
@@ -91,6 +103,12 @@ def file_system_of(path: Path) -> str:
     """Return the type of the file system that contains `path`, such as "ext4". Return "" if it is
     unknown.
     """
+    mount = mount_above(path)
+    return mount.file_system if mount else ""
+
+
+def mount_above(path: Path) -> Mount | None:
+    """Return the mount that would contain `path`, which need not exist."""
     path = Path(os.path.realpath(path))
     above = [mount for mount in reversed(mounts()) if path.is_relative_to(mount.point)]
-    return max(above, key=lambda mount: len(mount.point.parts)).file_system if above else ""
+    return max(above, key=lambda mount: len(mount.point.parts), default=None)

@@ -28,6 +28,7 @@ from hadelect.config.own_entry import resolve_within_limit, same_member
 from hadelect.config.shared_place import place_warnings
 from hadelect.config.state_links import link_warning
 from hadelect.config.values import is_literal
+from hadelect.config.volatile import volatile_warnings
 from hadelect.core.frozen import frozen_struct
 from hadelect.runtime.address_place import trouble_with
 from hadelect.runtime.membership import Membership, in_force, proposed
@@ -75,6 +76,7 @@ class Subject:
         self.config = config
         self.is_here = is_here
         self._store = store
+        self.file: Path | None = None  # The configuration's file, if the user has named one.
         # key_pairs maps a host name to its certificate and key, if these have passed their check.
         self.key_pairs: dict[str, tls.KeyPair] = {}
         # `membership` is None while the list of members in force is unknown.
@@ -323,6 +325,10 @@ def address_trouble(subject: Subject) -> Iterator[str]:
         yield trouble
 
 
+def volatile_state_dir(subject: Subject) -> Iterable[str]:
+    return volatile_warnings(subject.config, subject.file) if subject.is_here else ()
+
+
 def certificate_warnings(subject: Subject) -> Iterator[str]:
     for pair in subject.key_pairs.values():
         yield from pair.warnings
@@ -408,6 +414,7 @@ CHECKS = (
     Check(_of_config(background_warnings)),
     Check(_of_config(missing_arping)),
     Check(_of_config(place_warnings)),
+    Check(volatile_state_dir),
     Check(address_trouble),
     Check(obstacles_to_serving),
     Check(conflicts_of_scheduler),

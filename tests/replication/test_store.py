@@ -512,7 +512,7 @@ def test_a_first_installation_keeps_what_is_there(source: Member, target: Member
     send(source, target)
     assert target.store.received is not None
     target.store.install(target.store.received, ALARM)
-    assert tree(target.store.saved_copy("none").path / "1.spool") == before
+    assert tree(target.store.saved_copy("earlier-files").path / "1.spool") == before
 
 
 def test_what_a_peer_has_just_heard_of_is_served(source: Member, target: Member) -> None:

@@ -307,7 +307,7 @@ class Saver:
 
     def _name_of_files(self, number: int) -> str:
         version = self._parts.catalog.version(number)
-        return f"{version.lineage.version}-files" if version else "none"
+        return f"{version.lineage.version}-files" if version else "earlier-files"
 
     def _reuse_copy(self, copies: list[SavedCopy], number: int, how: Save) -> bool:
         """Return whether one of `copies` makes a new saved copy of version `number` unnecessary.
