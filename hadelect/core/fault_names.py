@@ -131,6 +131,10 @@ class FaultName(StrEnum):
     UNNAMED = auto()
 
 
+# A head node that is not ready for one of these reasons would run no scheduler, even as last resort.
+NO_START = frozenset((FaultName.SCHEDULER_OLDER,))
+
+
 def with_subject(name: str, subject: str) -> str:
     """Return a label for one of several faults with this name, such as one saved copy's alarm."""
     return f"{name} {subject}".rstrip()

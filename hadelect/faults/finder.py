@@ -6,7 +6,7 @@ and of the start, and reports their answers in its row.
 
 from collections.abc import Iterator
 
-from hadelect.core.fault_names import FaultName
+from hadelect.core.fault_names import NO_START, FaultName
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.vocabulary import Arbitration
 from hadelect.faults.copies import copy_faults
@@ -151,13 +151,10 @@ def _of_member(
     yield from _drained(row)
     if is_unfit:
         yield fault(row.unfit_name, "is not fit", row.unfit_because)
-    elif row.unready_because and not is_held_back(view, row):
-        # A scheduler that is too old for the state would exit at once.
-        effect = (
-            Effect.NO_TAKEOVER
-            if row.unready_name == FaultName.SCHEDULER_OLDER
-            else Effect.LAST_RESORT
-        )
+    # Such a reason may be why the scheduler has exited until its head node became unfit.
+    cannot_start = row.unready_name in NO_START
+    if row.unready_because and (cannot_start or not is_unfit) and not is_held_back(view, row):
+        effect = Effect.NO_TAKEOVER if cannot_start else Effect.LAST_RESORT
         yield fault(row.unready_name, "is not ready yet", row.unready_because, effect)
     if row.mute and row.unfit_name == FaultName.MODE_UNCONFIRMED:
         yield from [] if is_unfit else [fault(row.unfit_name, "gives no vote", row.unfit_because)]

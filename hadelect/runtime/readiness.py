@@ -17,7 +17,7 @@ from functools import partial
 from hadelect.config.errors import printable
 from hadelect.config.model import ActionSpec, Address, Config
 from hadelect.core.events import Event, ReadinessChanged
-from hadelect.core.fault_names import FaultName
+from hadelect.core.fault_names import NO_START, FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.state import State
 from hadelect.runtime.threads import in_a_daemon_thread
@@ -78,7 +78,11 @@ class Readiness:
 
     def _gravest(self) -> ReadinessChanged:
         found = (reason for reason in self._reasons if reason.because)
-        return max(found, key=lambda reason: reason.is_unable, default=ReadinessChanged(""))
+        return max(
+            found,
+            key=lambda one: (one.is_unable, one.name in NO_START),
+            default=ReadinessChanged(""),
+        )
 
 
 async def keep_asking(

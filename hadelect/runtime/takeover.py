@@ -6,7 +6,7 @@ leader's death it has neither.
 
 from collections.abc import Iterable
 
-from hadelect.core.fault_names import FaultName
+from hadelect.core.fault_names import NO_START, FaultName
 from hadelect.core.messages import PeerState
 from hadelect.core.queries import failures_left, reaches
 from hadelect.core.replication.versions import Replica
@@ -89,7 +89,7 @@ def failures_survived(rules: Rules, state: State, now: Millis) -> int:
         if one.role is not Role.LEADER
         and one.fit
         and not one.drained
-        and one.unready_name != FaultName.SCHEDULER_OLDER
+        and one.unready_name not in NO_START
         and not (one.replica and needs_consent(rules, state, one.replica))
         and would_be_elected(rules, said, name)
     ]

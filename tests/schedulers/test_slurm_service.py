@@ -10,12 +10,14 @@ from pathlib import Path
 import pytest
 
 from hadelect.config.model import Address, CheckSpec, ControlleeSpec
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Outcome
 from hadelect.runtime.net.wire import put_facts, take_facts
 from hadelect.schedulers import machine
 from hadelect.schedulers.service import Severity
 from hadelect.schedulers.slurm import service as slurm_service
+from hadelect.schedulers.slurm.repair import HEADER, MAGIC
 from hadelect.schedulers.slurm.service import can_read
 from hadelect.schedulers.table import advice_on, service_of, wrong_module
 from tests.configs import config_in
@@ -380,3 +382,41 @@ def test_only_a_newer_release_converts_the_state(head, leader):
     head.tool("squeue", "echo slurm 26.05.5")
     assert converts(head, leader) == "Slurm 26.05 writes a state that Slurm 24.11 cannot read"
     assert not converts(leader, head)
+
+
+def unreadable(head, *, leads=False):
+    found = head.service.obstacles(leads=leads, in_doubt=False)
+    return [one.severity for one in found if one.name is FaultName.SCHEDULER_OLDER]
+
+
+@pytest.mark.parametrize(
+    ("release", "protocol", "is_readable"),
+    [
+        ("24.11", 42, True),
+        ("24.11", 43, False),
+        ("24.11", 39, True),
+        ("24.11", 38, False),
+        ("23.02", 36, False),
+        ("26.05", 45, True),
+        ("26.05", 46, False),
+        ("31.11", 56, True),
+        ("31.11", 57, False),
+        ("31.08", 99, True),  # Nothing is known about a release in another month.
+    ],
+)
+def test_the_header_says_who_can_read_the_state(head, release, protocol, is_readable):
+    head.write("slurm.conf", CONF.replace("=/\n", f"={head.home}\n"))
+    head.tool("squeue", f"echo slurm {release}.1")
+    (head.home / "job_state").write_bytes(HEADER.pack(MAGIC, protocol << 8, 0, 7))
+    assert unreadable(head) == ([] if is_readable else [Severity.UNABLE])
+
+
+def test_a_leader_names_its_release_until_slurmctld_has_served(head):
+    head.write("slurm.conf", CONF.replace("=/\n", f"={head.home}\n"))
+    for content in (b"", b"\0", bytes(20), b"other"):
+        (head.home / "last_config_lite").write_bytes(content)
+        assert not unreadable(head, leads=True)
+    (head.home / "last_config_lite").write_bytes(bytes((45, 0, 0, 0)))
+    assert unreadable(head, leads=True) == [Severity.NOT_READY]
+    head.service.ask(leads=True)
+    assert not unreadable(head, leads=True)

@@ -7,11 +7,13 @@ this member's set-up differs from the leader's. The time is always an argument, 
    restart of munge, or a slurm.conf that is being distributed, alarms nobody.
 2. On a member that has just started, a difference from the leader is confirmed at once. That
    machine may have been off while the files were distributed.
+3. So is a finding that no scheduler could start here, because it does not pass by itself.
 """
 
 from collections.abc import Mapping, Sequence
 from enum import Enum, auto
 
+from hadelect.core.fault_names import NO_START
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.vocabulary import Outcome
 from hadelect.runtime.service.verdict import ConfirmedFindings
@@ -145,7 +147,9 @@ class Findings:
         lasting = self._lasting(now, needed)
         return ConfirmedFindings(
             self.unserved(now),
-            tuple([one for one in obstacles if one.severity.name in lasting]),
+            tuple(
+                [one for one in obstacles if one.severity.name in lasting or one.name in NO_START]
+            ),
             comparison.difference if DIFFERENCE in lasting else "",
             conversion=comparison.conversion,
             serves_only_here=DISAGREEMENT in lasting,

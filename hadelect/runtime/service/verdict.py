@@ -20,7 +20,7 @@ No function here waits or does I/O. A query is a request to the scheduler, as a 
 from collections.abc import Iterable
 from dataclasses import replace
 
-from hadelect.core.fault_names import FaultName
+from hadelect.core.fault_names import NO_START, FaultName
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.messages import ServiceReport
 from hadelect.core.queries import reaches
@@ -151,8 +151,12 @@ def verdict_on(rules: Rules, state: State, confirmed: ConfirmedFindings) -> Verd
         faults += named(one for one in obstacles if one.severity is Severity.NOT_READY)
         obstacles += _leader_obstacles(rules, state, confirmed)
         warnings += _without_module(rules, state)
-    gravest = max(obstacles, key=lambda one: one.severity, default=None)
+    gravest = max(obstacles, key=_gravity, default=None)
     return Verdict(gravest, tuple(faults), tuple(warnings), confirmed.unserved)
+
+
+def _gravity(obstacle: Obstacle) -> tuple[bool, bool, Severity]:
+    return obstacle.severity >= Severity.UNABLE, obstacle.name in NO_START, obstacle.severity
 
 
 def _unserved(rules: Rules, state: State, confirmed: ConfirmedFindings) -> Obstacle:

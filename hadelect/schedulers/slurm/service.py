@@ -42,6 +42,7 @@ from hadelect.schedulers.slurm.header_check import HeaderCheck
 from hadelect.schedulers.slurm.job_ids import Planner, counter_in, id_range_of, unknown_format
 from hadelect.schedulers.slurm.program import Slurmctld
 from hadelect.schedulers.slurm.repair import JOB_STATE
+from hadelect.schedulers.slurm.state_format import protocols_in, why_unreadable
 
 TOOL_SECONDS = 5.0
 SETTLE_SECONDS = 0.3  # Requests that are under way get this long to finish before a stop.
@@ -192,6 +193,7 @@ class SlurmService(Service):
         answered this member. Each of these faults makes a standby not ready:
 
         - The unit slurmctld.service is enabled. On a witness, nothing else is checked.
+        - The installed release cannot read the state.
         - SlurmUser cannot write into the state directory.
         - slurm.conf does not make this machine the primary controller.
         - The disk of the state is full or read-only. A nearly full disk is only a warning.
@@ -206,6 +208,10 @@ class SlurmService(Service):
         conf = self._last_conf()
         if conf is not None:
             state, grave = self._state(conf), Severity.NOT_READY if leads else Severity.UNABLE
+            # A slurmctld that has served users has read the state, whatever is installed now.
+            if not (leads and self._has_served) and (protocols := set(protocols_in(state))):
+                text = why_unreadable(self._installed_release(), protocols)
+                found += [Obstacle(grave, text, FaultName.SCHEDULER_OLDER)] if text else []
             # A leader stays despite a wrong owner, because its successor would get the same owner.
             found += [
                 Obstacle(grave, text, FaultName.STATE_NOT_WRITABLE)

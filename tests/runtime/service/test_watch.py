@@ -6,6 +6,7 @@ from functools import partial
 
 import pytest
 
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Outcome
 from hadelect.runtime import member
@@ -176,3 +177,17 @@ async def test_only_an_operator_moves_a_scheduler_that_serves_to_a_newer_release
         assert driver.state.leading is not None
         assert driver.state.leaving is None
         assert await watch.harm_at(second.name, examine) == ""
+
+
+async def test_a_release_that_cannot_read_the_state_is_told_at_once(module, monkeypatch, tmp_path):
+    """Other obstacles must last, here for ever."""
+    monkeypatch.setattr(member, "WatchDeps", partial(WatchDeps, timing=replace(FAST, obstacle=1e9)))
+    found = [
+        Obstacle(Severity.UNABLE, "no munge", FaultName.MUNGE_FAILS),
+        Obstacle(Severity.UNABLE, "too old", FaultName.SCHEDULER_OLDER),
+    ]
+    module.obstacles = lambda *, leads, in_doubt: [] if leads else found
+    async with pool_of(tmp_path, 2) as pool:
+        leader = await led(pool)
+        (standby,) = (one.member.driver for one in pool if one is not leader)
+        await until(lambda: standby.state.fitness.unready_name == FaultName.SCHEDULER_OLDER)
