@@ -6,7 +6,6 @@ all errors are reported at once.
 """
 
 import os
-import pwd
 import re
 from collections import Counter
 from pathlib import Path
@@ -216,13 +215,13 @@ def _check_scheduler(settings: Settings, config: Config) -> None:
     elif not program.startswith("/"):
         remedy = values.usual_remedy(program) or "begin it with /"
         settings.error(name, "must be an absolute path", remedy)
-    elif not Path(program).is_file():
+    elif (why := commands.why_not_runnable(program)) == commands.ABSENT:
         remedy = f"correct {name}; arguments go to {name}_ARGS"
         if not settings.is_set(name):
             remedy = f"set {name}, or name another scheduler, such as HAD_CONTROLLEE = SLURMCTLD"
-        settings.absence_error(name, "this program does not exist", remedy)
-    elif not os.access(program, os.X_OK):
-        settings.error(name, "this program is not executable", f"chmod +x {program}")
+        settings.absence_error(name, f"this program {why}", remedy)
+    elif why:
+        settings.error(name, f"this program {why}", f"chmod +x {program}")
     _check_fence(settings, config)
     _check_user(settings, config)
 
@@ -248,9 +247,8 @@ def _check_user(settings: Settings, config: Config) -> None:
     name, user = f"{settings.controllee}_USER", config.controllee.user
     if not user:
         return
-    try:
-        uid = pwd.getpwnam(user).pw_uid
-    except (KeyError, ValueError):
+    uid = commands.uid_of(user)
+    if uid is None:
         remedy = "create the user, or correct the name"
         settings.absence_error(name, "no such user on this host", remedy)
         return

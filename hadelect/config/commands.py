@@ -5,8 +5,10 @@ A command that cannot be run is reported when hadelect starts, and not only at t
 """
 
 import os
+import pwd
 import shutil
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 from hadelect.config.model import MODULE_PROBE_SECONDS, ActionSpec, CheckSpec, Config, ExternalSpec
@@ -16,6 +18,7 @@ LEADER_HOOKS = ("HAD_PRE_START", "HAD_POST_START", "HAD_PRE_STOP", "HAD_POST_STO
 FENCE = "HAD_FENCE_COMMAND"
 ON_LEADER_CHANGE = "HAD_ON_LEADER_CHANGE"
 PROBE_SUFFIXES = ("_INTERVAL", "_TIMEOUT", "_FAILURES")
+ABSENT = "does not exist"
 READY_SECONDS = 30.0  # A <X>_READY that takes longer has failed.
 
 
@@ -101,11 +104,43 @@ def check_runnable(settings: Settings, spec: ActionSpec) -> None:
         found = shutil.which(program)
         allowed = "the program must be given with its full path"
         settings.error(spec.name, allowed, f"write {found}" if found else "begin it with /")
-    elif not Path(program).is_file():
-        remedy = "correct the path, or install it"
-        settings.absence_error(spec.name, f"{program} does not exist", remedy)
-    elif not os.access(program, os.X_OK):
-        settings.error(spec.name, f"{program} is not executable", f"chmod +x {program}")
+    elif (why := why_not_runnable(program)) == ABSENT:
+        settings.absence_error(spec.name, f"{program} {why}", "correct the path, or install it")
+    elif why:
+        settings.error(spec.name, f"{program} {why}", f"chmod +x {program}")
+
+
+def why_not_runnable(program: str) -> str:
+    """Return ABSENT, "is not executable" or "". Raises OSError."""
+    if not Path(program).is_file():
+        return ABSENT
+    return "" if os.access(program, os.X_OK) else "is not executable"
+
+
+def uid_of(user: str) -> int | None:
+    try:
+        return pwd.getpwnam(user).pw_uid
+    except (KeyError, ValueError):
+        return None
+
+
+def start_obstacles(config: Config) -> Iterator[str]:
+    """Yield what a start of the scheduler needs, but has gone since the configuration was loaded.
+
+    Raises OSError.
+    """
+    scheduler, name = config.controllee, config.controllee.name
+    needed = {name: scheduler.argv}
+    needed |= {key: spec.argv for key, spec in config.actions if key in {"HAD_PRE_START", FENCE}}
+    for variable, argv in needed.items():
+        if argv and (why := why_not_runnable(argv[0])):
+            yield f"{variable}: {argv[0]} {why}"
+    if other := scheduler.external:
+        for suffix, argv in (("_START", other.start), ("_STATUS", other.status)):
+            if argv and shutil.which(argv[0]) is None:
+                yield f"{name}{suffix} names no program that can be run"
+    if scheduler.user and uid_of(scheduler.user) is None:
+        yield f"{name}_USER: there is no user {scheduler.user}"
 
 
 def _check_probe(settings: Settings, config: Config) -> None:

@@ -71,6 +71,7 @@ class FaultName(StrEnum):
     SETUP_DIFFERS = auto()
     SCHEDULER_NEWER = auto()
     SCHEDULER_OLDER = auto()
+    CANNOT_START = auto()
     SCHEDULER_MISCONFIGURED = auto()
     OWN_SERVICE_ENABLED = auto()
     STATE_NOT_WRITABLE = auto()
@@ -131,8 +132,8 @@ class FaultName(StrEnum):
     UNNAMED = auto()
 
 
-# A head node that is not ready for one of these reasons would run no scheduler, even as last resort.
-NO_START = frozenset((FaultName.SCHEDULER_OLDER,))
+# A head node that is not ready for one of these reasons cannot take over at all.
+NO_START = frozenset((FaultName.SCHEDULER_OLDER, FaultName.CANNOT_START))
 
 
 def with_subject(name: str, subject: str) -> str:

@@ -43,7 +43,7 @@ from hadelect.runtime.net.ports import Datagrams, PortError
 from hadelect.runtime.net.session import LocalMember
 from hadelect.runtime.net.transport import AddressBook, Lookup, Resolver, lookup
 from hadelect.runtime.net.wire import Wire
-from hadelect.runtime.readiness import Readiness, keep_asking
+from hadelect.runtime.readiness import Readiness, keep_asking, keep_checking_start
 from hadelect.runtime.reload import Reloader
 from hadelect.runtime.replication_client import client_of
 from hadelect.runtime.service.watch import ServiceWatch, WatchDeps
@@ -361,6 +361,8 @@ class Member:
                     self._make_way,
                 )
             )
+            cannot_start = self._readiness.add_source(FaultName.CANNOT_START, unable=True)
+            self._start_task(keep_checking_start(config, state, cannot_start))
         if self._address is not None:
             self._start_task(self._address.keep())
         if self._service is not None:

@@ -9,24 +9,27 @@ if no other head node can.
 """
 
 import asyncio
+import contextlib
 import os
 import subprocess
 from collections.abc import Awaitable, Callable
 from functools import partial
 
+from hadelect.config.commands import start_obstacles
 from hadelect.config.errors import printable
 from hadelect.config.model import ActionSpec, Address, Config
 from hadelect.core.events import Event, ReadinessChanged
 from hadelect.core.fault_names import NO_START, FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.state import State
-from hadelect.runtime.threads import in_a_daemon_thread
+from hadelect.runtime.threads import NoThreadError, in_a_daemon_thread
 from hadelect.schedulers.table import program_of
 
 UNKNOWN = "its first check is under way"
 # These are the pauses until the next check, for each result of the last check.
 UNKNOWN_SECONDS, UNREADY_SECONDS, READY_SECONDS = 1.0, 5.0, 30.0
 LEADER_SECONDS = 3.0
+START_SECONDS = 5.0  # A standby checks this often that the programs for a start are still there.
 
 # A Tell gets the reason why this member is not ready, or "" if it is ready.
 Tell = Callable[[str], None]
@@ -111,6 +114,27 @@ async def keep_asking(
             gap = UNREADY_SECONDS if because else READY_SECONDS
         tell(because)
         await asyncio.sleep(gap)
+
+
+async def keep_checking_start(
+    config: Callable[[], Config], state: Callable[[], State], tell: Tell
+) -> None:
+    """Tell again and again what this standby lacks for a start, until the task is cancelled.
+
+    A leader tells nothing, because its scheduler runs, or has failed with words of its own.
+    """
+
+    def check() -> str:
+        try:
+            return printable(next(start_obstacles(config()), ""))
+        except OSError as error:
+            return printable(f"a program for the start cannot be reached: {error}")
+
+    while True:
+        await asyncio.sleep(START_SECONDS)  # Loading the configuration was the first check.
+        with contextlib.suppress(NoThreadError):
+            because = "" if state().leading else await in_a_daemon_thread("readiness", check)
+            tell("" if state().leading else because)
 
 
 async def _leave_if_cold(config: Config, tell: Tell, hand_over: HandOver) -> None:

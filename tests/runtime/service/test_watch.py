@@ -186,7 +186,7 @@ async def test_a_release_that_cannot_read_the_state_is_told_at_once(module, monk
         Obstacle(Severity.UNABLE, "no munge", FaultName.MUNGE_FAILS),
         Obstacle(Severity.UNABLE, "too old", FaultName.SCHEDULER_OLDER),
     ]
-    module.obstacles = lambda *, leads, in_doubt: [] if leads else found
+    module.obstacles = lambda *, leads, **_: [] if leads else found
     async with pool_of(tmp_path, 2) as pool:
         leader = await led(pool)
         (standby,) = (one.member.driver for one in pool if one is not leader)
