@@ -285,15 +285,29 @@ async def accept(source: ConfigSource, reason: str, **flags: bool) -> pb.OrderRe
 
 @state.command()
 @click.argument("aside", metavar="NAME")
+@click.option(
+    "--pool",
+    "in_pool",
+    is_flag=True,
+    help="Also delete it on the other head nodes, where it has the same content as here.",
+)
 @reason_option()
 @order
-async def forget(source: ConfigSource, aside: str, reason: str) -> pb.OrderReply:
+async def forget(source: ConfigSource, aside: str, in_pool: bool, reason: str) -> pb.OrderReply:
     """Delete the saved copy NAME, and end its alarm.
 
     `hadelect state list` shows the names. Look at the saved copy first, because you cannot undo
     this command.
     """
-    return await _send(source, pb.ForgetRequest(aside=aside, reason=reason))
+    if not in_pool:
+        return await _send(source, pb.ForgetRequest(aside=aside, reason=reason))
+    try:
+        return await _send(source, pb.ForgetInPoolRequest(aside=aside, reason=reason))
+    except Failure as failure:
+        if not is_unknown_call(failure.__cause__):
+            raise
+        text = "the replication daemon here is too old for --pool: restart it"
+        return pb.OrderReply(ok=False, text=text)
 
 
 # --- Calls to the replication daemon ---

@@ -467,6 +467,16 @@ class ForgetRequest(_message.Message):
     operator: str
     def __init__(self, aside: _Optional[str] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ...) -> None: ...
 
+class ForgetInPoolRequest(_message.Message):
+    __slots__ = ("aside", "reason", "operator")
+    ASIDE_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    OPERATOR_FIELD_NUMBER: _ClassVar[int]
+    aside: str
+    reason: str
+    operator: str
+    def __init__(self, aside: _Optional[str] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ...) -> None: ...
+
 class OrderReply(_message.Message):
     __slots__ = ("ok", "text")
     OK_FIELD_NUMBER: _ClassVar[int]
@@ -490,16 +500,32 @@ class Word(_message.Message):
     def __init__(self, pool: _Optional[str] = ..., sender: _Optional[str] = ..., protocol: _Optional[int] = ..., seal: _Optional[bytes] = ..., said: _Optional[bytes] = ...) -> None: ...
 
 class Spoken(_message.Message):
-    __slots__ = ("greeting", "advert", "markers", "accounts")
+    __slots__ = ("greeting", "advert", "markers", "accounts", "restorations")
     GREETING_FIELD_NUMBER: _ClassVar[int]
     ADVERT_FIELD_NUMBER: _ClassVar[int]
     MARKERS_FIELD_NUMBER: _ClassVar[int]
     ACCOUNTS_FIELD_NUMBER: _ClassVar[int]
+    RESTORATIONS_FIELD_NUMBER: _ClassVar[int]
     greeting: Greeting
     advert: Advert
     markers: bool
     accounts: Accounts
-    def __init__(self, greeting: _Optional[_Union[Greeting, _Mapping]] = ..., advert: _Optional[_Union[Advert, _Mapping]] = ..., markers: _Optional[bool] = ..., accounts: _Optional[_Union[Accounts, _Mapping]] = ...) -> None: ...
+    restorations: _containers.RepeatedCompositeFieldContainer[Restoration]
+    def __init__(self, greeting: _Optional[_Union[Greeting, _Mapping]] = ..., advert: _Optional[_Union[Advert, _Mapping]] = ..., markers: _Optional[bool] = ..., accounts: _Optional[_Union[Accounts, _Mapping]] = ..., restorations: _Optional[_Iterable[_Union[Restoration, _Mapping]]] = ...) -> None: ...
+
+class Restoration(_message.Message):
+    __slots__ = ("result", "name", "stretch", "sequence", "entries")
+    RESULT_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    STRETCH_FIELD_NUMBER: _ClassVar[int]
+    SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    ENTRIES_FIELD_NUMBER: _ClassVar[int]
+    result: Version
+    name: str
+    stretch: str
+    sequence: int
+    entries: int
+    def __init__(self, result: _Optional[_Union[Version, _Mapping]] = ..., name: _Optional[str] = ..., stretch: _Optional[str] = ..., sequence: _Optional[int] = ..., entries: _Optional[int] = ...) -> None: ...
 
 class Accounts(_message.Message):
     __slots__ = ("accounts",)
@@ -696,6 +722,36 @@ class CopyRequest(_message.Message):
     asker: Asker
     name: str
     def __init__(self, asker: _Optional[_Union[Asker, _Mapping]] = ..., name: _Optional[str] = ...) -> None: ...
+
+class ForgetCopyRequest(_message.Message):
+    __slots__ = ("asker", "name", "digest", "because", "seal")
+    ASKER_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    DIGEST_FIELD_NUMBER: _ClassVar[int]
+    BECAUSE_FIELD_NUMBER: _ClassVar[int]
+    SEAL_FIELD_NUMBER: _ClassVar[int]
+    asker: Asker
+    name: str
+    digest: str
+    because: str
+    seal: bytes
+    def __init__(self, asker: _Optional[_Union[Asker, _Mapping]] = ..., name: _Optional[str] = ..., digest: _Optional[str] = ..., because: _Optional[str] = ..., seal: _Optional[bytes] = ...) -> None: ...
+
+class ForgetCopyReply(_message.Message):
+    __slots__ = ("outcome",)
+    class Outcome(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        OUTCOME_UNSPECIFIED: _ClassVar[ForgetCopyReply.Outcome]
+        OUTCOME_DELETED: _ClassVar[ForgetCopyReply.Outcome]
+        OUTCOME_ABSENT: _ClassVar[ForgetCopyReply.Outcome]
+        OUTCOME_DIFFERENT: _ClassVar[ForgetCopyReply.Outcome]
+    OUTCOME_UNSPECIFIED: ForgetCopyReply.Outcome
+    OUTCOME_DELETED: ForgetCopyReply.Outcome
+    OUTCOME_ABSENT: ForgetCopyReply.Outcome
+    OUTCOME_DIFFERENT: ForgetCopyReply.Outcome
+    OUTCOME_FIELD_NUMBER: _ClassVar[int]
+    outcome: ForgetCopyReply.Outcome
+    def __init__(self, outcome: _Optional[_Union[ForgetCopyReply.Outcome, str]] = ...) -> None: ...
 
 class CopyDescription(_message.Message):
     __slots__ = ("digest", "entries", "bytes", "altered", "seal", "taken_at", "because")

@@ -155,6 +155,11 @@ class StateStub:
                 request_serializer=hadelect_dot_pb_dot_replication__pb2.ForgetRequest.SerializeToString,
                 response_deserializer=hadelect_dot_pb_dot_replication__pb2.OrderReply.FromString,
                 _registered_method=True)
+        self.ForgetInPool = channel.unary_unary(
+                '/hadelect.v1.State/ForgetInPool',
+                request_serializer=hadelect_dot_pb_dot_replication__pb2.ForgetInPoolRequest.SerializeToString,
+                response_deserializer=hadelect_dot_pb_dot_replication__pb2.OrderReply.FromString,
+                _registered_method=True)
         self.FetchCopy = channel.unary_unary(
                 '/hadelect.v1.State/FetchCopy',
                 request_serializer=hadelect_dot_pb_dot_replication__pb2.FetchCopyRequest.SerializeToString,
@@ -218,6 +223,13 @@ class StateServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ForgetInPool(self, request, context):
+        """ForgetInPool also deletes the other head nodes' copies that have the same name and content.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def FetchCopy(self, request, context):
         """FetchCopy comes before a Restore. It looks for a copy on all head nodes, brings it here, and
         verifies it.
@@ -267,6 +279,11 @@ def add_StateServicer_to_server(servicer, server):
             'Forget': grpc.unary_unary_rpc_method_handler(
                     servicer.Forget,
                     request_deserializer=hadelect_dot_pb_dot_replication__pb2.ForgetRequest.FromString,
+                    response_serializer=hadelect_dot_pb_dot_replication__pb2.OrderReply.SerializeToString,
+            ),
+            'ForgetInPool': grpc.unary_unary_rpc_method_handler(
+                    servicer.ForgetInPool,
+                    request_deserializer=hadelect_dot_pb_dot_replication__pb2.ForgetInPoolRequest.FromString,
                     response_serializer=hadelect_dot_pb_dot_replication__pb2.OrderReply.SerializeToString,
             ),
             'FetchCopy': grpc.unary_unary_rpc_method_handler(
@@ -504,6 +521,33 @@ class State:
             _registered_method=True)
 
     @staticmethod
+    def ForgetInPool(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/hadelect.v1.State/ForgetInPool',
+            hadelect_dot_pb_dot_replication__pb2.ForgetInPoolRequest.SerializeToString,
+            hadelect_dot_pb_dot_replication__pb2.OrderReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
     def FetchCopy(request,
             target,
             options=(),
@@ -567,6 +611,11 @@ class ReplicationStub:
                 request_serializer=hadelect_dot_pb_dot_replication__pb2.CopyRequest.SerializeToString,
                 response_deserializer=hadelect_dot_pb_dot_replication__pb2.CopyPart.FromString,
                 _registered_method=True)
+        self.ForgetCopy = channel.unary_unary(
+                '/hadelect.v1.Replication/ForgetCopy',
+                request_serializer=hadelect_dot_pb_dot_replication__pb2.ForgetCopyRequest.SerializeToString,
+                response_deserializer=hadelect_dot_pb_dot_replication__pb2.ForgetCopyReply.FromString,
+                _registered_method=True)
 
 
 class ReplicationServicer:
@@ -613,6 +662,13 @@ class ReplicationServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def ForgetCopy(self, request, context):
+        """ForgetCopy deletes a saved copy, if that has the given content. It exists since 0.5.0.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_ReplicationServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -640,6 +696,11 @@ def add_ReplicationServicer_to_server(servicer, server):
                     servicer.ReadCopy,
                     request_deserializer=hadelect_dot_pb_dot_replication__pb2.CopyRequest.FromString,
                     response_serializer=hadelect_dot_pb_dot_replication__pb2.CopyPart.SerializeToString,
+            ),
+            'ForgetCopy': grpc.unary_unary_rpc_method_handler(
+                    servicer.ForgetCopy,
+                    request_deserializer=hadelect_dot_pb_dot_replication__pb2.ForgetCopyRequest.FromString,
+                    response_serializer=hadelect_dot_pb_dot_replication__pb2.ForgetCopyReply.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -779,6 +840,33 @@ class Replication:
             '/hadelect.v1.Replication/ReadCopy',
             hadelect_dot_pb_dot_replication__pb2.CopyRequest.SerializeToString,
             hadelect_dot_pb_dot_replication__pb2.CopyPart.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ForgetCopy(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/hadelect.v1.Replication/ForgetCopy',
+            hadelect_dot_pb_dot_replication__pb2.ForgetCopyRequest.SerializeToString,
+            hadelect_dot_pb_dot_replication__pb2.ForgetCopyReply.FromString,
             options,
             channel_credentials,
             insecure,

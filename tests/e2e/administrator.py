@@ -84,12 +84,12 @@ def alarm_of(host: Host) -> str:
 
 
 def forget_alarms(hosts: Sequence[Host]) -> None:
-    """On each member, by the commands that its own warnings name."""
+    """Delete the saved copies whose alarms a restore has left, by the commands that these name."""
     for host in hosts:
-        alarm_of(host)
         for text in warnings(host):
-            if host.name in text and BOTH_COMMANDS[1] in text:
-                typed(host, *command_in(text, "state forget"))
+            if text.startswith(host.name) and BOTH_COMMANDS[1] in text:
+                # The command for another head node may have deleted this copy a moment ago.
+                host.cli(*command_in(text, "state forget"), within=90)
 
 
 def says(host: Host, *parts: str) -> str:

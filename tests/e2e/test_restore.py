@@ -54,6 +54,9 @@ def test_one_command_on_a_standby_while_the_third_member_is_off(
     assert not is_paused(leader)
     pool.start_all(third)
     pool.have_scripts(SCRIPTS)
+    status_ok(pool.lab.hosts)  # The alarm has ended, even on the head node that was off.
+    assert typed(standby, "state", "forget", restore[2], "--pool").count("is deleted on") == 3
+    assert restore[2] not in [copy.name for copy in pool.saved()]
     pool.lab.never_two()
 
 

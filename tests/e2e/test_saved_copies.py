@@ -112,8 +112,8 @@ def test_an_edit_in_a_pause_is_taken_and_can_be_undone(keyed: Replicated, mode: 
     typed(leader, "resume")
     pool.lab.moved(before)
     pool.have_scripts(10)
-    forget_alarms(pool.lab.hosts)
     all_ok(pool.lab.hosts)
+    assert [scripts_in(copy.files) for copy in pool.saved()].count(10) == 3
     pool.lab.never_two()
 
 

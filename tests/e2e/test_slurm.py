@@ -12,7 +12,13 @@ from pathlib import Path
 import pytest
 
 from tests.e2e import slurm
-from tests.e2e.administrator import command_in, not_ok, status_ok, typed, warning, warnings
+from tests.e2e.administrator import (
+    command_in,
+    forget_alarms,
+    not_ok,
+    status_ok,
+    typed,
+)
 from tests.e2e.lab import PATIENCE, STORY, until
 from tests.e2e.replicas import delete_content
 from tests.e2e.slurm import Pool
@@ -145,11 +151,7 @@ def test_a_deleted_queue_comes_back(pool: Pool) -> None:
     assert set(pool.jobs()) == set(jobs)
     assert all("echo precious" in pool.script(job) for job in jobs)
     have_scripts(pool, len(jobs))
-    for head in pool.heads:
-        warning(head, head.name, "state forget")
-        for text in warnings(head):  # A deletion that spans two versions leaves two copies.
-            if text.startswith(head.name) and "state forget" in text:
-                typed(head, *command_in(text, "state forget"))
+    forget_alarms(pool.heads)  # A deletion that spans two versions leaves two copies.
     status_ok(pool.heads)
 
 

@@ -15,7 +15,8 @@ from tests.real.slurm import NAMES, POOL_CONF, STATE, Cluster
 INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
 DELETE = f"rm -rf {STATE}/*"
 EMPTY = f"truncate -s 0 {STATE}/hash.*/job.*/script"
-FORGET = "hadelect status | grep -o 'hadelect state forget [^`]*' | sh || true"
+# Without the advised --pool, so that the other head node keeps its copy.
+FORGET = "hadelect status | grep -o 'hadelect state forget [^` ]*' | sh || true"
 
 
 @pytest.fixture(scope="module")

@@ -160,11 +160,14 @@ async def test_a_restore_is_undone_by_the_command_that_it_names(tmp_path: Path) 
             answer = await done(one, "restore", name)
             assert one.content() == {"job": content}
             (name,) = re.findall(r"`hadelect state restore (\S+) --reason WHY` undoes", answer)
-        saved = sorted((await listed(one))["asides"], key=lambda copy: copy["concern"])
-        assert [copy["concern"] for copy in saved] == ["alarm", "kept"]
+        saved = (await listed(one))["asides"]
+        assert [copy["concern"] for copy in saved] == ["kept", "kept"]
         await done(one, "restore", saved[0]["path"])
         assert one.content() == {"job": b"first"}
-        assert "`hadelect state forget`" in answer
+        assert "alarm" not in answer
+        assert not (await listed(one))["replica"]["warnings"]
+        (one.store.copies.path / "other").mkdir()
+        assert "another saved copy keeps its alarm" in await done(one, "restore", saved[0]["name"])
         (warning,) = (await listed(one))["replica"]["warnings"]
         assert "from before the last restore. If the state is right now, `hadelect" in warning
         refused = await typed(one, "restore", "nonsense", "--reason", "a test")

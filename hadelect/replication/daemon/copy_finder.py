@@ -53,6 +53,11 @@ class CopyFinder:
         self._pins: list[int] = []
         # `_fetched` is the saved copy that was downloaded for the next restore, or "".
         self._fetched = ""
+        self._fetched_as = ""  # Its name on the head node that has sent it.
+
+    def name_in_pool(self, source: Version | str) -> str:
+        """Return the name that the head nodes have for what is about to be restored."""
+        return self._fetched_as if source == self._fetched else str(source)
 
     async def fetch(self, request: pb.FetchCopyRequest) -> pb.FetchCopyReply:
         """Find the requested version or saved copy on the head nodes, and bring it here unless the
@@ -176,7 +181,7 @@ class CopyFinder:
         await self._forget(here)  # An earlier run may have left a copy of this name.
         wanted = Delivery(here, f"it was fetched from {copy.member} for a restore", copy.content)
         await self.exchange.download(copy.member, name, wanted)
-        self._fetched = here
+        self._fetched, self._fetched_as = here, name.rstrip("/").rpartition("/")[2]
         return here
 
 

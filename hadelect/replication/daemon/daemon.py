@@ -35,6 +35,7 @@ from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.vocabulary import Millis, Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import add_StateServicer_to_server
+from hadelect.replication.daemon.answered_alarms import AnsweredAlarms
 from hadelect.replication.daemon.comparison_task import ComparisonDeps, ComparisonTask
 from hadelect.replication.daemon.copy_finder import CopyFinder
 from hadelect.replication.daemon.driver import (
@@ -340,6 +341,7 @@ class Daemon:
         self.downloads = Downloads(ours, self.peers, deps)
         exchange = CopyExchange(ours, self.peers, deps, self.book.host, self.spec.roots)
         self._finder = CopyFinder(exchange, deps, lambda: self.driver.rules)
+        self._answered = AnsweredAlarms(self.peers.restores, exchange, deps, self._on_alarm_ended)
         self.unsent = UnsentMessages(self.config.state_dir, self._warn)
         self.local = LocalHad(
             self.config.pool, rules.me, self._on_had_event, self._counts, self.unsent
@@ -446,6 +448,7 @@ class Daemon:
             peers=self._peers,
             alarm=self._alarm,
             finder=self._finder,
+            answered=self._answered,
             state_dir=self.config.state_dir,
         )
         self.state_view = StateView(sources)
@@ -503,7 +506,7 @@ class Daemon:
         catch_up = self.catch_up_task.run(scans_all=not self.driver.rules.compares_in_background)
         own = self.trigger.run(), catch_up, self.comparison.run(), self.setup.run(), self._pulse()
         ending = tls.watch_expiry(self._prepared.tls, self.log.warning)
-        watches = (self.view.run(), self.room_watch.run())
+        watches = (self.view.run(), self.room_watch.run(), self._answered.run())
         for part in (self.peers.run(), self.book.keep(), *watches, *own, ending):
             self._tasks.add(asyncio.get_running_loop().create_task(part))
         lasting = set(self._tasks)
@@ -557,9 +560,15 @@ class Daemon:
         self.state_view.refresh()
         self.catch_up_task.wake()
 
+    def _on_alarm_ended(self, text: str) -> None:
+        self._log_command(text)
+        self.state_view.refresh()
+
     def _alarm(self, warned: Warned) -> None:
         self.metrics.alarming_asides = sum(copy.alarms for copy in self.state_view.asides)
         self.driver.submit(warned)
+        if self.peers.restores.newest:  # A slow head node may save a copy that is restored already.
+            self.peers.restores.changed.set()
 
     def _roots(self) -> str:
         return ", ".join(str(root) for root in self.spec.roots)

@@ -21,8 +21,10 @@ from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.vocabulary import Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateServicer
+from hadelect.replication.daemon.answered_alarms import AnsweredAlarms
 from hadelect.replication.daemon.copy_finder import CopyFinder, utc_text
 from hadelect.replication.daemon.driver import Driver
+from hadelect.replication.daemon.forget_in_pool import forget_in_pool
 from hadelect.replication.daemon.local_had import LocalHad
 from hadelect.replication.files.disk import StoreError, Worker, store_errors
 from hadelect.replication.files.manifest import EntryChange
@@ -64,6 +66,7 @@ class StateSources:
     peers: Callable[[], Sequence[PeerView]]
     alarm: Callable[[Warned], None]  # Called whenever the warnings about the store change.
     finder: CopyFinder
+    answered: AnsweredAlarms
     state_dir: Path
 
 
@@ -152,7 +155,8 @@ class StateView:
         """
         me, alone = self._sources.me, not self._sources.peers()
         restore = restore_command(copy.name, "" if copy.digest or alone else me)
-        forget = f"`{HADELECT} state forget {copy.name}` on {me} deletes it and ends this warning"
+        everywhere = " --pool" if copy.digest and not alone else ""
+        forget = f"`{HADELECT} state forget {copy.name}{everywhere}` on {me} deletes it"
         what = f"saved copy {copy.name} may hold what the state has lost ({copy.because})"
         if newer_state := self.newer_state_out_of_reach():
             return f"{what}. Restore nothing until a scheduler runs again, because {newer_state}"
@@ -161,7 +165,10 @@ class StateView:
                 f"saved copy {copy.name} is from before the last restore. If the state is right"
                 f" now, {forget}. Only if it is not, look at the copy; `{restore}` takes it"
             )
-        return f"{what}. Look at it first. `{restore}` makes it the state again; {forget}"
+        return (
+            f"{what}. Look at it first. Either command ends this alarm: `{restore}` makes it the"
+            f" state again; {forget}"
+        )
 
     def _was_restored_after(self, copy: SavedCopy) -> bool:
         last = self._versions[0].lineage.last_break if self._versions else None
@@ -304,6 +311,8 @@ class StateService(StateServicer):
         self._state_dir = sources.state_dir
         self._log = log
         self.finder = sources.finder
+        self._answered = sources.answered
+        self.finder.exchange.forgotten = self._on_forgotten
 
     # --- Queries ---
 
@@ -362,9 +371,17 @@ class StateService(StateServicer):
             await self._hear_of_stop()
         try:
             source = await self._worker.do(lambda: self._store.source_named(request.version))
+            digest, position = await self._answered.before_restore(source)
         except StoreError as error:
             return pb.OrderReply(ok=False, text=str(error))
-        return await self._restore(source, reason(request.reason, request.operator))
+        name = self.finder.name_in_pool(source)
+        reply = await self._restore(source, reason(request.reason, request.operator))
+        if reply.ok:
+            await self._answered.after_restore(name, digest, position)
+            await self._view.refreshed()
+            if any(copy.alarms for copy in self._view.asides):
+                reply.text += f"; another saved copy keeps its alarm (`{HADELECT} status`)"
+        return reply
 
     async def _hear_of_stop(self) -> None:
         """Wait up to TOLD_SECONDS until HAD has reported that the scheduler has ended.
@@ -413,11 +430,6 @@ class StateService(StateServicer):
             )
             self._log(loss)
             text += f"; warning: {loss}"
-        if answer.ok and any(copy.alarms for copy in self._view.asides):
-            text += (
-                f"; when the state is right, type the `{HADELECT} state forget` that"
-                f" `{HADELECT} status` names for each head node"
-            )
         return pb.OrderReply(ok=answer.ok, text=text)
 
     async def Accept(self, request: pb.AcceptRequest, context: Any) -> pb.OrderReply:  # noqa: N802
@@ -464,10 +476,23 @@ class StateService(StateServicer):
             await self._worker.do(lambda: self._store.forget(request.aside))
         except StoreError as error:
             return pb.OrderReply(ok=False, text=str(error))
-        because = reason(request.reason, request.operator)
-        self._log(f"the saved copy {printable(request.aside)} is deleted: {because}")
+        self._on_forgotten(request.aside, reason(request.reason, request.operator))
         await self._view.refreshed()
         return pb.OrderReply(ok=True, text=f"{request.aside} is deleted")
+
+    async def ForgetInPool(  # noqa: N802
+        self, request: pb.ForgetInPoolRequest, context: Any
+    ) -> pb.OrderReply:
+        await _require_socket(context)
+        rules, because = self._driver.rules, reason(request.reason, request.operator)
+        exchange = self.finder.exchange
+        reply = await forget_in_pool(exchange, rules.me, rules.peers, request.aside, because)
+        await self._view.refreshed()
+        return reply
+
+    def _on_forgotten(self, name: str, because: str) -> None:
+        self._log(f"the saved copy {printable(name)} is deleted: {because}")
+        self._view.refresh()
 
     async def _version(self, text: str) -> Version:
         """Return the stored version that `text` names as TERM.SEQUENCE. Raise StoreError if this

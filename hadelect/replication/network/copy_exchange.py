@@ -8,6 +8,9 @@ copy.
 2. A description is authenticated with the pool's key, and has a hash of the copy's content. A
    download that does not match that hash is thrown away.
 3. Copies are read in short pieces, so that the usual replication goes on meanwhile.
+
+The calls of `hadelect state forget --pool` are here, too. A peer can have a saved copy deleted only
+if it names the copy's content, and has proved with the key or a certificate who it is.
 """
 
 import asyncio
@@ -47,6 +50,7 @@ from hadelect.runtime.net.wire import HEX_256, MAX_WORDS, ProtocolError, bounded
 from hadelect.runtime.threads import in_a_daemon_thread
 
 SERVICE = "/hadelect.v1.Replication"
+UNKNOWN_CALL = (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.CANCELLED)
 LATEST_TIME = 1 << 36  # This many seconds after 1970 is a time in the year 4147.
 
 
@@ -66,6 +70,9 @@ class Description:
     altered: bool = False
 
 
+Forgotten = pb.ForgetCopyReply
+
+
 class CopyExchange:
     """A CopyExchange describes, sends and downloads versions and saved copies for a restore."""
 
@@ -83,6 +90,8 @@ class CopyExchange:
         self._host = host
         self._roots = roots
         self._running: Counter[Name] = Counter()
+        # Gets the name of a saved copy that was deleted, and the reason.
+        self.forgotten: Callable[[str, str], None] = lambda _name, _because: None
 
     # --- This member's own copies ---
 
@@ -136,6 +145,24 @@ class CopyExchange:
                 pass
         return tally.content()
 
+    async def saved_copy(self, name: str) -> SavedCopy | None:
+        """Return this member's saved copy with this name or path. Raises StoreError."""
+        with disk.store_errors("the saved copies"):
+            copies = await self._deps.worker.do(self._deps.store.saved_copies)
+        return next((copy for copy in copies if copy.is_named(name)), None)
+
+    async def forget_own(self, copy: SavedCopy, because: str) -> None:
+        """Delete this saved copy, unless another one has its name by now. Raises StoreError."""
+        store = self._deps.store
+
+        def forget() -> None:
+            if store.saved_copy(copy.name).taken_at != copy.taken_at:
+                raise GoneError(f"{disk.printable(copy.name)} has changed meanwhile")
+            store.forget(copy.name)
+
+        await self._deps.worker.do(forget)
+        self.forgotten(copy.name, because)
+
     @contextlib.asynccontextmanager
     async def _opened(self, source: Version | SavedCopy) -> AsyncIterator[Iterator[Item]]:
         """Give the `with` block an iterator over the entries (files, directories and links) of a
@@ -165,7 +192,27 @@ class CopyExchange:
         return {
             "DescribeCopy": grpc.unary_unary_rpc_method_handler(self._describe, read),
             "ReadCopy": grpc.unary_stream_rpc_method_handler(self._send, read),
+            "ForgetCopy": grpc.unary_unary_rpc_method_handler(
+                self._forget, pb.ForgetCopyRequest.FromString
+            ),
         }
+
+    async def _forget(self, request: pb.ForgetCopyRequest, context: Any) -> bytes:
+        ours, outcome = self._local, Forgotten.OUTCOME_DIFFERENT
+        async with self._admitted(request, context):
+            if not compare_digest(request.seal, ours.seal.of_deletion(ours.life, request)):
+                await context.abort(grpc.StatusCode.PERMISSION_DENIED, "the seal is wrong")
+            if ours.tls is None and not ours.seal.is_secret:
+                why = "without TLS or REPLICATION_KEY_FILE, anybody could have sent this request"
+                await context.abort(grpc.StatusCode.PERMISSION_DENIED, why)
+            copy = await self.saved_copy(request.name)
+            if copy is None:
+                outcome = Forgotten.OUTCOME_ABSENT
+            elif (await self.read_through(copy)).digest == request.digest:
+                because = disk.printable(request.because[:MAX_WORDS])
+                await self.forget_own(copy, f"{because}, from {request.asker.sender}")
+                outcome = Forgotten.OUTCOME_DELETED
+        return Forgotten(outcome=outcome).SerializeToString()
 
     async def _describe(self, request: pb.CopyRequest, context: Any) -> bytes:
         message = pb.CopyDescription()
@@ -193,7 +240,9 @@ class CopyExchange:
                 yield part
 
     @contextlib.asynccontextmanager
-    async def _admitted(self, request: pb.CopyRequest, context: Any) -> AsyncIterator[None]:
+    async def _admitted(
+        self, request: pb.CopyRequest | pb.ForgetCopyRequest, context: Any
+    ) -> AsyncIterator[None]:
         """Run the `with` block that answers a peer's request for a version or saved copy.
 
         Abort the gRPC call instead if the peer's credentials are wrong, or if the peer already has
@@ -232,6 +281,25 @@ class CopyExchange:
             if not compare_digest(message.seal, self._seal(name, message)):
                 raise Refused("its seal is wrong: another REPLICATION_KEY_FILE, or forged")
             return _take_description(peer, message) if message.digest else None
+
+    async def forget(self, peer: Name, name: str, digest: str, because: str) -> int:
+        """Ask a peer to delete its saved copy if that has this content. Raises PeerError.
+
+        Return an outcome of ForgetCopyReply.
+        """
+        async with self._calling(peer, name) as (channel, _):
+            life = self._peers.life(peer)
+            request = pb.ForgetCopyRequest(
+                asker=self._local.asker(life), name=name, digest=digest, because=because
+            )
+            request.seal = self._local.seal.of_deletion(life, request)
+            ask: Any = channel.unary_unary(f"{SERVICE}/ForgetCopy")
+            try:
+                return wire.parsed(Forgotten, await ask(request.SerializeToString())).outcome
+            except grpc.aio.AioRpcError as error:
+                if error.code() in UNKNOWN_CALL:
+                    raise PeerError("its replication daemon is older than 0.5.0, or ends") from None
+                raise
 
     async def download(self, peer: Name, name: str, wanted: Delivery) -> None:
         """Download the peer's version or saved copy `name`, and store it here as a saved copy.

@@ -10,7 +10,7 @@ import asyncio
 import dataclasses
 import itertools
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from pathlib import Path
 from typing import Any, Protocol
@@ -31,6 +31,7 @@ from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.network import root_order, wire
 from hadelect.replication.network.shared_files import Exchange
 from hadelect.replication.network.wire import NONCE, PROTOCOL, Account, Envelope, Greeting
+from hadelect.replication.store.restorations import Restoration
 from hadelect.runtime.net import transport
 from hadelect.runtime.net.redial import backoff, failure_of, redial
 from hadelect.runtime.net.tls import Credentials, admits
@@ -64,6 +65,7 @@ class Seal:
         material = secret.strip() or pool.encode()
         self._key = blake3(material, derive_key_context=CONTEXT).digest()
         self._pool = pool.encode()
+        self.is_secret = bool(secret.strip())
 
     def of_lineage(self, lineage: Lineage) -> bytes:
         """Return a hash of `lineage` that is made with the pool's key, and proves that this version
@@ -101,6 +103,11 @@ class Seal:
         number of its files and their size.
         """
         return self._of(b"copy", name.encode(), facts.encode())
+
+    def of_deletion(self, life: bytes, request: pb.ForgetCopyRequest) -> bytes:
+        """Return the keyed hash of a request to the daemon process with the random id `life`."""
+        texts = (request.asker.sender, request.name, request.digest, request.because)
+        return self._of(b"forget", life, *(text.encode() for text in texts))
 
     def _of(self, *parts: bytes) -> bytes:
         hasher = blake3(key=self._key)
@@ -332,6 +339,20 @@ class SetupCheck(Protocol):
         """
 
 
+class KnownRestores:
+    """The newest restores in the pool. Each daemon passes them on, and has them only in memory."""
+
+    def __init__(self) -> None:
+        self.newest: tuple[Restoration, ...] = ()
+        self.changed = asyncio.Event()
+
+    def add(self, restorations: Iterable[Restoration]) -> None:
+        known = sorted({*self.newest, *restorations}, key=lambda one: (one.result.place, repr(one)))
+        if (newest := tuple(known[-wire.MAX_RESTORATIONS :])) != self.newest:
+            self.newest = newest
+            self.changed.set()
+
+
 class PeerStream:
     """A PeerStream is the stream to one peer, after both daemons have sent their greetings.
 
@@ -359,14 +380,14 @@ class PeerStream:
         if not self._ended.done():
             self._ended.set_result(because)
 
-    async def run(self, heard: Callable[[Advert], None]) -> str:
+    async def run(self, heard: Callable[[Advert], None], restores: KnownRestores) -> str:
         """Send and receive status messages until the stream closes, and return why it closed.
 
         `heard` is called for each received message.
         """
         loop = asyncio.get_running_loop()
-        reader = loop.create_task(self._read_all(heard))
-        writer = loop.create_task(self._write_all())
+        reader = loop.create_task(self._read_all(heard, restores))
+        writer = loop.create_task(self._write_all(restores))
         try:
             await asyncio.wait((reader, writer, self._ended), return_when=asyncio.FIRST_COMPLETED)
         finally:
@@ -402,11 +423,13 @@ class PeerStream:
         except TimeoutError:
             raise StreamEnded("the disk with STATE_FILE does not answer, here or there") from None
 
-    async def _read_all(self, heard: Callable[[Advert], None]) -> None:
+    async def _read_all(self, heard: Callable[[Advert], None], restores: KnownRestores) -> None:
         while True:
             message = await self._read()
             if (accounts := wire.take_accounts(message)) is not None:
                 self._setup.heard_accounts(self._peer, accounts)
+            if restorations := wire.take_restorations(message):
+                restores.add(restorations)
             heard(wire.take_advert(message))
 
     async def _read(self) -> bytes:
@@ -424,7 +447,8 @@ class PeerStream:
             )
         return opened.payload
 
-    async def _write_all(self) -> None:
+    async def _write_all(self, restores: KnownRestores) -> None:
+        restores_sent: tuple[Restoration, ...] = ()
         accounts_sent: tuple[Account, ...] | None = None
         while True:
             await self._wanted.wait()
@@ -435,6 +459,9 @@ class PeerStream:
             if accounts_sent != self._setup.accounts:
                 accounts_sent = self._setup.accounts
                 message += wire.put_accounts(accounts_sent)
+            if restores_sent != restores.newest:
+                restores_sent = restores.newest
+                message += wire.put_restorations(restores_sent)
             await self._write(message)
 
     async def _write(self, message: bytes) -> None:
@@ -515,6 +542,7 @@ class Peers:
         self, ours: LocalMember, book: AddressBook, listener: StreamListener, setup: SetupCheck
     ) -> None:
         self._setup = setup
+        self.restores = KnownRestores()
         self._local = ours
         self._sealer = MessageSealer(ours.pool, ours.me, ours.seal)
         self._book = book
@@ -802,7 +830,7 @@ class Peers:
         self._listener.peer_up(link.name)
         why = "the connection closed"
         try:
-            why = await peer_stream.run(lambda advert: self._heard(link, advert))
+            why = await peer_stream.run(lambda advert: self._heard(link, advert), self.restores)
         finally:  # gRPC cancels the handler of a caller that is gone.
             if link.peer_stream is peer_stream:
                 link.peer_stream = None

@@ -30,6 +30,7 @@ from hadelect.core.replication.versions import (
 from hadelect.core.vocabulary import TERM_STRIDE, Millis, Name, Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.files.manifest import BLOCK, RUN, BlockRef, EntryChange, Kind, Refused
+from hadelect.replication.store.restorations import Position, Restoration
 from hadelect.runtime.net.wire import (
     MAX_NUMBER,
     MAX_TEXT,
@@ -59,6 +60,7 @@ PROTOCOL = 1
 MAX_BYTES = 64 * 1024  # One Word or one FromHad has at most so many bytes.
 NONCE = 16  # A nonce has so many bytes, and so has `life`, the random id of a process.
 MAX_ACCOUNTS = 32  # At most so many accounts are compared.
+MAX_RESTORATIONS = 16  # The daemons remember so many restores.
 
 
 @frozen_struct
@@ -290,6 +292,33 @@ def take_accounts(message: bytes) -> tuple[Account, ...] | None:
         return None
     listed = spoken.accounts.accounts[:MAX_ACCOUNTS]
     return tuple(Account(text(one.name, "account"), one.number, one.is_group) for one in listed)
+
+
+def put_restorations(restorations: Sequence[Restoration]) -> bytes:
+    """Encode these restores, to be appended to an encoded advert."""
+    message = [
+        pb.Restoration(
+            result=put_version(one.result),
+            name=one.name,
+            stretch=one.position.stretch,
+            sequence=one.position.sequence,
+            entries=one.position.entries,
+        )
+        for one in restorations
+    ]
+    return pb.Spoken(restorations=message).SerializeToString()
+
+
+def take_restorations(message: bytes) -> list[Restoration]:
+    """Return the restores that a peer has appended to its advert. Raises ProtocolError."""
+    return [
+        Restoration(
+            take_version(one.result),
+            text(one.name, "name"),
+            Position(text(one.stretch, "stretch", 0), one.sequence, one.entries),
+        )
+        for one in parsed(pb.Spoken, message).restorations[:MAX_RESTORATIONS]
+    ]
 
 
 def put_advert(advert: Advert) -> bytes:

@@ -16,9 +16,11 @@ import json
 import os
 import time
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
+
+import msgspec
 
 from hadelect.core.replication.effects import Concern, Save
 from hadelect.core.replication.room import Series, count_kept
@@ -40,6 +42,8 @@ from hadelect.replication.files.manifest import (
     digests_of,
     length_of,
 )
+from hadelect.replication.store import json_files
+from hadelect.replication.store.restorations import Position, position_of
 
 WHY = "why.json"
 # FORMAT is that of why.json. Readers ignore unknown keys. A file without `format` has format 1.
@@ -66,6 +70,7 @@ class SavedCopy:
     size: int = 0  # `size` is about the disk space in bytes. Earlier releases did not record it.
     # `cause` says why the state that replaced this one did not continue it, if that is known.
     cause: BreakCause | None = None
+    position: Position = field(default_factory=Position)  # Known for a version, since 0.5.0.
 
     @property
     def alarms(self) -> bool:
@@ -101,6 +106,7 @@ class Source:
     entries: Iterable[tuple[EntryChange, Fill]]
     digest: str = ""
     count: int = 0  # `count` is the number of entries.
+    position: Position = field(default_factory=Position)
 
 
 def files_in(trees: list[Tree], name: str) -> Source:
@@ -178,9 +184,8 @@ def kept_version(reader: Reader, version: VersionRow) -> Source:
     entries = (
         (change_of(row), partial(write_file, reader, number, row)) for row in rows.of(number)
     )
-    return Source(
-        str(version.lineage.version), size, entries, version.lineage.version.digest, version.entries
-    )
+    taken, position = version.lineage.version, position_of(version.lineage, version.entries)
+    return Source(str(taken), size, entries, taken.digest, version.entries, position)
 
 
 def room_for(rows: Rows, number: int, row: Row) -> int:
@@ -348,6 +353,7 @@ class SavedCopies:
             why = {"format": FORMAT, "because": how.because, "taken_at": time.time()}
             why |= {"concern": how.concern.value, "digest": source.digest}
             why |= {"bytes": source.size, "cause": cause.value if cause else ""}
+            why |= {"position": msgspec.to_builtins(source.position)}
             fd = disk.create(trees[0].top.directory, WHY.encode())
             try:
                 disk.write(fd, json.dumps(why).encode(), 0)
@@ -369,6 +375,26 @@ class SavedCopies:
         disk.move(self._fd, os.fsencode(copy.name), PARTIAL.encode())
         disk.sync(self._fd)
         self._remove_partial()
+
+    def end_alarm(self, copy: SavedCopy, because: str) -> bool:
+        """Keep the copy without its alarm, and return whether this was done. Raises OSError.
+
+        Nothing is done if another copy has the name by now, or if a later release has saved it.
+        """
+        if copy not in self.all():
+            return False
+        why = {"format": FORMAT, "taken_at": copy.taken_at}
+        try:
+            stored = json.loads((copy.path / WHY).read_text())
+            check_format(copy.path / WHY, stored, FORMAT)
+            why |= stored
+        except NewerError:
+            return False
+        except (FileNotFoundError, ValueError, TypeError):
+            pass  # That has raised the alarm.
+        ended = {"concern": Concern.KEPT.value, "because": f"{copy.because}; {because}"}
+        json_files.write(copy.path / WHY, why | ended)
+        return True
 
     def forget_surplus(self, latest: list[SavedCopy]) -> None:
         """Delete the older routine saved copies, such as those of drills and normal failovers.
@@ -414,9 +440,10 @@ def _read_saved_copy(path: Path) -> SavedCopy:
         concern, digest = Concern(why.get("concern", "kept")), str(why.get("digest", ""))
         because, at, size = str(why["because"]), float(why["taken_at"]), int(why.get("bytes", 0))
         cause = break_cause(why["cause"]) if why.get("cause") else None
-        return SavedCopy(path.name, path, because, at, concern, digest, size, cause)
+        position = msgspec.convert(why.get("position", {}), Position)
+        return SavedCopy(path.name, path, because, at, concern, digest, size, cause, position)
     except NewerError as error:
         because = str(error)
-    except (OSError, ValueError, KeyError, TypeError, AttributeError):
+    except (OSError, ValueError, KeyError, TypeError, AttributeError, msgspec.ValidationError):
         because = f"{WHY} cannot be read"
     return SavedCopy(path.name, path, because, path.lstat().st_mtime, Concern.ALARM)
