@@ -204,11 +204,11 @@ class Judge:
         gone = [job for job in jobs if job.name not in known and job.name not in self._excused]
         told = f"{self.cluster.hadelect} lost --format json 2>/dev/null"
         losses = json.loads(self.cluster.desk.sh(told))["losses"] if gone else []
+        self._excused.update(job.name for job in gone)  # The next story shall not fail for these.
         for job in gone:
             assert any(job.asked_at < at for at in self._crashes), f"a planned move has lost {job}"
             is_void = (one["first_void_id"] <= job.id <= one["last_void_id"] for one in losses)
             assert any(is_void), f"{job} is gone, and hadelect says only: {losses}"
-        self._excused.update(job.name for job in gone)
         return gone
 
     def _check_moves(self) -> None:
