@@ -34,7 +34,9 @@ from hadelect.cli.targets import pool_to_ask
 from hadelect.config.model import PoolView
 from hadelect.config.values import address
 from hadelect.core.texts.sentences import position
-from hadelect.pb.control_pb2 import HistoryReply, HistoryRequest
+from hadelect.faults.rows import RUNNING
+from hadelect.pb.control_pb2 import HistoryReply, HistoryRequest, StatusReply, StatusRequest
+from hadelect.runtime.clock import seconds_of
 from hadelect.runtime.telemetry.history import FILE, Excerpt, for_anybody, for_operator
 from hadelect.runtime.telemetry.history import entry_of as change_of
 from hadelect.runtime.telemetry.leaders import Answers, in_order
@@ -113,7 +115,7 @@ def history(  # noqa: PLR0913, PLR0917 - One parameter per option.
         sources: list[HistorySource] = [RemoteHistory(pool, name) for name in names]
         sources = sources or [LocalHistory(pool)]
         if moves:
-            for move in await _moves(sources, since):
+            for move in await _moves(pool, sources, since):
                 if not until or move["time"] < until:
                     _print(move, move_line, form)
             return
@@ -169,7 +171,7 @@ async def merged_entries(
         _warn(WITHHELD)
 
 
-async def _moves(sources: "Sequence[HistorySource]", since: str) -> Iterator[Move]:
+async def _moves(pool: PoolView, sources: "Sequence[HistorySource]", since: str) -> Iterator[Move]:
     """Read the members' histories `sources` from the time stamp `since` on, and return one record
     for each change of the leader, for `history --moves`.
 
@@ -183,12 +185,27 @@ async def _moves(sources: "Sequence[HistorySource]", since: str) -> Iterator[Mov
             if (one := milestone_of(entry, Source(source.name, time.time(), source.ahead or 0.0)))
         ]
 
+    now = time.time()  # A run that has no end in what we read has lasted at least until now.
     found = await asyncio.gather(*map(milestones, sources))
     answered = frozenset(source.name for source in sources if source.was_read)
     if not answered:
         raise Failure("; ".join(source.trouble for source in sources), Exit.NO_ANSWER)
     _warn_of(sources)
-    return moves_in(in_order(chain(*found)), Answers(time.time(), answered, {}))
+    read = [source for source in sources if source.was_read and not source.trouble]
+    starts = await asyncio.gather(*(_scheduler_start(pool, source) for source in read))
+    active = {source.name: at for source, at in zip(read, starts, strict=True) if at is not None}
+    return moves_in(in_order(chain(*found)), Answers(now, answered, active))
+
+
+async def _scheduler_start(pool: PoolView, source: "HistorySource") -> float | None:
+    """Return since when this member's scheduler runs, which may be before its oldest line."""
+    credentials = credentials_of(pool.tls)
+    reply = await ask_member(address(source.name), credentials, StatusRequest(), ANSWER_SECONDS)
+    for row in reply.members if isinstance(reply, StatusReply) else ():
+        if row.member == source.name and row.controllee.state == RUNNING:
+            at = seconds_of(row.controllee.since)
+            return None if at is None else at - (source.ahead or 0.0)
+    return None
 
 
 def _warn_of(sources: "Sequence[HistorySource]") -> None:

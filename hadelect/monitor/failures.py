@@ -14,7 +14,6 @@ import zlib
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum
-from itertools import islice
 
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
@@ -25,14 +24,13 @@ from hadelect.faults.fault import Effect, Fault
 from hadelect.faults.health import HEADLINES
 from hadelect.runtime.telemetry.leaders import PROVEN, Answers, Span, in_order, scheduler_runs
 from hadelect.runtime.telemetry.milestones import Mark, Milestone
+from hadelect.runtime.telemetry.splits import Split, splits
 
 # --- All failures ---
 
 HOUR = 3600.0
 UNNAMED = "warning"  # In a stored subject, this stands where a fault's name is not known.
 GRACE = 1.0  # A failover may exceed its promised time by this many seconds, because hosts are busy.
-# Two schedulers may seem to overlap by this many seconds, even on corrected clocks.
-CLOCK_SLACK = 2.0
 # Clocks that are this many seconds apart are a failure. It ends when they are half as far apart.
 CLOCKS_APART = 2.0
 MUTE = 15.0  # After the start of a whole pool, members may be unable to vote for this many seconds.
@@ -143,7 +141,7 @@ def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[
     runs = scheduler_runs(ordered, answers)
     found = [
         *no_scheduler(runs, ordered, present, limits),
-        *two_schedulers(runs, ordered),
+        *merged(map(two_schedulers, splits(runs, ordered, present.answered)), 60),
         *flapping(ordered, present),
         *handovers(ordered),
         *incidents(ordered),
@@ -305,59 +303,11 @@ def _gap(last: Span, run: Span, seconds: float, limits: Limits) -> Failure:
     return Failure(What.NO_SCHEDULER, text, last.end, run.begin)
 
 
-def two_schedulers(runs: Sequence[Span], events: Sequence[Milestone]) -> list[Failure]:
-    """Return a failure for each time in which two members ran a scheduler at once.
-
-    `runs` are the times in which schedulers ran. The members' clocks may be wrong by seconds. So a
-    short overlap is reported only if a milestone in `events` shows that one of the two leaders
-    noticed the other one.
-    """
-    met = {
-        frozenset((event.member, event.other))
-        for event in events
-        if event.cause == Cause.SPLIT_BRAIN.value and event.other
-    }
-    found = []
-    for one, other in _overlapping(runs):
-        begin, end = other.begin, min(one.end, other.end)
-        slack = CLOCK_SLACK + one.doubt + other.doubt
-        slack = 0 if frozenset((one.member, other.member)) in met else slack
-        earlier, later = sorted((one, other), key=lambda run: run.term)
-        sure = one.exact and other.exact and not _is_proven_later(later, earlier, runs)
-        if sure and slack < end - begin < float("inf"):
-            places = (f"{run.member} (term {run.term or 'unknown'})" for run in (one, other))
-            text = f"two schedulers ran at once for {end - begin:.1f} s: on {' and '.join(places)}"
-            found.append(Failure(What.TWO_SCHEDULERS, text, begin, end))
-    return merged(found, 60)
-
-
-def _is_proven_later(later: Span, earlier: Span, runs: Sequence[Span]) -> bool:
-    """Return whether the scheduler's run `later` began after the run `earlier` had ended, whatever
-    the members' clocks say.
-
-    That is so if each change of the leader between the two came with proof that the old scheduler
-    was dead, such as a death notice. The runs between the two are looked up in `runs`, which has
-    all runs of schedulers.
-    """
-    while later.after:
-        before = (run for run in runs if run.member == later.after and run.term < later.term)
-        last = max(before, key=lambda run: run.term, default=None)
-        if last is None or last == earlier:
-            return later.after == earlier.member
-        later = last
-    return False
-
-
-def _overlapping(runs: Sequence[Span]) -> Iterator[tuple[Span, Span]]:
-    """Yield each pair of schedulers on different members that overlap in time,
-    the earlier first.
-    """
-    for place, one in enumerate(runs):
-        for other in islice(runs, place + 1, None):
-            if other.begin >= one.end:
-                break
-            if other.member != one.member:
-                yield one, other
+def two_schedulers(split: Split) -> Failure:
+    places = (f"{run.member} (term {run.term or 'unknown'})" for run in split.runs)
+    length = "" if split.seconds is None else f" for {split.seconds:.1f} s"
+    text = f"two schedulers ran at once{length}: on {' and '.join(places)}"
+    return Failure(What.TWO_SCHEDULERS, text, split.begin, split.end)
 
 
 UNPLANNED = frozenset(cause.value for cause in (Cause.SILENCE, Cause.NOTICE, Cause.RESIGN))

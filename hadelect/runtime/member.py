@@ -29,6 +29,7 @@ from hadelect.runtime.admin.drill import Drill, DrillDeps
 from hadelect.runtime.admin.http import HttpServer, HttpView, served
 from hadelect.runtime.admin.reports import HttpAnswers, HttpSources, StatusReporter, StatusSources
 from hadelect.runtime.admin.restore import Restorer
+from hadelect.runtime.admin.split_watch import SplitWatch
 from hadelect.runtime.admin.timeline import PoolHistory
 from hadelect.runtime.admin.watchers import Watchers
 from hadelect.runtime.config_in_force import ConfigInForce, ReloadHandler, ReloadTargets
@@ -155,6 +156,7 @@ class Member:
         self._restorer = Restorer(self.driver, config, unready, self.in_force.command_timeout)
         self._activator = Activator(self.driver, config.state_dir, prepared.activation)
         self._address = self._new_address_keeper()
+        self._splits = SplitWatch(self.driver)
         self._reporter = self._new_status_reporter()
         self.watchers = Watchers(rules, self._reporter.status)
         deps = self._command_deps()
@@ -255,6 +257,7 @@ class Member:
             activator=self._activator,
             address=self._address,
             service=self._service,
+            splits=self._splits,
             replication=self._hello.replication,
             is_unfenced=self._is_unfenced,
         )
@@ -350,6 +353,7 @@ class Member:
         lasting_parts = (self.peers.run(), self.book.keep(), status, socket, hold)
         for part in (*lasting_parts, self._restorer.watch(), self._recall_killed_stop(), *others):
             self._start_task(part)
+        self._start_task(self._splits.keep(self._pool_history))
         if self.rules.me in self.rules.identity.members:  # A witness never leads.
             self._start_task(self._ad.keep())
             config, state = lambda: self.config, lambda: self.driver.state
@@ -451,7 +455,8 @@ class Member:
         """Do the checks that are due about once a second.
 
         Tell systemd that the daemon is alive, close silent connections, search for a scheduler that
-        hadelect did not start, and tell the core if the disk hangs.
+        hadelect did not start, notice that a split may have ended, and tell the core if the disk
+        hangs.
         """
         if self._systemd.watchdog_seconds is not None:
             self._systemd.watchdog()
@@ -459,6 +464,7 @@ class Member:
             self._systemd.still_busy()
         self.peers.look(max(self.rules.lease_ms, self.driver.state.lease_ms))
         self._foreign.look()
+        self._splits.look()
         busy = self._prepared.store.busy_for()
         if busy > max(DISK_SECONDS, self.rules.lease_ms / 1000):
             self.driver.disk_hangs(f"the disk has not answered for {busy:.0f} s")

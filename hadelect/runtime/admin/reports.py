@@ -24,6 +24,7 @@ from hadelect.runtime.admin.drill_results import DrillResults
 from hadelect.runtime.admin.explanation import explain_dict, explain_reply
 from hadelect.runtime.admin.http import HttpView, WebView
 from hadelect.runtime.admin.pages import line_of, page
+from hadelect.runtime.admin.split_watch import SplitWatch
 from hadelect.runtime.admin.status import outdated_program, status_of
 from hadelect.runtime.admin.status_json import status_dict
 from hadelect.runtime.config_in_force import ConfigInForce
@@ -57,6 +58,7 @@ class StatusSources:
     activator: Activator
     address: AddressKeeper | None
     service: ServiceWatch | None
+    splits: SplitWatch
     # replication is the address of this member's replication daemon, or "" if it has none.
     replication: str
     # is_unfenced returns whether the scheduler has neither a PID namespace nor a cgroup around it.
@@ -116,6 +118,7 @@ class StatusReporter:
     def _notes(self) -> Iterator[Notice]:
         service, stop, now = self._sources.service, self._driver.state.killed_stop, time.time()
         notes = {
+            FaultName.SPLIT_BRAIN_ENDED: self._sources.splits.notes(now),
             FaultName.JOBS_LOST: service.ledger.notes(now) if service else [],
             FaultName.STOP_KILLED: killed_stops.notes(self._in_force.rules, stop, now),
         }

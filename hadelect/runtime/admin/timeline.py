@@ -31,7 +31,7 @@ from hadelect.runtime.clock import seconds_of, stamp_at
 from hadelect.runtime.net.transport import Unresolvable, reason
 from hadelect.runtime.telemetry.history import LONGEST_REPLY, Busy, Excerpt, HistoryReader, entry_of
 from hadelect.runtime.telemetry.leaders import Answers, Span, in_order, leaderships, reason_for
-from hadelect.runtime.telemetry.milestones import Source, event_of, milestone_of
+from hadelect.runtime.telemetry.milestones import Milestone, Source, event_of, milestone_of
 
 DAY = 86_400.0
 MOST = 100  # One reply has at most this many leaders, and this many other changes.
@@ -134,6 +134,11 @@ def timeline_dict(
     }
 
 
+def milestones_of_the_day(known: Mapping[Name, ReadHistory], now: float) -> list[Milestone]:
+    found = (milestone_of(entry, source) for _, entry, source in _of_the_day(known, now))
+    return in_order(filter(None, found))
+
+
 def _of_the_day(
     known: Mapping[Name, ReadHistory], now: float
 ) -> Iterator[tuple[float, Entry, Source]]:
@@ -197,14 +202,14 @@ ANSWER_SECONDS = 1.5
 
 class PoolHistory:
     """A PoolHistory caches the histories of all members, and reads their new lines whenever
-    somebody asks for the timeline.
+    somebody asks for the timeline, or looks for a split.
     """
 
     def __init__(self, deps: CommandDeps, archive: HistoryReader) -> None:
         self._deps = deps
         self._archive = archive
         self._known: Mapping[Name, ReadHistory] = {}
-        self._reading: asyncio.Task[None] | None = None
+        self._reading: asyncio.Task[Mapping[Name, ReadHistory]] | None = None
         self._read_at = float("-inf")
         self._loop = asyncio.get_running_loop()
         self._turn = threading.Lock()  # The timeline is made once, however many clients ask.
@@ -238,14 +243,16 @@ class PoolHistory:
         if self._reading is None or self._reading.done():
             if self._loop.time() - self._read_at < FRESH_SECONDS:
                 return
-            self._reading = self._loop.create_task(self._read())
+            self._reading = self._loop.create_task(self.read())
         await asyncio.shield(self._reading)
 
-    async def _read(self) -> None:
+    async def read(self) -> Mapping[Name, ReadHistory]:
+        """Read what is new, and return the histories. This takes ANSWER_SECONDS at most."""
         names = self._deps.driver.rules.voters
         found = await asyncio.gather(*map(self._read_one, names))
         self._known = dict(zip(names, found, strict=True))
         self._read_at = self._loop.time()
+        return self._known
 
     async def _read_one(self, name: Name) -> ReadHistory:
         known = replace(self._known.get(name, ReadHistory()), trouble="")

@@ -8,9 +8,9 @@ For example, cm1 freezes at 5.0 s, and records at 11.0 s that it has lost the le
 recorded at 7.6 s that it had received no heartbeat for 3 s. So cm1 led until 4.6 s.
 """
 
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import islice
 from math import inf
 
 from hadelect.core.frozen import frozen_struct, replace
@@ -21,6 +21,7 @@ from hadelect.runtime.telemetry.milestones import Mark, Milestone
 PROVEN = frozenset(c.value for c in (Cause.NOTICE, Cause.RESIGN, Cause.HANDOVER, Cause.PRIMARY))
 GAVE_WAY = frozenset((Cause.RESIGN.value, Cause.HANDOVER.value))
 ROUNDING = 0.1  # The history of an old release gives a silence only to this many seconds.
+CLOCK_SLACK = 2.0  # Even corrected clocks may differ by this many seconds.
 SHORTEST_RUN = 1.0  # A scheduler that exits within this many seconds has failed to start.
 
 
@@ -119,9 +120,32 @@ def leaderships(ordered: Sequence[Milestone], answers: Answers) -> list[Span]:
         return spans
     # The first leader began before the oldest line, so only a candidate's milestone names it.
     later = [span for span in spans if (span.member, span.term) != (lost.other, lost.term)]
-    first = Span(lost.other, lost.term, -inf, later[0].begin if later else answers.now, exact=False)
-    heard = _heard_until(first, first.end, ordered)
-    return [replace(first, end=heard or first.end, heard=heard is not None), *later]
+    back = _followed_again(lost, later, ordered, answers)
+    end = next((span.begin for span in later if span.begin > back), answers.now)
+    first = Span(lost.other, lost.term, -inf, end, exact=False)
+    heard = _heard_until(first, end, ordered, in_any_term=back > -inf)
+    return [replace(first, end=heard or end, heard=heard is not None), *later]
+
+
+def _followed_again(
+    lost: Milestone, later: Sequence[Span], ordered: Sequence[Milestone], answers: Answers
+) -> float:
+    """Return when a later leader last went back to the leader that `lost` names, or -inf.
+
+    If that leader was not elected anew, it has led all through a split.
+    """
+    leader = lost.other
+    anew = (e.at for e in ordered if e.member == leader and e.kind in {Mark.STARTED, Mark.LEADS})
+    limit = next(anew, inf) - CLOCK_SLACK
+    rivals = {span.member: span.begin for span in reversed(later)}
+    follows = (
+        one.at
+        for one in ordered
+        if (one.kind, one.other) == (Mark.FOLLOWS, leader)
+        and rivals.get(one.member, inf) < one.at < limit
+        and (one.term <= lost.term or leader in answers.answered)
+    )
+    return max(follows, default=-inf)
 
 
 def reason_for(span: Span, before: Span | None) -> Milestone | None:
@@ -208,7 +232,8 @@ def _from_followers(
             continue
         last_terms[one.other] = one.term
         span = Span(one.other, one.term, one.at, 0, exact=False, doubt=one.doubt)
-        later = (e for e in islice(ordered, place, None) if e.kind in {Mark.LEADS, Mark.FOLLOWS})
+        rest = map(ordered.__getitem__, range(place, len(ordered)))
+        later = (e for e in rest if e.kind in {Mark.LEADS, Mark.FOLLOWS})
         replaced = next((e.at for e in later if e.term > span.term), None)
         heard = _heard_until(span, replaced or answers.now, ordered)
         seen = answers.last_seen.get(span.member, answers.now)
@@ -227,18 +252,27 @@ def _with_corrected_end(span: Span, ordered: Sequence[Milestone]) -> Span:
     was_killed = last.kind is Mark.ENDED or last.cause == Cause.LOST_AUTHORITY.value
     if last.kind is not Mark.STARTED and not (was_killed and _was_overtaken(span, ordered)):
         return span
-    heard = _heard_until(span, last.at, ordered)
+    heard = _heard_until(span, last.at, ordered, in_any_term=True)
     return replace(span, end=heard or last.at, exact=False, heard=heard is not None)
 
 
 def _was_overtaken(span: Span, ordered: Sequence[Milestone]) -> bool:
-    """Return whether a leader with a higher term than that of `span` was elected between its begin
-    and its end.
+    """Return whether a leader with a higher term has replaced that of `span` before its end.
+
+    A second leader in a split replaces nobody if it follows the first one again.
     """
-    return any(
-        one.kind is Mark.LEADS and one.term > span.term and span.begin < one.at < span.end
-        for one in ordered
-    )
+    rivals = set()
+    for one in _between(ordered, span.begin, span.end):
+        if one.kind is Mark.LEADS and one.term > span.term and one.at < span.end:
+            rivals.add(one.member)
+        elif one.kind is Mark.FOLLOWS and one.other == span.member:
+            rivals.discard(one.member)
+    return bool(rivals)
+
+
+def _between(ordered: Sequence[Milestone], after: float, until: float) -> Sequence[Milestone]:
+    first, last = (bisect_right(ordered, at, key=lambda one: one.at) for at in (after, until))
+    return ordered[first:last]
 
 
 def _with_estimated_end(span: Span, ordered: Sequence[Milestone], answers: Answers) -> Span:
@@ -258,19 +292,22 @@ def _with_estimated_end(span: Span, ordered: Sequence[Milestone], answers: Answe
     return replace(span, end=max(span.begin, seen) if gone else answers.now, exact=False)
 
 
-def _heard_until(span: Span, limit: float, ordered: Sequence[Milestone]) -> float | None:
+def _heard_until(
+    span: Span, limit: float, ordered: Sequence[Milestone], *, in_any_term: bool = False
+) -> float | None:
     """Return when the other members last heard from the leader of `span`, according to the
     milestones in `ordered` up to the time `limit`.
 
     Return None if no member has recorded that it lost contact with this leader, or if all that did
-    so followed the leader again afterwards.
+    so followed the leader again afterwards. A leader raises its term after a split, so a higher
+    term counts with `in_any_term`, when the caller knows of no new election before `limit`.
     """
     heard: dict[str, float] = {}
-    for one in ordered:
-        if one.other == span.member and span.begin - ROUNDING < one.at <= limit:
+    for one in _between(ordered, span.begin - ROUNDING, limit):
+        if one.other == span.member:
             if one.kind is Mark.LOST:
                 heard[one.member] = one.at
             is_later = one.at > heard.get(one.member, 0) + ROUNDING
-            if one.kind is Mark.FOLLOWS and one.term <= span.term and is_later:
+            if one.kind is Mark.FOLLOWS and (in_any_term or one.term <= span.term) and is_later:
                 heard.pop(one.member, None)
     return max(span.begin, *heard.values()) if heard else None
