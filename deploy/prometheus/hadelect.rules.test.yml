@@ -159,6 +159,7 @@ tests:
         eval_time: 65m
         exp_samples:
           - {labels: '{alertname="HadelectBlind"}', value: 1}
+          - {labels: '{alertname="HadelectUsersNotServed"}', value: 1}
           - {labels: '{alertname="HadelectControlleeDown"}', value: 1}
           - {labels: '{alertname="HadelectStopFailed"}', value: 1}
           - {labels: '{alertname="HadelectPeerDown"}', value: 1}
@@ -221,7 +222,7 @@ tests:
           - exp_labels: {severity: warning, job: pool, holder: cm1, because: switch (alice)}
             exp_annotations:
               summary: "pool: the pool has been paused or disabled for an hour"
-              description: "cm1 keeps the scheduler until 1970-01-01 02:00:00 +0000 UTC: switch (alice). `hadelect resume` or `enable` ends it."
+              description: "cm1 keeps the scheduler until 1970-01-01 02:00:00 +0000 UTC: switch (alice). `hadelect resume` or `hadelect enable` ends it."
 
   - name: only saved copies that may hold lost changes alarm
     interval: 15s
@@ -247,3 +248,178 @@ tests:
             exp_annotations:
               summary: "pool: a failover to cm1 now would lose an unknown amount of changes"
               description: "`hadelect state list` there shows what it waits for."
+
+  - name: users are not served if those who see a leader say so, or if no scheduler runs
+    interval: 1m
+    input_series:
+      - {series: 'hadelect_users_served{job="mute", instance="cm1"}', values: '0x70'}
+      - {series: 'hadelect_leaders_seen{job="mute", instance="cm1"}', values: '1x70'}
+      - {series: 'hadelect_controllee_up{job="mute", instance="cm1"}', values: '1x70'}
+      - {series: 'hadelect_pool_status{job="mute", instance="cm1"}', values: '1x70'}
+      - {series: 'hadelect_fault{job="mute", instance="cm1", name="users_not_served", member="cm1:51450", severity="degraded", effect="outage"}', values: '1x70'}
+      - {series: 'hadelect_users_served{job="mute", instance="cm2"}', values: '1x70'}
+      - {series: 'hadelect_leaders_seen{job="mute", instance="cm2"}', values: '0x70'}
+      - {series: 'hadelect_users_served{job="cut", instance="cm1"}', values: '1x70'}
+      - {series: 'hadelect_leaders_seen{job="cut", instance="cm1"}', values: '1x70'}
+      - {series: 'hadelect_users_served{job="cut", instance="cm2"}', values: '0x70'}
+      - {series: 'hadelect_leaders_seen{job="cut", instance="cm2"}', values: '0x70'}
+      - {series: 'hadelect_controllee_up{job="mixed", instance="cm1"}', values: '1x70'}
+      - {series: 'hadelect_leaders_seen{job="mixed", instance="cm1"}', values: '1x70'}
+      - {series: 'hadelect_users_served{job="mixed", instance="cm2"}', values: '0x70'}
+      - {series: 'hadelect_leaders_seen{job="mixed", instance="cm2"}', values: '0x70'}
+      - {series: 'hadelect_controllee_up{job="mixed", instance="cm2"}', values: '0x70'}
+      - {series: 'hadelect_controllee_up{job="old", instance="cm1"}', values: '0x70'}
+      - {series: 'hadelect_leaders_seen{job="old", instance="cm1"}', values: '1x70'}
+    promql_expr_test:
+      - expr: 'group by (job, alertname) (last_over_time(ALERTS{alertstate="firing", alertname!="HadelectBlind"}[5m]))'
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{job="mute", alertname="HadelectUsersNotServed"}', value: 1}
+          - {labels: '{job="old", alertname="HadelectUsersNotServed"}', value: 1}
+
+  - name: a text has the fault's name, and the command for its pool
+    interval: 1m
+    input_series:
+      - {series: 'hadelect_member_info{job="q", instance="cm1", member="cm1:51450", command="hadelect --pool-name queue"}', values: '1x70'}
+      - {series: 'hadelect_users_served{job="q", instance="cm1"}', values: '0x70'}
+      - {series: 'hadelect_leaders_seen{job="q", instance="cm1"}', values: '1x70'}
+      - {series: 'hadelect_fault{job="q", instance="cm1", name="start_refused", member="cm1:51450", severity="critical", effect="outage"}', values: '1x70'}
+      - {series: 'hadelect_fault{job="q", instance="cm1", name="disk_full", member="cm2:51450", severity="degraded", effect="last_resort"}', values: '1x70'}
+      - {series: 'hadelect_member_info{job="other", instance="cm1", member="cm1:51450", command="hadelect"}', values: '1x70'}
+    alert_rule_test:
+      - alertname: HadelectUsersNotServed
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: q}
+            exp_annotations:
+              summary: "q: users are not served"
+              description: "`hadelect --pool-name queue status` names the cause. See `hadelect --pool-name queue help start_refused`."
+      - alertname: HadelectDegraded
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: q, name: disk_full, member: "cm2:51450"}
+            exp_annotations:
+              summary: "q: the pool is degraded: disk_full on cm2:51450"
+              description: "`hadelect --pool-name queue status` shows the fault. See `hadelect --pool-name queue help disk_full`."
+
+  - name: a pool of 0.4.0 is degraded by its exit code
+    interval: 1m
+    input_series:
+      - {series: 'hadelect_pool_status{job="old", instance="cm1"}', values: '1x70'}
+    alert_rule_test:
+      - alertname: HadelectDegraded
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: old}
+            exp_annotations:
+              summary: "old: the pool is degraded"
+              description: "`hadelect status` shows the fault."
+
+  - name: a split between two scrapes
+    interval: 1m
+    input_series:
+      - {series: 'hadelect_users_served{job="new", instance="cm1"}', values: '1x70'}
+      - {series: 'hadelect_fault{job="new", instance="cm1", name="split_brain_ended", member="", severity="note", effect="none"}', values: '_ _ 1x10'}
+      - {series: 'hadelect_split_brain_total{job="old", instance="cm1"}', values: '0 0 1x10'}
+      - {series: 'hadelect_users_served{job="removed", instance="cm1"}', values: '1x70'}
+      - {series: 'hadelect_split_brain_total{job="removed", instance="cm1"}', values: '0 0 1x10'}
+    promql_expr_test:
+      - expr: 'group by (job, alertname) (last_over_time(ALERTS{alertstate="firing", alertname!="HadelectBlind"}[5m]))'
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{job="new", alertname="HadelectSplitBrain"}', value: 1}
+          - {labels: '{job="old", alertname="HadelectSplitBrain"}', value: 1}
+
+  - name: a drain with a reboot, and a pause, raise nothing for an hour
+    interval: 1m
+    input_series:
+      - {series: 'hadelect_users_served{job="drain", instance="cm1"}', values: '1x70'}
+      - {series: 'hadelect_pool_status{job="drain", instance="cm1"}', values: '1x70'}
+      - {series: 'hadelect_redundancy{job="drain", instance="cm1"}', values: '0x70'}
+      # cm2 is off from minute 10 to 20, and then neither ready nor in touch with the witness.
+      - {series: 'hadelect_peer_up{job="drain", instance="cm1", peer="cm2:51450"}', values: '1x9 0x9 1x50'}
+      - {series: 'hadelect_peer_drained{job="drain", instance="cm1", peer="cm2:51450"}', values: '1x9 0x9 1x50'}
+      - {series: 'hadelect_peer_replica_problem{job="drain", instance="cm1", peer="cm2:51450"}', values: '0x19 1x50'}
+      - {series: 'hadelect_peer_replica_lag_seconds{job="drain", instance="cm1", peer="cm2:51450"}', values: '0x19 600x50'}
+      - {series: 'hadelect_peer_replica_unreachable{job="drain", instance="cm1", peer="cm2:51450"}', values: '0x19 1x50'}
+      - {series: 'hadelect_peer_up{job="drain", instance="cm1", peer="login:51450"}', values: '1x70'}
+      - {series: 'hadelect_peer_up{job="drain", instance="cm2", peer="login:51450"}', values: '_x20 0x50'}
+      - {series: 'hadelect_drained{job="drain", instance="cm2"}', values: '_x20 1x50'}
+      - {series: 'hadelect_replica_problem{job="drain", instance="cm2"}', values: '_x20 1x50'}
+      - {series: 'hadelect_fault{job="drain", instance="cm1", name="drained", member="cm2:51450", severity="degraded", effect="no_takeover"}', values: '1x19 stale _x5 1x45'}
+      - {series: 'hadelect_fault{job="drain", instance="cm1", name="unreachable", member="cm2:51450", severity="degraded", effect="no_takeover"}', values: '_x10 1x9 stale'}
+      - {series: 'hadelect_fault{job="drain", instance="cm1", name="member_starting", member="cm2:51450", severity="degraded", effect="no_takeover"}', values: '_x20 1x5 stale'}
+      - {series: 'hadelect_fault{job="drain", instance="cm1", name="munge_fails", member="cm2:51450", severity="degraded", effect="last_resort"}', values: '_x26 1x45'}
+      - {series: 'hadelect_users_served{job="pause", instance="cm1"}', values: '1x70'}
+      - {series: 'hadelect_pool_status{job="pause", instance="cm1"}', values: '1x70'}
+      - {series: 'hadelect_redundancy{job="pause", instance="cm1"}', values: '0x70'}
+      - {series: 'hadelect_paused{job="pause", instance="cm1"}', values: '1x70'}
+      - {series: 'hadelect_paused_until_timestamp_seconds{job="pause", instance="cm1"}', values: '9000x70'}
+      - {series: 'hadelect_fault{job="pause", instance="cm1", name="paused", member="", severity="degraded", effect="none"}', values: '1x70'}
+    promql_expr_test:
+      - expr: 'group by (job, alertname) (last_over_time(ALERTS{alertstate="firing", alertname!="HadelectBlind"}[59m]))'
+        eval_time: 59m
+        exp_samples: []
+      - expr: 'group by (job, alertname) (last_over_time(ALERTS{alertstate="firing", alertname!="HadelectBlind"}[62m]))'
+        eval_time: 62m
+        exp_samples:
+          - {labels: '{job="drain", alertname="HadelectDrainedTooLong"}', value: 1}
+          - {labels: '{job="pause", alertname="HadelectPausedTooLong"}', value: 1}
+
+  - name: a drain hides no other fault
+    interval: 1m
+    input_series:
+      - {series: 'hadelect_peer_up{job="pool", instance="cm1", peer="cm2:51450"}', values: '1x70'}
+      - {series: 'hadelect_peer_drained{job="pool", instance="cm1", peer="cm2:51450"}', values: '1x70'}
+      - {series: 'hadelect_peer_replica_warnings{job="pool", instance="cm1", peer="cm2:51450"}', values: '1x70'}
+      - {series: 'hadelect_peer_up{job="pool", instance="cm1", peer="login:51450"}', values: '0x70'}
+      - {series: 'hadelect_fault{job="pool", instance="cm1", name="foreign_scheduler", member="cm2:51450", severity="degraded", effect="no_takeover"}', values: '1x70'}
+      - {series: 'hadelect_fault{job="pool", instance="cm1", name="saved_copy_alarm", member="cm2:51450", severity="degraded", effect="none"}', values: '1x70'}
+      - {series: 'hadelect_fault{job="pool", instance="cm1", name="munge_fails", member="cm3:51450", severity="degraded", effect="last_resort"}', values: '1x70'}
+      # The witness has not heard that the drain is over.
+      - {series: 'hadelect_peer_up{job="ended", instance="cm1", peer="cm2:51450"}', values: '1x70'}
+      - {series: 'hadelect_peer_drained{job="ended", instance="cm1", peer="cm2:51450"}', values: '0x70'}
+      - {series: 'hadelect_peer_up{job="ended", instance="login", peer="cm2:51450"}', values: '0x70'}
+      - {series: 'hadelect_peer_drained{job="ended", instance="login", peer="cm2:51450"}', values: '0x70'}
+      - {series: 'hadelect_fault{job="ended", instance="login", name="drained", member="cm2:51450", severity="degraded", effect="no_takeover"}', values: '1x70'}
+    promql_expr_test:
+      - expr: 'group by (job, alertname, name) (last_over_time(ALERTS{alertstate="firing", alertname!="HadelectBlind"}[5m]))'
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{job="pool", alertname="HadelectPeerDown"}', value: 1}
+          - {labels: '{job="pool", alertname="HadelectReplicaWarning"}', value: 1}
+          - {labels: '{job="pool", alertname="HadelectDegraded", name="foreign_scheduler"}', value: 1}
+          - {labels: '{job="pool", alertname="HadelectDegraded", name="munge_fails"}', value: 1}
+          - {labels: '{job="ended", alertname="HadelectLinkDown"}', value: 1}
+
+  - name: one fault raises one alert
+    interval: 1m
+    input_series:
+      - {series: 'hadelect_member_info{job="aside", instance="cm2", member="cm2:51450", command="hadelect"}', values: '1x70'}
+      - {series: 'hadelect_users_served{job="aside", instance="cm2"}', values: '1x70'}
+      - {series: 'hadelect_pool_status{job="aside", instance="cm2"}', values: '1x70'}
+      - {series: 'hadelect_member_info{job="down", instance="cm2", member="cm2:51450", command="hadelect"}', values: '1x70'}
+      - {series: 'hadelect_users_served{job="down", instance="cm2"}', values: '1x70'}
+      - {series: 'hadelect_pool_status{job="down", instance="cm2"}', values: '1x70'}
+      - {series: 'hadelect_member_info{job="foreign", instance="cm2", member="cm2:51450", command="hadelect"}', values: '1x70'}
+      - {series: 'hadelect_users_served{job="foreign", instance="cm2"}', values: '1x70'}
+      - {series: 'hadelect_pool_status{job="foreign", instance="cm2"}', values: '1x70'}
+      - {series: 'hadelect_replica_warnings{job="aside", instance="cm2"}', values: '1x70'}
+      - {series: 'hadelect_replica_asides_alarming{job="aside", instance="cm2"}', values: '1x70'}
+      - {series: 'hadelect_replica_warnings{job="aside", instance="cm2:9461"}', values: '1x70'}
+      - {series: 'hadelect_replica_asides_alarming{job="aside", instance="cm2:9461"}', values: '1x70'}
+      - {series: 'hadelect_replica_had_up{job="aside", instance="cm2:9461"}', values: '1x70'}
+      - {series: 'hadelect_peer_replica_warnings{job="aside", instance="cm1", peer="cm2:51450"}', values: '1x70'}
+      - {series: 'hadelect_fault{job="aside", instance="cm1", name="saved_copy_alarm", member="cm2:51450", severity="degraded", effect="none"}', values: '1x70'}
+      - {series: 'hadelect_replica_problem{job="down", instance="cm2"}', values: '1x70'}
+      - {series: 'hadelect_peer_replica_problem{job="down", instance="cm1", peer="cm2:51450"}', values: '1x70'}
+      - {series: 'hadelect_fault{job="down", instance="cm1", name="replication_down", member="cm2:51450", severity="degraded", effect="no_takeover"}', values: '1x70'}
+      - {series: 'hadelect_foreign_controllee{job="foreign", instance="cm2"}', values: '1x70'}
+      - {series: 'hadelect_fault{job="foreign", instance="cm1", name="foreign_scheduler", member="cm2:51450", severity="degraded", effect="no_takeover"}', values: '1x70'}
+    promql_expr_test:
+      - expr: 'group by (job, alertname, instance) (last_over_time(ALERTS{alertstate="firing", alertname!="HadelectBlind"}[5m]))'
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{job="aside", alertname="HadelectReplicaAside", instance="cm2"}', value: 1}
+          - {labels: '{job="down", alertname="HadelectReplicaProblem", instance="cm2"}', value: 1}
+          - {labels: '{job="foreign", alertname="HadelectForeignScheduler", instance="cm2"}', value: 1}

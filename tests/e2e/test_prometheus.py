@@ -5,16 +5,17 @@ import json
 import shutil
 import subprocess
 import sys
+import time
 import urllib.parse
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.e2e.host import Host, socket_to
-from tests.e2e.lab import Lab, Pool, until
+from tests.e2e.lab import CALM, Lab, Pool, until
 
 Build = Callable[[Pool], Lab]
 RULES = Path(__file__).parents[2] / "deploy" / "prometheus"
@@ -74,18 +75,33 @@ class Prometheus:
         alerts = self.ask("alerts")["alerts"]  # Raises OSError.
         return {a["labels"]["alertname"] for a in alerts if a["state"] == "firing"}
 
+    def fired(self) -> set[str]:
+        """All alerts that have ever fired, but the one about a busy test machine."""
+        query = 'last_over_time(ALERTS{alertstate="firing"}[1h])'
+        found = self.ask("query", query=query)["result"]
+        return {one["metric"]["alertname"] for one in found} - {"HadelectLoopStalled"}
+
+    def description(self, name: str) -> str:
+        alerts = self.ask("alerts")["alerts"]
+        return next(a for a in alerts if a["labels"]["alertname"] == name)["annotations"][
+            "description"
+        ]
+
 
 @contextmanager
-def prometheus(home: Path, host: Host, targets: list[Host]) -> Iterator[Prometheus]:
-    """Scrapes `targets` from `host`, twice a second; alerts do not wait to be sure."""
+def prometheus(
+    home: Path, host: Host, targets: list[Host], *, hurried: bool = True
+) -> Iterator[Prometheus]:
+    """Scrapes `targets` from `host`. If hurried, twice a second, and alerts hardly wait."""
     home.mkdir()
     rules = (RULES / "hadelect.rules.yml").read_text()
-    (home / "rules.yml").write_text(
-        rules.replace("for: 1m", "for: 1s").replace("for: 15s", "for: 1s")
-    )
+    if hurried:
+        rules = rules.replace("for: 1m", "for: 1s").replace("for: 15s", "for: 1s")
+    (home / "rules.yml").write_text(rules)
+    every = "500ms" if hurried else "3s"
     scraped = ", ".join(f'"{target.address}:9460"' for target in targets)
     (home / "prometheus.yml").write_text(
-        "global: {scrape_interval: 500ms, scrape_timeout: 500ms, evaluation_interval: 500ms}\n"
+        f"global: {{scrape_interval: {every}, evaluation_interval: {every}}}\n"
         f"rule_files: [{home}/rules.yml]\n"
         f"scrape_configs: [{{job_name: pool, static_configs: [{{targets: [{scraped}]}}]}}]\n"
     )
@@ -106,11 +122,13 @@ def every_panel_has_data(seen: Prometheus) -> None:
             asked = target["expr"].replace("$pool", "pool").replace("$__rate_interval", "10s")
             if panel["title"] == "Cut links":
                 asked = asked.replace("== 0", "== 1")  # None is cut.
+            if panel["title"] == "Faults":
+                asked += " or vector(0)"  # There need be none.
             becomes(lambda asked=asked: seen.ask("query", query=asked)["result"], f"said {asked}")
 
 
-def becomes(holds: Callable[[], object], words: str) -> None:
-    until(lambda: holds() or None, 30.0, lambda: f"never {words}")
+def becomes(holds: Callable[[], object], words: str, within: float = 30.0) -> None:
+    until(lambda: holds() or None, within, lambda: f"never {words}")
 
 
 def test_three_members_are_scraped_and_a_standby_alone_raises_the_alarm(
@@ -135,3 +153,106 @@ def test_three_members_are_scraped_and_a_standby_alone_raises_the_alarm(
             host.power_off()
         wanted = {"HadelectNoLeader", "HadelectPeerDown", "HadelectRedundancyLost"}
         becomes(lambda: wanted <= seen.firing(), f"did {wanted} fire")
+
+
+SPLIT_SECONDS = 20
+ALERT_SECONDS = 120  # Most alerts wait for a minute.
+LOST = {"HadelectPeerDown", "HadelectRedundancyLost"}
+FIRED = {
+    "drain": set(),
+    "standby": LOST,
+    "outage": {"HadelectUsersNotServed", "HadelectNoLeader", "HadelectControlleeDown", *LOST},
+    "split": {"HadelectSplitBrain"},
+}
+
+
+@pytest.mark.slow
+def test_which_alerts_fire(build: Build, tmp_path: Path) -> None:
+    """Four pools at once, with the rules as they are shipped."""
+    program("prometheus")
+    more = (("HAD_LEASE_DURATION", CALM),)
+    witnessed = Pool("majority", witnesses=1, servers=1, preset="", more=more)
+    labs = {name: build(witnessed) for name in ("drain", "standby", "outage")}
+    labs["split"] = build(Pool("none", hosts=2, servers=1, preset="", more=more))
+    for host in labs["outage"].hosts:
+        host.environment["HADELECT_POOL_NAME"] = "queue"
+    for lab in labs.values():
+        lab.start()
+    for lab in labs.values():
+        lab.led_by(lab[0])
+    with ExitStack() as stack:
+        seen = {
+            name: stack.enter_context(
+                prometheus(tmp_path / name, lab.servers[0], lab.hosts, hurried=False)
+            )
+            for name, lab in labs.items()
+        }
+        for one in seen.values():
+            becomes(lambda one=one: one.value("min(hadelect_redundancy)") == 1, "was it scraped")
+
+        drained = labs["drain"][0]
+        assert drained.cli("drain", drained.name, within=ALERT_SECONDS).returncode == 0
+        labs["drain"].settled()
+        for host in (drained, labs["standby"][1], *labs["outage"].hosts[:2]):
+            host.power_off()
+        split_twice(labs["split"], seen["split"])
+
+        for name, wanted in FIRED.items():
+            has_fired = lambda name=name, wanted=wanted: wanted <= seen[name].fired()  # noqa: E731
+            becomes(has_fired, f"did {wanted} fire", ALERT_SECONDS)
+        drained.new_boot()
+        drained.start()
+        becomes(lambda: seen["drain"].value("sum(hadelect_drained)") == 1, "was it back")
+        assert {name: one.fired() for name, one in seen.items()} == FIRED
+        assert seen["drain"].value('ALERTS{alertname="HadelectDrainedTooLong"}') == 1  # Pending.
+        assert seen["outage"].description("HadelectUsersNotServed") == (
+            "`hadelect --pool-name queue status` names the cause."
+            " See `hadelect --pool-name queue help too_few_members`."
+        )
+    for name in ("drain", "standby", "outage"):
+        assert [note_of(host) for host in labs[name].hosts if host.up and note_of(host)] == []
+
+
+def split_twice(lab: Lab, seen: Prometheus) -> None:
+    """The first split ends by itself. In the second, the administrator stops one side."""
+    first, second = lab.hosts
+    part(lab)
+    time.sleep(SPLIT_SECONDS)
+    lab.net.join(first.number, second.number)
+    assert lab.settled() is first
+    becomes(lambda: note_of(first) and note_of(second), "did both have the note")
+    becomes(lambda: "HadelectSplitBrain" in seen.firing(), "did the alert fire")
+    assert f"{first.name} and {second.name} both ran a scheduler for " in note_of(first)
+    begin, end = moves(first)[-2:]
+    assert (begin["to"], begin["split"]["members"]) == (second.name, [first.name, second.name])
+    assert begin["split"]["seconds"] >= SPLIT_SECONDS
+    assert (end["from"], end["to"], end["gap_seconds"]) == (second.name, first.name, 0)
+
+    old = note_of(first)
+    part(lab)
+    assert second.end() == 0
+    lab.net.join(first.number, second.number)
+    second.start()
+    becomes(lambda: note_of(first) != old and note_of(second), "did both have a new note")
+    # The first scheduler has started before the lines that are read here.
+    since = moves(first, "--since", end["time"][:19])
+    assert [(move["to"], move["split"] is not None) for move in since][-2:] == [
+        (second.name, True),
+        (first.name, True),
+    ]
+
+
+def part(lab: Lab) -> None:
+    lab.net.part(lab[0].number, lab[1].number)
+    becomes(lambda: len(lab.journal.running()) == 2, "did a second scheduler start")
+
+
+def note_of(host: Host) -> str:
+    notes = (host.status() or {}).get("notes", [])
+    return next((note for note in notes if note.startswith("split brain")), "")
+
+
+def moves(host: Host, *options: str) -> list[dict[str, Any]]:
+    words = ("history", "--moves", "--format", "json", *options)
+    lines = host.cli(*words, within=ALERT_SECONDS).stdout.splitlines()
+    return [json.loads(line) for line in lines]

@@ -124,7 +124,9 @@ class Metrics:
         )
         self.pool_status = gauge("pool_status", f"The exit code of `{HADELECT} status` here.")
         self.fault = gauge(
-            "fault", f"1 for each fault in `{HADELECT} status` here.", "name", "member", "severity"
+            "fault",
+            f"1 for each fault in `{HADELECT} status` here.",
+            *("name", "member", "severity", "effect"),
         )
         self.users_served = gauge("users_served", "0 while this member finds that users wait.")
         self.redundancy = gauge("redundancy", "How many more members may fail.")
@@ -162,6 +164,11 @@ class Metrics:
             "lines_dropped",
             "Lines of the log or history, or blocks of the flight record, that were not written.",
             "of",
+        )
+        self.member_info = gauge(
+            "member_info",
+            "Always 1. The labels name this member, and the command for its pool.",
+            *("member", "command"),
         )
         info = gauge("build_info", "Always 1. The label has the release of hadelect.", "version")
         info.labels(__version__).set(1)
@@ -237,13 +244,15 @@ class Metrics:
         self.users_served.set(health.serves_users)
         self.fault.clear()
         for fault in health.all:
-            self.fault.labels(fault.name, fault.member, fault.severity.name.lower()).set(1)
+            severity = fault.severity.name.lower()
+            self.fault.labels(fault.name, fault.member, severity, fault.effect.value).set(1)
 
     def text(self, rules: Rules, state: State, now: Millis) -> bytes:
         """Set the gauges from this snapshot of the core,
         and return all metrics in Prometheus's format.
         """
         self._own(state, now)
+        self.member_info.labels(rules.me, str(HADELECT)).set(1)
         self.paused.set(rules.hold is not None)
         self.paused_until.clear()
         if hold := rules.hold:
