@@ -50,16 +50,16 @@ def for_terminal(markdown: str, width: int) -> str:
     """Return an explanation as plain text, with the commands and the units of the chosen pool."""
     text = LINK.sub(_reference, markdown.replace("**", ""))
     text = re.sub(r"(`|^ +)hadelect ", rf"\1{HADELECT} ", text, flags=re.MULTILINE)
-    text = text.replace("hadelect-had", f"{HAD_UNIT}")
-    lines = text.replace("hadelect-replication", f"{REPLICATION_UNIT}").splitlines()
-    return "\n".join(_paragraph(line, width) for line in lines)
+    for unit in (HAD_UNIT, REPLICATION_UNIT):
+        text = text.replace(unit.plain, str(unit))
+    return "\n".join(_paragraph(line, width) for line in text.splitlines())
 
 
 def _reference(link: re.Match[str]) -> str:
     words, page, anchor = link.groups()
     if page:
         return f"{words} ({posixpath.normpath(f'docs/reference/{page}')})"
-    command = f"`hadelect help {anchor}`"
+    command = f"`{HADELECT.plain} help {anchor}`"
     return command if words == anchor else f"{words} ({command})"
 
 

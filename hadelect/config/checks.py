@@ -215,12 +215,12 @@ def _check_scheduler(settings: Settings, config: Config) -> None:
     elif not program.startswith("/"):
         remedy = values.usual_remedy(program) or "begin it with /"
         settings.error(name, "must be an absolute path", remedy)
-    elif (why := commands.why_not_runnable(program)) == commands.ABSENT:
+    elif not Path(program).is_file():
         remedy = f"correct {name}; arguments go to {name}_ARGS"
         if not settings.is_set(name):
             remedy = f"set {name}, or name another scheduler, such as HAD_CONTROLLEE = SLURMCTLD"
-        settings.absence_error(name, f"this program {why}", remedy)
-    elif why:
+        settings.absence_error(name, "this program does not exist", remedy)
+    elif why := commands.why_not_runnable(program):
         settings.error(name, f"this program {why}", f"chmod +x {program}")
     _check_fence(settings, config)
     _check_user(settings, config)

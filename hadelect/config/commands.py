@@ -18,7 +18,6 @@ LEADER_HOOKS = ("HAD_PRE_START", "HAD_POST_START", "HAD_PRE_STOP", "HAD_POST_STO
 FENCE = "HAD_FENCE_COMMAND"
 ON_LEADER_CHANGE = "HAD_ON_LEADER_CHANGE"
 PROBE_SUFFIXES = ("_INTERVAL", "_TIMEOUT", "_FAILURES")
-ABSENT = "does not exist"
 READY_SECONDS = 30.0  # A <X>_READY that takes longer has failed.
 
 
@@ -104,16 +103,18 @@ def check_runnable(settings: Settings, spec: ActionSpec) -> None:
         found = shutil.which(program)
         allowed = "the program must be given with its full path"
         settings.error(spec.name, allowed, f"write {found}" if found else "begin it with /")
-    elif (why := why_not_runnable(program)) == ABSENT:
-        settings.absence_error(spec.name, f"{program} {why}", "correct the path, or install it")
-    elif why:
+    elif not Path(program).is_file():
+        settings.absence_error(
+            spec.name, f"{program} does not exist", "correct the path, or install it"
+        )
+    elif why := why_not_runnable(program):
         settings.error(spec.name, f"{program} {why}", f"chmod +x {program}")
 
 
 def why_not_runnable(program: str) -> str:
-    """Return ABSENT, "is not executable" or "". Raises OSError."""
+    """Return words to append to the program's path, or "" if it can run. Raises OSError."""
     if not Path(program).is_file():
-        return ABSENT
+        return "does not exist"
     return "" if os.access(program, os.X_OK) else "is not executable"
 
 
