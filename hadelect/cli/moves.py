@@ -76,7 +76,8 @@ class Past:
     def _elder_remains(self) -> Iterator[tuple[float, Span]]:
         """Yield a leader from before the oldest line, and from when on it has led alone again."""
         for elder in self._leaderships[:1]:
-            ends = [one.end for one in (*self._leaderships, *self._splits) if one.end < elder.end]
+            ends = [one.end for one in self._leaderships] + [one.end for one in self._splits]
+            ends = [end for end in ends if end < elder.end]
             if elder.begin == -inf and ends:
                 yield max(ends), elder
 

@@ -87,6 +87,7 @@ def _by_meetings(
     first_led = {one.member: one.at for one in reversed(ordered) if one.kind is Mark.LEADS}
 
     def run_at(member: str, at: float) -> Span | None:
+        run = None
         for limit in (at, at + CLOCK_SLACK):
             place = bisect_right(runs_of[member], limit, key=lambda run: run.begin)
             run = runs_of[member][place - 1] if place else None
