@@ -39,8 +39,13 @@ def test_a_leader_tells_new_job_ids_at_once():
 
 def test_its_faults_degrade_the_pool():
     member = Member(rules_of())
-    member.feed(ServiceChanged(ServiceReport(faults=("users are not served",))))
-    assert peer_state_of(member.rules, member.state, member.now).faults == ("users are not served",)
+    member.feed(
+        ServiceChanged(
+            ServiceReport(faults=("users are not served",), fault_names=("users_not_served",))
+        )
+    )
+    said = peer_state_of(member.rules, member.state, member.now)
+    assert (said.faults, said.fault_names) == (("users are not served",), ("users_not_served",))
 
 
 def test_the_module_writes_into_the_history():

@@ -24,8 +24,10 @@ from hadelect.core.events import (
 from hadelect.core.frozen import replace
 from hadelect.core.membership.pool_config import id_of, settings_of
 from hadelect.core.queries import reached
-from hadelect.core.vocabulary import Hold, Name, Role
+from hadelect.core.vocabulary import Hold, Millis, Name, Role
+from hadelect.faults.fault import Severity
 from hadelect.faults.health import judge_pool
+from hadelect.pb.control_pb2 import StatusReply
 from hadelect.runtime.admin.status import Facts, leads_or_follows, status_of
 
 if TYPE_CHECKING:
@@ -41,6 +43,13 @@ class Verdict(Enum):
     DONE = "done"
     REFUSED = "refused"
     NOT_KNOWN = "not known"
+
+
+def status_on(daemon: "Daemon", ahead_ms: int = 0) -> StatusReply:
+    """Return this member's status as it would be after `ahead_ms` without any news."""
+    facts = Facts(daemon.rules, "sim", "", settings_of(daemon.own))
+    now = Millis(daemon.now() + ahead_ms)
+    return status_of(facts, {}, replace(daemon.state, now=now), now)
 
 
 class Operator:
@@ -59,10 +68,8 @@ class Operator:
         daemon = self.world.machines[at].daemon
         if daemon is None:
             return []
-        facts = Facts(daemon.rules, "sim", "", settings_of(daemon.own))
-        view = status_of(facts, {}, replace(daemon.state, now=daemon.now()), daemon.now())
-        health = judge_pool(view)
-        return [health.line, *health.fault_lines(), *view.warnings]
+        health = judge_pool(status_on(daemon))
+        return [health.line, *health.fault_lines(), *map(str, health.of(Severity.WARNING))]
 
     def advice(self, at: Name) -> list[list[str]]:
         """The commands that it names."""
