@@ -7,10 +7,10 @@ leader's death it has neither.
 from collections.abc import Iterable
 
 from hadelect.core.fault_names import NO_START, FaultName
+from hadelect.core.frozen import replace
 from hadelect.core.messages import PeerState
-from hadelect.core.queries import failures_left, reaches
-from hadelect.core.replication.versions import Replica
-from hadelect.core.scheduler.start_gate import too_old
+from hadelect.core.queries import copy_of, failures_left, reaches
+from hadelect.core.scheduler.start_gate import needs_consent
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import State
 from hadelect.core.vocabulary import LOCK, Arbitration, Millis, Name, Role, Rules
@@ -19,18 +19,14 @@ Reports = dict[Name, PeerState]
 
 
 def reports(rules: Rules, state: State, now: Millis) -> Reports:
-    """Return what each reachable member says about itself, this one included."""
+    """Return what each reachable member says about itself, with its lag as it is at `now`."""
     heard = (peer for peer in state.peers if peer.name != LOCK and reaches(rules, peer, now))
-    found = {peer.name: peer.peer_state for peer in heard if peer.peer_state}
+    found = {
+        peer.name: replace(peer.peer_state, replica=copy_of(state, peer, now))
+        for peer in heard
+        if peer.peer_state
+    }
     return found | {rules.me: peer_state_of(rules, state, now)}
-
-
-def needs_consent(rules: Rules, state: State, copy: Replica) -> bool:
-    """Return whether a start on this standby's copy would be refused."""
-    if copy.needs_consent is not None:
-        return copy.needs_consent
-    # Releases before 0.5.0 do not say. Their lag is unknown as long as they have no copy.
-    return too_old(rules, state, copy) or copy.lag_ms > rules.max_lag_ms
 
 
 def would_be_elected(rules: Rules, said: Reports, standby: Name) -> bool:

@@ -32,7 +32,15 @@ from hadelect.core.replication.records import (
     shifted,
     with_match,
 )
-from hadelect.core.replication.state import Draft, LagProof, Peer, ReplicationRules, Source, State
+from hadelect.core.replication.state import (
+    SILENT_MS,
+    Draft,
+    LagProof,
+    Peer,
+    ReplicationRules,
+    Source,
+    State,
+)
 from hadelect.core.replication.versions import (
     Lineage,
     TermEnd,
@@ -80,6 +88,15 @@ def too_old(rules: ReplicationRules, state: State) -> bool:
     # such a leader, and mode none never waits for a silent member.
     is_own = wrote_newest(state) and not is_other_state(state)
     return (state.lag.cut_ms if is_own else lag_ms(rules, state)) > rules.max_lag_ms
+
+
+def growth_ms(missed_ms: Millis) -> Millis:
+    """Return by how much a standby's lag may still grow after the leader has lost power.
+
+    HAD misses the leader after `missed_ms`. The lag grows until this daemon misses it, too
+    (`terms.update_writer`). And a lag of 0 may hide FRESH_MS.
+    """
+    return Millis(max(missed_ms, SILENT_MS) + FRESH_MS)
 
 
 def current_as_of(state: State) -> Millis:

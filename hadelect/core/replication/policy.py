@@ -178,7 +178,7 @@ def finish_step(rules: ReplicationRules, state: Draft) -> Decision:
 def handle_event(rules: ReplicationRules, state: Draft, event: Event) -> None:
     match event:
         case Tick():
-            pass
+            terms.update_writer(rules, state)
         case Heard():
             on_advert(rules, state, event)
         case Checked():
@@ -192,7 +192,7 @@ def handle_event(rules: ReplicationRules, state: Draft, event: Event) -> None:
         case LeaderUpdate() | HadGone() | Prepare() | Flush() | Unwanted():
             on_had_event(rules, state, event)
         case PeerUp() | PeerDown():
-            on_stream_changed(state, event)
+            on_stream_changed(rules, state, event)
         case Accept():
             orders.on_accept(state, event)
         case AskRestore():
@@ -211,7 +211,7 @@ def on_set_up_changed(
             due = Millis(min(state.live.scan_due, state.now + rules.interval_ms))
             state.live = replace(state.live, scan_due=due)
             state.peers = tuple([state.peer(name) or Peer(name) for name in rules.peers])
-            terms.update_writer(state)
+            terms.update_writer(rules, state)
         case SharesFiles():
             state.shares_with = event.peers
         case Warned():
@@ -272,7 +272,7 @@ def on_leader_update(rules: ReplicationRules, state: Draft, update: LeaderUpdate
         refused=before.refused if same else "",
     )
     terms.on_leader_update(rules, state, before.update)
-    terms.update_writer(state)
+    terms.update_writer(rules, state)
     if state.writes and not (wrote and same):
         on_leadership_began(rules, state)
     elif state.writes and before.update.stopped and not update.stopped and not state.had.flushed:
@@ -386,6 +386,9 @@ def wake_at(rules: ReplicationRules, state: State) -> Millis:
     due: list[int] = [sent.advert_due, sent.report_due, state.live.scan_due, state.job.again_at]
     due += [state.began + rules.young_ms, had.away_until]
     due += [peer.avoid_until for peer in state.peers]
+    due += [
+        one.heard_at + rules.silent_ms for one in state.peers if one.advert and one.advert.leads
+    ]
     if not state.writes:
         due.append(state.lag.confirmed.at + lag.FRESH_MS)
     if had.preparing is not None:
@@ -399,7 +402,7 @@ def wake_at(rules: ReplicationRules, state: State) -> Millis:
 # --- Peers: what the other replication daemons say, and which of them are connected ---
 
 
-def on_stream_changed(state: Draft, event: PeerUp | PeerDown) -> None:
+def on_stream_changed(rules: ReplicationRules, state: Draft, event: PeerUp | PeerDown) -> None:
     """Record that the stream to another replication daemon has opened or closed, and forget the
     status that this daemon sent on the old stream.
     """
@@ -411,7 +414,7 @@ def on_stream_changed(state: Draft, event: PeerUp | PeerDown) -> None:
     else:
         gone = replace(peer, up=False, advert=None, owed=False, avoid_until=LONG_AGO, failures=0)
         state.update_peer(replace(gone, trouble=event.because or "the connection closed"))
-    terms.update_writer(state)
+    terms.update_writer(rules, state)
 
 
 def on_advert(rules: ReplicationRules, state: Draft, event: Heard) -> None:
@@ -431,7 +434,7 @@ def on_advert(rules: ReplicationRules, state: Draft, event: Heard) -> None:
         avoid_until=LONG_AGO if is_news else peer.avoid_until,
     )
     state.update_peer(peer)
-    terms.update_writer(state)
+    terms.update_writer(rules, state)
     terms.on_advert(rules, state, advert)
     lag.on_advert(rules, state, peer, advert)
     unflushed.on_advert(rules, state, peer.name, advert)

@@ -176,7 +176,11 @@ def may_lack_too_much(rules: ReplicationRules, state: State) -> bool:
 
 
 def needs_consent(rules: ReplicationRules, state: State) -> bool:
-    """Return whether a start on the local copy would be refused if the leader failed now."""
+    """Return whether a start on the local copy would be refused now, with no peer to fetch from.
+
+    A failover takes time, in which the lag grows. HAD knows the lease, and allows for that
+    (`start_gate.needs_consent`).
+    """
     if lag.shares_newest(rules, state) or not may_lack_too_much(rules, state):
         return False
     return bool(what_would_be_lost(rules, state, Preparing(0, 0, state.now)))

@@ -16,6 +16,8 @@ from hadelect.core.replication.records import LONG_AGO, LagRecord, Provenance
 from hadelect.core.replication.versions import Lineage, Replica, Version
 from hadelect.core.vocabulary import NO_TERM, TERM_STRIDE, Millis, Name, Term
 
+SILENT_MS = Millis(3_000)
+
 # --- Rules: the head nodes, and the times ---
 
 
@@ -48,7 +50,7 @@ class ReplicationRules:
     # `slow_beat_ms` is the time between two adverts of a standby, and between two reports of the
     # lag.
     slow_beat_ms: Millis = Millis(1_000)
-    silent_ms: Millis = Millis(3_000)  # A peer that is silent for `silent_ms` is out of reach.
+    silent_ms: Millis = SILENT_MS  # A peer that is silent for `silent_ms` is out of reach.
     # `patience_ms` is how long a new leader waits for its peers' answers.
     patience_ms: Millis = Millis(2_000)
     note_ms: Millis = Millis(10_000)  # `note_ms` is the time between two notes for the next run.

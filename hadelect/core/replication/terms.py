@@ -91,16 +91,16 @@ def others_led_since(state: State) -> bool:
 # --- Whether somebody leads ---
 
 
-def update_writer(state: Draft) -> None:
+def update_writer(rules: ReplicationRules, state: Draft) -> None:
     """Update `state.writer`, which says whether the pool has a leader whose scheduler may be
     writing, and if not, since when.
 
-    There is such a leader if the local HAD or a connected peer reports one. If neither does any
-    more, the leader may only be cut off. So its term is recorded as ended only if the local HAD had
-    known of that term.
+    There is such a leader if the local HAD reports one, or a peer within reach says that it leads.
+    If neither does any more, the leader may only be cut off. So its term is recorded as ended only
+    if the local HAD had known of that term.
     """
     other = state.had.update.leader is not None and not state.leads
-    heard = any(peer.up and peer.advert and peer.advert.leads for peer in state.peers)
+    heard = any(peer.advert and peer.advert.leads for peer, _ in lineages.reachable(rules, state))
     exists, old = other or state.writes or heard, state.writer
     if exists and not old.exists:
         state.writer = replace(old, exists=True)

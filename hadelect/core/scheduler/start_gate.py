@@ -31,6 +31,7 @@ from hadelect.core.queries import (
     lag_in_words,
     last_led,
     leader_lives,
+    longest_lease,
     reaches,
     reported_copy,
     seconds,
@@ -38,6 +39,7 @@ from hadelect.core.queries import (
     turn_of,
 )
 from hadelect.core.replication.events import LeaderUpdate, Prepare
+from hadelect.core.replication.lag import growth_ms
 from hadelect.core.replication.versions import STATE_ID_DIGITS, Replica, Version, newer, newest
 from hadelect.core.scheduler import actions, marks
 from hadelect.core.state import Draft, Gate, LeaderState, PeerView, Permit, ResignState, State
@@ -48,10 +50,12 @@ from hadelect.core.vocabulary import (
     ActionKind,
     Cause,
     ControlleeState,
+    Millis,
     Name,
     Rules,
     Term,
     next_term,
+    promise_length,
 )
 
 UNKNOWN_YET = Replica(
@@ -427,6 +431,17 @@ def too_old(rules: Rules, state: State, copy: Replica | None) -> bool:
         known = (state.replica, *(theirs for _, theirs in replicas(rules, state)))
         return any(one.version is not None for one in known)
     return copy.lag_ms > rules.max_lag_ms
+
+
+def needs_consent(rules: Rules, state: State, copy: Replica) -> bool:
+    """Return whether a start on a standby's copy could be refused if the leader failed now."""
+    lease_ms = longest_lease(rules, state)
+    # A standby reads the lock only with each report, so it sees the last renewal that much later.
+    missed_ms = Millis(promise_length(lease_ms) + (rules.report_ms if rules.uses_lock else 0))
+    runs_out = copy.lag_ms + growth_ms(missed_ms) > rules.max_lag_ms
+    if copy.needs_consent is None:  # Releases before 0.5.0 do not say.
+        return runs_out or too_old(rules, state, copy)
+    return copy.needs_consent or (runs_out and copy.version is not None)
 
 
 def no_link(rules: Rules, state: State, name: Name | None) -> str:

@@ -20,6 +20,7 @@ from hadelect.core.queries import (
     unfit_because,
 )
 from hadelect.core.replication.versions import Replica
+from hadelect.core.scheduler.start_gate import needs_consent
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import Check, PeerView, State
 from hadelect.core.texts.explain import misfits, recent_ends, two_leaders
@@ -119,7 +120,7 @@ def _put_takeover(rules: Rules, state: State, now: Millis, rows: dict[Name, Memb
             continue
         row, copy = rows[name], said[name].replica
         if copy is not None:
-            row.replica.needs_consent = takeover.needs_consent(rules, state, copy)
+            row.replica.needs_consent = needs_consent(rules, state, copy)
         row.too_few_voters = not takeover.would_be_elected(rules, said, name)
         row.lacks_votes_of.extend(takeover.lacks_votes_of(rules, said, name))
 

@@ -450,10 +450,11 @@ CURRENT = Replica(OWN.version, ready=True)
     ("copy", "said"),
     [
         (CURRENT, ""),
-        (replace(CURRENT, ready=False, lag_ms=RULES.max_lag_ms), ""),
+        (replace(CURRENT, ready=False, lag_ms=Millis(290_000)), ""),
+        (replace(CURRENT, lag_ms=Millis(299_000), needs_consent=False), "299 s behind"),
         (replace(CURRENT, lag_ms=Millis(RULES.max_lag_ms + 1000)), "301 s behind"),
         (replace(CURRENT, lag_ms=UNKNOWN_MS), "is unknown"),
-        (replace(CURRENT, lag_ms=UNKNOWN_MS, needs_consent=False), ""),
+        (Replica(lag_ms=UNKNOWN_MS, needs_consent=False), ""),
         (replace(CURRENT, lag_ms=Millis(298_000), needs_consent=True), "298 s behind"),
         (Replica(lag_ms=UNKNOWN_MS), "has no copy"),
     ],

@@ -1,0 +1,74 @@
+"""A standby's report says what its daemon would answer to a request for a start."""
+
+import pytest
+
+from hadelect.core.fault_names import FaultName
+from hadelect.core.frozen import replace
+from hadelect.core.replication import events
+from hadelect.core.replication.effects import Fetch
+from hadelect.core.replication.events import Failure
+from hadelect.core.replication.lag import growth_ms
+from hadelect.core.replication.policy import lag_at
+from hadelect.core.vocabulary import Millis
+from tests.core.replication.policies import A, B, C, Pool
+from tests.core.replication.test_policy import FIRST, SECOND, crashed, leading
+
+
+def is_refused(pool: Pool) -> bool:
+    """Let the leader die, and ask B for a start."""
+    crashed(pool).prepare(B, SECOND)
+    pool.wait(6_000)
+    answer = pool.answer(B)
+    assert answer
+    return not answer.ok
+
+
+@pytest.mark.parametrize(("silent_ms", "refused"), [(0, False), (9_000, False), (12_000, True)])
+def test_the_report_foretells_the_answer(silent_ms: int, refused: bool) -> None:
+    pool = leading()
+    pool.daemons[B].rules = replace(pool.daemons[B].rules, max_lag_ms=Millis(10_000))
+    pool.silenced.add(A)
+    pool.wait(silent_ms)
+    said = pool.daemons[B].replica
+    assert (said.needs_consent, said.problem_name) == (refused, "copy_too_old" if refused else "")
+    assert is_refused(pool) == refused
+
+
+def test_a_standby_without_a_copy_needs_consent_once_a_scheduler_has_run() -> None:
+    pool = Pool(A, B)
+    pool.start()
+    assert pool.daemons[B].replica.needs_consent is False
+    pool.daemons[B].fails[Fetch] = Failure.PEER
+    pool.lead(A, FIRST)
+    assert pool.daemons[B].replica.needs_consent
+    pool.wait(5_000)
+    assert pool.daemons[B].replica.problem_name == "copy_not_updated"
+    assert is_refused(pool)
+
+
+def test_the_lag_stops_growing_although_the_dead_leaders_stream_is_still_open() -> None:
+    """A power cut closes no connection."""
+    pool = leading()
+    pool.wait(2_000)
+    pool.silenced.add(A)
+    pool.wait(1_000)
+    for name in (B, C):
+        pool.daemons[name].feed(events.LeaderUpdate(None, FIRST))
+    pool.wait(8_000)
+    standby = pool.daemons[B]
+    assert 3_000 <= lag_at(standby.rules, standby.state, pool.now) <= growth_ms(Millis(1_000))
+
+
+def test_problems_and_warnings_have_names() -> None:
+    pool = leading()
+    leader = pool.daemons[A]
+    leader.feed(events.Warned(FaultName.SAVED_COPY_ALARM, ("one", "two"), subjects=("a", "b")))
+    leader.feed(events.Warned(FaultName.ROOM_SHORT, ("three",)))
+    assert leader.replica.warning_names == (
+        "saved_copy_alarm a",
+        "saved_copy_alarm b",
+        "room_short",
+    )
+    leader.lose_live()
+    pool.wait(1_000)
+    assert leader.replica.problem_name == "state_missing"
