@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from tests.simulator.world import World
 
 KEPT = 200
+PRIMARY_WAITS = "the primary waits"
 
 
 class Causes:
@@ -26,6 +27,11 @@ class Causes:
         now = self._world.now
         self.entries.append((now, now + lasts_ms, what))
         del self.entries[:-KEPT]
+
+    def forget_past(self) -> None:
+        """Forget all causes, except that a primary still waits: its return is yet to come."""
+        now = self._world.now
+        self.entries = [one for one in self.entries if one[2] == PRIMARY_WAITS and one[1] >= now]
 
     def recent(self) -> list[str]:
         """What may still explain a change now."""

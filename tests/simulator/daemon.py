@@ -56,6 +56,7 @@ from hadelect.core.vocabulary import (
     Rules,
     Term,
 )
+from tests.simulator.causes import PRIMARY_WAITS
 from tests.simulator.counting import count_change, count_start
 from tests.simulator.file_server import LockClient
 from tests.simulator.process import Pipe, Sleeper
@@ -137,7 +138,7 @@ class Daemon(Sleeper):
         if state.fitness is not before.fitness and before.fitness.until and not state.fitness.until:
             self._fit_again()
         if state.primary.waits_until > before.primary.waits_until:
-            world.referees.causes.note("the primary waits", state.primary.waits_until - self.now())
+            world.referees.causes.note(PRIMARY_WAITS, state.primary.waits_until - self.now())
         if self.alive:
             self.arm()
 

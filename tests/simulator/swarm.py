@@ -256,7 +256,7 @@ def liveness(world: World, calm_ms: int = CALM_MS) -> None:
             world.referees.broken(f"no agreement {bound} ms after healing: {views(world)}")
     world.counters["settled, worst ms"] = max(world.counters["settled, worst ms"], since - start)
     if cooldown_ms(world, everybody=True) == 0:
-        world.referees.causes.entries.clear()
+        world.referees.causes.forget_past()
         world.referees.settle()
     converge(world)
     world.run_for(calm_ms)

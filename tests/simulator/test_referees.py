@@ -341,6 +341,27 @@ def test_what_is_harmless_moves_nothing(happens: Callable[[World], None]) -> Non
     assert world.leaders() == ["cm1"]
 
 
+def test_a_primary_that_waits_may_return_after_the_pool_has_settled() -> None:
+    """Stability: the wait is a cause until it ends. All other causes are forgotten."""
+    world = World(
+        pool_of(3, use_primary=True, restart_limit=1, unfit_cooldown_ms=9000), 4, Faults()
+    )
+    primary = world.machines[Name("cm1")]
+    for machine in world.machines.values():
+        machine.power_on()
+    for _ in range(2):
+        world.run_for(SETTLE_MS)
+        assert world.leaders() == ["cm1"]
+        primary.kill_daemon()
+    liveness(world, calm_ms=0)
+    assert world.leaders() == ["cm2"]
+    assert world.referees.causes.recent() == ["the primary waits"]
+    world.run_for(10_000)
+    assert world.leaders() == ["cm1"]
+    liveness(world, calm_ms=0)
+    assert not world.referees.causes.entries
+
+
 def test_a_lost_disk_excuses_one_fall_of_the_fencing_token() -> None:
     """The token may fall below a term that a lost disk knew, but not below the next term."""
     world = settled()
