@@ -34,6 +34,7 @@ for seed in range(24):
     print(seed, bad_day(seed).digest(), bad_day(seed, kind="brief").digest())
 for seed in range(24, 30):
     print(seed, bad_day(seed, REPLICATING).digest(), bad_day(seed, kind="operator").digest())
+    print(seed, bad_day(seed, kind="verdict").digest())
 """
 INTERPRETED = ("__init__.py", "__main__.py", "frozen.py")
 # For the few calls that name no fields; appended to core/frozen.py.

@@ -76,7 +76,7 @@ def caught(kind: str, names: list[str]) -> str:
     match kind:
         case "story":
             return next(filter(None, map(differs, names)), "")
-        case "aimed":
+        case "aimed" | "verdict":
             return next(filter(None, (breaks(name, kind) for name in names)), "")
         case "replicated":
             return next(filter(None, map(breaks_replicating, names)), "")

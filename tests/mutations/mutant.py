@@ -16,7 +16,7 @@ ROOT = Path(__file__).parent.parent.parent
 class Catcher:
     """The cheapest thing that must go wrong: a trace, days of the swarm, or a test."""
 
-    kind: str  # story, aimed, explored or test.
+    kind: str  # story, aimed, verdict, explored or test.
     names: tuple[str, ...]  # Of traces; seeds; a depth; or node ids of pytest.
 
     def __str__(self) -> str:
@@ -43,6 +43,11 @@ def story(*names: str) -> Catcher:
 def aimed(first: int, count: int) -> Catcher:
     """One of these aimed days breaks a promise."""
     return Catcher("aimed", tuple(str(seed) for seed in range(first, first + count)))
+
+
+def tried(first: int, count: int) -> Catcher:
+    """On one of these days, the trial shows that the verdict of `status` was wrong."""
+    return Catcher("verdict", tuple(str(seed) for seed in range(first, first + count)))
 
 
 def replicated(*seeds: int) -> Catcher:

@@ -1,10 +1,54 @@
 """Single faults of replication, as each referee of the simulator is there to see."""
 
-from tests.mutations.mutant import Mutant, story, test
+from tests.mutations.mutant import Mutant, story, test, tried
 
 POWER_CUT = "replication/test_killed.py::test_what_is_said_to_be_there_survives_a_power_cut"
 
 REPLICATION = (
+    Mutant(
+        "the verdict forgets that the lag grows during a failover",
+        "core/scheduler/start_gate.py",
+        " + growth_ms(missed_ms) >",
+        " >",
+        "status is OK, and then the start waits for a consent",
+        tried(60, 100),
+    ),
+    Mutant(
+        "the verdict does not ask whether a start needs consent",
+        "runtime/admin/status.py",
+        "= needs_consent(rules, state, copy)",
+        "= False",
+        "status is OK while the only standby has no copy",
+        tried(60, 100),
+    ),
+    Mutant(
+        "status shows half of the lag",
+        "runtime/admin/status.py",
+        "lag_seconds=seconds(replica.lag_ms)",
+        "lag_seconds=seconds(replica.lag_ms // 2)",
+        "a failover loses more than was shown",
+        tried(60, 100),
+    ),
+    Mutant(
+        "the verdict counts voters that the standby cannot reach",
+        "runtime/takeover.py",
+        "return other in said[one].hears and one in said[other].hears",
+        "return True",
+        "status is OK, and nobody is elected after the leader's death",
+        test(
+            "simulator/test_verdict.py::test_a_standby_that_cannot_reach_the_witness_spoils_the_verdict"
+        ),
+    ),
+    Mutant(
+        "a dead leader counts until its stream is closed",
+        "core/replication/terms.py",
+        "for peer, _ in lineages.reachable(rules, state))",
+        "for peer in state.peers)",
+        "the lag grows for longer than the verdict allows for",
+        test(
+            "core/replication/test_needs_consent.py::test_the_lag_stops_growing_although_the_dead_leaders_stream_is_still_open"
+        ),
+    ),
     Mutant(
         "the scheduler starts before the voters have its mark",
         "core/scheduler/start_gate.py",

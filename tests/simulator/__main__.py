@@ -22,8 +22,10 @@ from tests.simulator.limits import LIMITS
 from tests.simulator.operator_day import DONE, TYPED
 from tests.simulator.referees import BrokenPromise
 from tests.simulator.swarm import KINDS, bad_day
+from tests.simulator.verdict_day import too_few_trials
 from tests.simulator.world import REAL_CORE, REPLICATING, Core
 
+ON_DEMAND = ("brief", "operator", "verdict")
 CHUNK = 20  # Seeds for one worker at a time.
 PROGRESS = 1000  # Days between two lines that say how far a run is.
 
@@ -59,9 +61,7 @@ def main() -> int:
     parser.add_argument(
         "--replicates", action="store_true", help="all small pools replicate, not some of them"
     )
-    parser.add_argument(
-        "--kind", choices=[*KINDS, "brief", "operator"], default="", help="only such days"
-    )
+    parser.add_argument("--kind", choices=[*KINDS, *ON_DEMAND], default="", help="only such days")
     options = parser.parse_args()
     core = REPLICATING if options.replicates else REAL_CORE
     if options.seed is not None:
@@ -104,7 +104,10 @@ def many_days(seeds: range, jobs: int, core: Core, kind: str) -> int:
     proves_little = 2 * totals[DONE] < totals[TYPED]
     if proves_little:
         print(f"only {totals[DONE]} of {totals[TYPED]} commands were done")
-    return 1 if violations or never or proves_little else 0
+    few = too_few_trials(totals)
+    for sentence in few:
+        print(sentence)
+    return 1 if violations or never or proves_little or few else 0
 
 
 def lived(seeds: range, jobs: int, core: Core = REAL_CORE, kind: str = "") -> Iterator[Outcome]:

@@ -25,6 +25,7 @@ class Disk:
         self._copies: deque[tuple[Record, int]] = deque(maxlen=COPIES)  # Of each write.
         self._free_at = 0
         self.full = False
+        self.has_refused = False  # Its last write has failed.
         self.lock = ""  # Which one it takes for the pool's.
 
     def copy_of(self, other: "Disk") -> None:
@@ -76,6 +77,7 @@ class Disk:
             return
         if not daemon.alive and machine.world.dice.random() < 0.5:
             return
+        self.has_refused = self.full
         if self.full:
             daemon.run(daemon.written, effect, "No space left on device")
             return

@@ -35,6 +35,7 @@ class Machine:
         self.peers = rules.peers  # As its supervisor was last told.
         self.authority = "the pool's"  # Of its certificate.
         self.up = False
+        self.is_destroyed = False
         self.boot = 0  # Names the boot: the boot id.
         self.lives = 0  # Of supervisors, over all boots.
         self.clock = BootClock(0, 0)
@@ -79,7 +80,7 @@ class Machine:
     # -- power and service -----------------------------------------------------------------------
 
     def power_on(self) -> None:
-        if self.up:
+        if self.up or self.is_destroyed:
             return
         dice, drift = self.world.dice, self.world.faults.drift_ppm
         self.up = True
@@ -102,6 +103,11 @@ class Machine:
             tree.power_lost()
         self._end_processes()
         self.replication.power_off()
+
+    def destroy(self) -> None:
+        """Cut the power for good, even if an earlier reboot has yet to switch it on."""
+        self.is_destroyed = True
+        self.power_off()
 
     def start_service(self) -> None:
         """`systemctl start`."""

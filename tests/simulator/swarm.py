@@ -3,8 +3,9 @@
 Four kinds of day: `bad` (anything may happen; safety, then liveness), `aimed` (one promise after
 the other is attacked in its hardest moment: aimed.py), `harmless` (only what must move nothing:
 stability) and `last` (mode none: all but one member are lost; the last one leads).
-Two more kinds are lived only on demand: `brief` (a change of the agreed configuration, and some
-faults and further changes while it is under way) and `operator` (operator_day.py).
+Three more kinds are lived only on demand: `brief` (a change of the agreed configuration, and some
+faults and further changes while it is under way), `operator` (operator_day.py) and `verdict`
+(verdict_day.py).
 """
 
 from collections.abc import Callable
@@ -47,11 +48,13 @@ from tests.simulator.replica_chaos import (
 from tests.simulator.replica_chaos import heal as heal_replication
 from tests.simulator.replica_faults import draw_replication, replicated
 from tests.simulator.replication import replicate
+from tests.simulator.verdict_day import VerdictDay, draw_tried_pool, draw_tried_replication
 from tests.simulator.world import REAL_CORE, Core, World
 
 LOOK_MS = 50  # How often liveness is looked at.
 CALM_MS = 15_000
 CONSENT_MS = 20_000  # How long an operator lets a pool without a leader alone.
+REPAIR_SECONDS = 25  # A day of the verdict that is not OK so long after the repair has no trial.
 FAR_AHEAD = 0.1  # This share of the bad days with replication ends with `blackout_far_ahead`.
 DEACTIVATED = 16  # One of so many bad days ends with `boot_after_deactivate`.
 LOCKED = 1 / 4  # So many pools are in mode lock.
@@ -75,7 +78,8 @@ def bad_day(
     drawn = dice.choices(tuple(KINDS), tuple(KINDS.values()))[0]
     kind = kind or drawn
     rules, faults = draw_day(dice, kind)
-    faults = draw_later(Random(f"reloads of {seed}"), kind, faults)
+    if kind != "verdict":
+        faults = draw_later(Random(f"reloads of {seed}"), kind, faults)
     # Dice of their own: other days stay as they were.
     locks = Random(f"lock of {seed}")
     if kind in ("bad", "harmless") and locks.random() < LOCKED:
@@ -85,6 +89,8 @@ def bad_day(
         if locks.random() < 1 / 2:
             rules, faults = with_lock(locks, rules, faults, kindly=False)
         faults, replica = replace(milder(faults), restore=locks.choice((0, 1))), None
+    if kind == "verdict":
+        replica = draw_tried_replication(dice, rules[0].lease_ms)
     if replica is not None:
         rules = replicated(rules, replica)
     world = World(rules, dice.randrange(2**32), faults, core)
@@ -113,6 +119,8 @@ def draw_day(dice: Random, kind: str) -> tuple[tuple[Rules, ...], Faults]:
     if kind == "operator":
         rules = draw_operated_pool(dice)
         return rules, draw_faults(dice, rules)
+    if kind == "verdict":
+        return draw_tried_pool(dice)
     if kind == "brief":
         return draw_brief_pool(dice), draw_brief_faults(dice)
     rules = draw_pool(dice, Arbitration.NONE if kind == "last" else None)
@@ -131,11 +139,10 @@ def live_through(world: World, dice: Random, kind: str) -> None:
     for name in world.names:
         machine = world.machines[name]
         world.at(dice.choice((0, dice.randint(0, 3000))), machine.power_on)
+    special = {"aimed": be_aimed_at, "operator": be_operated, "verdict": be_tried}
+    if kind in special:
+        return special[kind](world, dice)
     faults = world.faults
-    if kind == "aimed":
-        return be_aimed_at(world, dice)
-    if kind == "operator":
-        return be_operated(world, dice)
     if kind == "harmless":
         world.faults = replace(faults, loss=0.0, disk_stall=0.0)
         liveness(world)
@@ -193,6 +200,30 @@ def be_operated(world: World, dice: Random) -> None:
     day.check_twin_is_replaced()
     day.type_at_rest()
     day.follow_status(day.burn_some())
+
+
+def be_tried(world: World, dice: Random) -> None:
+    day, story = VerdictDay(world, dice), dice.random()
+    faults, of_replication = world.faults, day.pool.faults
+    if story < 0.05:  # The pool has just been founded.
+        day.try_first_ok(20_000)
+        return
+    day.settle()
+    if story < 0.35 and of_replication.max_lag_ms < 60_000:
+        day.try_highest_lag()
+        return
+    day.suffer()
+    day.try_first_ok(dice.choice((500, 3000)))
+    if not day.is_over and day.start_machines():
+        day.try_first_ok(dice.choice((0, 8000)))
+    if day.is_over:
+        return
+    heal(world)
+    world.faults, day.pool.faults = faults, of_replication  # As slow as before.
+    for _ in range(REPAIR_SECONDS):
+        if not day.is_over:
+            end_maintenance(world)
+            day.try_first_ok(1000)
 
 
 def live_briefly(world: World, dice: Random) -> None:
