@@ -191,3 +191,9 @@ def test_the_daemons_own_answer_decides_about_what_is_no_matter_of_time() -> Non
     assert needs_consent(RULES, state, copy_of(5, needs_consent=True))
     assert not needs_consent(RULES, state, Replica(lag_ms=UNKNOWN_MS, needs_consent=False))
     assert needs_consent(RULES, state, Replica())
+
+
+def test_a_missing_copy_matters_as_soon_as_a_new_pool_has_a_leader() -> None:
+    none_yet = Replica(ready=True, needs_consent=True)
+    assert not needs_consent(RULES, Member(RULES).state, none_yet)
+    assert needs_consent(RULES, standby().state, none_yet)

@@ -183,6 +183,8 @@ def needs_consent(rules: ReplicationRules, state: State) -> bool:
     """
     if lag.shares_newest(rules, state) or not may_lack_too_much(rules, state):
         return False
+    if state.held is None and not (state.writes or state.shares_with):
+        return True  # The pool's first scheduler may have started by the time that this is read.
     return bool(what_would_be_lost(rules, state, Preparing(0, 0, state.now)))
 
 

@@ -441,7 +441,9 @@ def needs_consent(rules: Rules, state: State, copy: Replica) -> bool:
     runs_out = copy.lag_ms + growth_ms(missed_ms) > rules.max_lag_ms
     if copy.needs_consent is None:  # Releases before 0.5.0 do not say.
         return runs_out or too_old(rules, state, copy)
-    return copy.needs_consent or (runs_out and copy.version is not None)
+    if copy.version is None:  # The first leader of a new pool needs no copy.
+        return copy.needs_consent and (runs_out or state.leader is not None)
+    return copy.needs_consent or runs_out
 
 
 def no_link(rules: Rules, state: State, name: Name | None) -> str:

@@ -34,10 +34,11 @@ def test_the_report_foretells_the_answer(silent_ms: int, refused: bool) -> None:
     assert is_refused(pool) == refused
 
 
-def test_a_standby_without_a_copy_needs_consent_once_a_scheduler_has_run() -> None:
+def test_a_standby_without_a_copy_needs_consent() -> None:
+    """It says so before the first start, because its next report would come too late."""
     pool = Pool(A, B)
     pool.start()
-    assert pool.daemons[B].replica.needs_consent is False
+    assert pool.daemons[B].replica.needs_consent
     pool.daemons[B].fails[Fetch] = Failure.PEER
     pool.lead(A, FIRST)
     assert pool.daemons[B].replica.needs_consent
