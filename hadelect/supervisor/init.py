@@ -303,11 +303,13 @@ class Init:
             self._is_clean = status == 0 and self._main_is_root
             self._is_orderly = os.WIFEXITED(status) or os.WTERMSIG(status) == self._spec.stop_signal
             self._end(f"{words} after {seconds:.1f} s")
-        # After the exit code 0, the others are only helpers. Otherwise the first process may have
-        # been a script around the real scheduler, which is killed now.
         if self._stopping and not self._daemonised:
-            self._is_orderly = status == 0
-            self._end(f"{words}; {killed}")
+            if not os.WIFSIGNALED(status) or os.WTERMSIG(status) != self._spec.stop_signal:
+                self._is_orderly = status == 0
+                self._end(f"{words}; {killed}")
+            # It had no handler, so it may have been a script around the real scheduler.
+            self._daemonised = True
+            self._send_stop_signal()
         crashed = status != 0 and self._main_is_root and not self._stopping
         if crashed or not (self._daemonised or in_grace):
             self._is_orderly = status == 0

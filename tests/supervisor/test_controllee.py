@@ -295,13 +295,13 @@ def test_kill_overtakes_a_graceful_stop(had: Had) -> None:
 @pytest.mark.parametrize(
     ("kind", "killed"),
     [
-        ("forks", "SIGKILL to the processes that it left"),
+        ("forks", ""),
         ("dies-at-sigterm", "signal 9"),
         ("leaves-a-helper", ""),
     ],
 )
 def test_how_a_stop_has_ended(had: Had, kind: str, killed: str) -> None:
-    """A script that dies around its program, and a crash, are no orderly stop. Exit code 0 is."""
+    """A crash is no orderly stop. If a script dies of the signal, its children get that, too."""
     had.running(kind, controllee=LONG_STOP)
     had.order("stop", term=1, kill=False)
     stopped = had.expect("ControlleeChanged", state="stopped", asked=True)
