@@ -42,7 +42,7 @@ def test_a_leader_says_that_its_state_goes_nowhere() -> None:
     """It goes on; its scheduler runs."""
     member = running(copy_of(5))
     member.feed(ReplicaChanged(copy_of(5, problem="no answer")))
-    assert "! its state goes nowhere: no answer" in lines(member)
+    assert "! its changes reach no standby: no answer" in lines(member)
 
 
 def test_a_peer_that_is_behind_holds_a_planned_move_back() -> None:

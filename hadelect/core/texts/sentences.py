@@ -639,7 +639,7 @@ REASONS: dict[Topic, str] = {
     Topic.NO_SUCCESSOR: "if it fails, nobody could take over",
     Topic.STATE: "its copy of the state is {version}, {behind}",
     Topic.STATE_NONE: "it has no copy of the state yet",
-    Topic.STATE_PROBLEM: "its state goes nowhere: {because}",
+    Topic.STATE_PROBLEM: "its changes reach no standby: {because}",
     Topic.STATE_HINDRANCE: "a planned move needs --force: {because}",
     Topic.STATE_AWAITED: "{name} does not start yet: {because}",
     Topic.STATE_FLUSHED: "its last state is on its way to {to} before it resigns",
