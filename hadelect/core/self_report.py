@@ -1,6 +1,7 @@
 """What a member reports about itself to its peers, with a name for each of its faults."""
 
 from collections.abc import Iterator
+from itertools import zip_longest
 
 from hadelect.core.fault_names import FaultName, with_subject
 from hadelect.core.messages import PeerState
@@ -145,7 +146,7 @@ def faults_of(rules: Rules, state: State, now: Millis, *, is_fit: bool) -> Itera
         if peer.twin and peer.twin.is_sure and is_calling(rules, peer, now):
             yield with_subject(FaultName.TWO_MACHINES_ONE_NAME, peer.name), peer.twin.because
     if service := state.service:
-        yield from zip(service.fault_names, service.faults, strict=True)
+        yield from zip_longest(service.fault_names, service.faults, fillvalue="")
     fitness, me = state.fitness, rules.me
     if state.leading:
         yield from leaders_faults(rules, state, state.leading)

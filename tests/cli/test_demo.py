@@ -22,7 +22,10 @@ pytestmark = pytest.mark.full
 SETTLED_SECONDS = 60.0
 
 
-@pytest.mark.parametrize("arbitration", ["majority", "none", "lock"])
+@pytest.mark.parametrize(
+    "arbitration",
+    ["majority", *(pytest.param(one, marks=pytest.mark.release) for one in ("none", "lock"))],
+)
 def test_the_demo(arbitration: str) -> None:
     """A failover follows each kind of blow, schedulers never overlap, and nothing is left."""
     words = ("--for", "20", "--kill-every", "1", "--arbitration", arbitration)

@@ -233,7 +233,7 @@ async def test_without_watches_it_polls_and_warns(
         assert (leader.shadow / "d" / "db").read_bytes() == b"11"
         assert not await leader.has_changed()
     await leader.becomes_idle()
-    assert leader.told == [warned, Warned("watches", ())]
+    assert leader.told == [warned, Warned("too_few_watches", ())]
 
 
 async def test_a_switch_is_no_write_and_keeps_the_watches(

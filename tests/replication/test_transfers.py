@@ -19,6 +19,7 @@ from hadelect.replication.files.manifest import BlockRef
 from hadelect.replication.network import transfer, wire
 from hadelect.replication.network.peers import (
     WATCH,
+    KnownRestores,
     MessageSealer,
     PeerStream,
     Seal,
@@ -336,6 +337,6 @@ async def test_messages_count_once_and_in_order(
     no_setup: Any = None  # These adverts have no accounts, and we send none.
     peer_stream = PeerStream(Wire(*said), PEN, Name("cm2"), transcript(GREETINGS), no_setup)
     took: list[int] = []
-    ended = await peer_stream.run(lambda advert: took.append(advert.leads))
+    ended = await peer_stream.run(lambda advert: took.append(advert.leads), KnownRestores())
     assert took == heard
     assert why in ended

@@ -51,21 +51,21 @@ async def replaced(home: Path, timing: Timing) -> AsyncIterator[tuple[Running, H
 async def test_a_move_is_hindered_before_anybody_is_alarmed(tmp_path: Path) -> None:
     """If the scheduler opens the new file in time, it was a rotation, and nothing is saved."""
     async with replaced(tmp_path, replace(QUICK, warn=math.inf)) as (one, _, shell):
-        await until(lambda: warned(one, "detached"))
-        found = warned(one, "detached")
+        await until(lambda: warned(one, "detached_file"))
+        found = warned(one, "detached_file")
         assert found is not None
         assert (found.hinders, found.shown) == (True, False)
         shell.does("echo line >&7; exec 7>>journal")
-        await until(lambda: not warned(one, "detached"))
+        await until(lambda: not warned(one, "detached_file"))
         await one.daemon.view.look()
     assert not journals(one)
 
 
 async def test_writes_are_saved_when_the_scheduler_lets_go_late(tmp_path: Path) -> None:
     async with replaced(tmp_path, QUICK) as (one, _, shell):
-        await until(lambda: (found := warned(one, "detached")) and found.shown)
+        await until(lambda: (found := warned(one, "detached_file")) and found.shown)
         shell.does("echo precious >&7; exec 7>>journal")
-        await until(lambda: warned(one, "store"))
+        await until(lambda: warned(one, "saved_copy_alarm"))
         assert journals(one) == ["old\nprecious\n"]
 
 
@@ -82,12 +82,12 @@ async def test_a_planned_stop_saves_what_is_written_while_it_stops(tmp_path: Pat
         await had.say(told=pb.Told(term=7))
         await had.hears(lambda word: "these writes is saved as" in word.said.because)
         assert journals(one) == ["old\nlast\n"]
-        assert not warned(one, "detached")
+        assert not warned(one, "detached_file")
 
 
 async def test_a_daemon_that_stops_first_saves_what_it_holds(tmp_path: Path) -> None:
     async with replaced(tmp_path, QUICK) as (one, _, shell):
-        await until(lambda: warned(one, "detached"))
+        await until(lambda: warned(one, "detached_file"))
         shell.does("echo precious >&7")
         await one.daemon.view.close()
         assert journals(one) == ["old\nprecious\n"]
@@ -95,14 +95,14 @@ async def test_a_daemon_that_stops_first_saves_what_it_holds(tmp_path: Path) -> 
 
 async def test_a_copy_that_cannot_be_made_is_tried_again(tmp_path: Path) -> None:
     async with replaced(tmp_path, QUICK) as (one, _, shell):
-        await until(lambda: warned(one, "detached"))
+        await until(lambda: warned(one, "detached_file"))
         shell.does("echo precious >&7")
         aside = one.daemon.config.state_dir / "replication/aside"
         away = aside.rename(aside.with_name("away"))
         shell.end()
-        await until(lambda: warned(one, "unsaved"))
+        await until(lambda: warned(one, "writes_unsaved"))
         away.rename(aside)
-        await until(lambda: not warned(one, "unsaved"))
+        await until(lambda: not warned(one, "writes_unsaved"))
         assert journals(one) == ["old\nprecious\n"]
 
 
@@ -113,9 +113,9 @@ async def test_a_bind_mount_hinders_a_standby_but_not_a_leader(tmp_path: Path) -
     with bound(tmp_path / "live0", tmp_path / "jail"):
         async with running(found) as one, Had(one.daemon) as had:
             one.daemon.view.timing = QUICK
-            await until(lambda: (it := warned(one, "mounts")) and it.hinders and it.shown)
+            await until(lambda: (it := warned(one, "bind_mount")) and it.hinders and it.shown)
             await had.leads(7)
-            await until(lambda: not warned(one, "mounts"))
+            await until(lambda: not warned(one, "bind_mount"))
 
 
 @as_root
@@ -131,7 +131,7 @@ async def test_the_files_of_a_users_job_hinder_nothing(tmp_path: Path) -> None:
             subprocess.run(["sed", "-i", "s/x/y/", one.root / "journal"], check=True)
             for _ in range(3):
                 await one.daemon.view.look()
-            assert not warned(one, "detached")
+            assert not warned(one, "detached_file")
 
 
 @as_root
@@ -143,9 +143,9 @@ async def test_a_bind_mount_of_an_ordinary_user_hinders_nothing() -> None:
             with users_container(f"mount --bind {one.root} /mnt"):
                 for _ in range(3):
                     await one.daemon.view._check_mounts()
-                assert not warned(one, "mounts")
+                assert not warned(one, "bind_mount")
                 os.chown(one.root, NOBODY.pw_uid, -1)
-                await until(lambda: warned(one, "mounts"))
+                await until(lambda: warned(one, "bind_mount"))
 
 
 @pytest.mark.full
@@ -160,7 +160,7 @@ async def test_no_version_overwrites_what_went_to_the_second_copy(tmp_path: Path
             await had.leads(7)
             await until(lambda: one.store.held)
             shell.does("mount --bind .live0.hadelect jail")
-            await until(lambda: warned(one, "detached"))
+            await until(lambda: warned(one, "detached_file"))
             before = one.store.held
             shell.does("echo 1 >live0/other")
             await until(lambda: one.store.held != before)
@@ -168,11 +168,11 @@ async def test_no_version_overwrites_what_went_to_the_second_copy(tmp_path: Path
             await until(lambda: one.state.failures)
             assert "writes to the second copy" in one.state.failures[0].because
             shell.end()
-            await until(lambda: warned(one, "store"))
+            await until(lambda: warned(one, "saved_copy_alarm"))
             assert journals(one) == ["old\nprecious\n"]
 
 
 async def test_settings_that_discard_the_state_hinder(tmp_path: Path) -> None:
     cold = ControlleeSpec("SLURMCTLD", ("/opt/slurmctld", "-Dc"))
     async with running(replace(alone(tmp_path), controllee=cold)) as one:
-        await until(lambda: (it := warned(one, "scheduler")) and it.hinders)
+        await until(lambda: (it := warned(one, "state_elsewhere")) and it.hinders)

@@ -21,6 +21,7 @@ def consents(checkout: Path) -> int:
 
 @pytest.mark.full
 @pytest.mark.timeout(900)
+@pytest.mark.release
 def test_ordinary_failovers_ask_for_consent_no_more_often_than_before(tmp_path: Path) -> None:
     old = unpacked(WITHOUT_PROVENANCE, tmp_path / "old", "tests")
     shutil.copy(failovers.__file__, old / "tests/simulator")

@@ -12,7 +12,7 @@ import pytest
 
 from hadelect.core.effects import Record
 from hadelect.core.vocabulary import Name
-from hadelect.runtime.store import FILE, Store, StoreError, Voters
+from hadelect.runtime.store import FILE, LOCK, Store, StoreError, Voters
 from hadelect.supervisor import double_slot_file, previous_run
 from tests.e2e.disks import Disk, Failure
 from tests.e2e.lan import LabError
@@ -91,7 +91,7 @@ def test_no_room_to_make_it_anew(disk: Disk, tmp_path: Path) -> None:
     store, _ = persisted(disk.state, 2)
     assert store.found.record == Record(serial=1)
     assert "make room" in store.warnings[0]
-    assert sorted(path.name for path in disk.state.iterdir()) == [FILE]
+    assert sorted(path.name for path in disk.state.iterdir()) == [FILE, LOCK]
     disk.repair()
     store, failed = persisted(disk.state, 3)
     assert (store.warnings, failed) == ((), "")

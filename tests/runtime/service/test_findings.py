@@ -7,7 +7,7 @@ from hadelect.runtime.service.findings import Comparison, Findings, Match, Timin
 from hadelect.schedulers.service import Answer, Obstacle, Severity
 
 DONE, SILENT = Answer(Outcome.DONE), Answer(Outcome.FAILED, "timed out")
-NO_MUNGE = Obstacle(Severity.UNABLE, "no munge")
+NO_MUNGE = Obstacle(Severity.UNABLE, "no munge", "munge_fails")
 SAME, DIFFERS = Comparison(Match.SAME), Comparison(Match.DIFFERENT, "differs")
 
 

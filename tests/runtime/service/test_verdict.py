@@ -37,15 +37,19 @@ def follower(me, leaders, others):
 def test_a_standby_without_an_answer(leaders, witnesses, found):
     standby = follower(B, leaders, witnesses)
     assert severity(standby, NO_ANSWER) is found
-    assert "users are not served" in verdict_on(standby.rules, standby.state, NO_ANSWER).faults[0]
+    (fault,) = verdict_on(standby.rules, standby.state, NO_ANSWER).faults
+    is_alone = (leaders, witnesses) == (WELL, WELL)
+    assert fault.name == ("no_answer_here" if is_alone else "users_not_served")
 
 
 def test_a_witness_alone_degrades_nothing_but_names_its_own_unit():
     witness = follower(C, WELL, WELL)
     assert not verdict_on(witness.rules, witness.state, NO_ANSWER).faults
-    confirmed = ConfirmedFindings(obstacles=(Obstacle(Severity.NOT_READY, "its unit is enabled"),))
+    confirmed = ConfirmedFindings(
+        obstacles=(Obstacle(Severity.NOT_READY, "its unit is enabled", "own"),)
+    )
     assert verdict_on(witness.rules, witness.state, confirmed).faults == (
-        f"on {C}: its unit is enabled",
+        Obstacle(Severity.NOT_READY, f"on {C}: its unit is enabled", "own"),
     )
 
 
@@ -55,7 +59,10 @@ def test_a_witness_alone_degrades_nothing_but_names_its_own_unit():
         (ConfirmedFindings(serves_only_here=True), Severity.UNABLE),
         (ConfirmedFindings(), None),
         (NO_ANSWER, None),
-        (ConfirmedFindings("x", (Obstacle(Severity.UNABLE, "no munge"),)), Severity.UNABLE),
+        (
+            ConfirmedFindings("x", (Obstacle(Severity.UNABLE, "no munge", "munge_fails"),)),
+            Severity.UNABLE,
+        ),
     ],
     ids=["two agree", "not for long", "the scheduler is slow", "its own check fails"],
 )
@@ -87,9 +94,11 @@ def test_a_standby_that_has_proved_nothing_is_ready_only_if_the_leader_is_no_bet
 
 def test_an_enabled_unit_on_the_leader_degrades_the_pool():
     leader = leader_of(rules_of(), B, C)
-    confirmed = ConfirmedFindings(obstacles=(Obstacle(Severity.NOT_READY, "its unit is enabled"),))
+    confirmed = ConfirmedFindings(
+        obstacles=(Obstacle(Severity.NOT_READY, "its unit is enabled", "own"),)
+    )
     assert verdict_on(leader.rules, leader.state, confirmed).faults == (
-        f"on {A}: its unit is enabled",
+        Obstacle(Severity.NOT_READY, f"on {A}: its unit is enabled", "own"),
     )
 
 
@@ -97,7 +106,7 @@ def test_a_head_without_the_line_is_named():
     leader = leader_of(rules_of(), B, C)
     ack(leader, B, service=WELL)
     (warning,) = verdict_on(leader.rules, leader.state, ConfirmedFindings()).warnings
-    assert warning.startswith(f"{C} runs without HAD_SCHEDULER")
+    assert warning.text.startswith(f"{C} runs without HAD_SCHEDULER")
 
 
 @pytest.mark.parametrize(
