@@ -270,6 +270,7 @@ def test_new_and_expired_certificates(build: Build, tmp_path: Path, mode: str) -
 
 @proves("certificates_renewed", mode="majority")
 @pytest.mark.parametrize("port", [PORT, replicas.PORT], ids=["had", "replication"])
+@pytest.mark.release
 def test_many_handshakes_at_once_while_certificates_are_renewed(replicated, tmp_path, port):
     """None fails, and both daemons stay the same processes."""
     pool = replicated("majority")

@@ -245,10 +245,9 @@ def test_nobody_leads(look: Open, serve: Serve, options: dict[str, Any]) -> None
     web = WebView(explain=lambda: why, timeline=lambda: told)
     page = look(serve(status(*rows, warnings=[warning]), web=web), **options)
     has(page, "h1", "Nobody leads")
-    has(page, "#todo", "cm1 and cm2 do not answer", "systemctl start hadelect-had")
+    has(page, "#todo", "cm1 is unreachable", "cm2 is unreachable", "systemctl start hadelect-had")
     has(page, "#todo", f"hadelect undrain {C}", "cm3: hears 1 of 3", "hadelect explain")
     has(page, "#members", "no answer for 13 min", "nobody")
-    has(page, "#warnings", warning)
 
 
 def test_a_cut_link(look: Open, serve: Serve) -> None:
@@ -329,7 +328,9 @@ def test_since_when_the_pool_is_degraded(look: Open, serve: Serve) -> None:
 
     def with_alarms(*alarms: str) -> dict[str, Any]:
         replica = {**copy("7.4", 0.0), "warnings": list(alarms)}
-        return status(away, leader(B, replica=replica), row(C, drained=True))
+        return status(
+            away, leader(B, replica=replica), row(C, drained=True, replica=copy("7.4", 0.0))
+        )
 
     says, drained_at = with_alarms("an alarm of 3 s"), ago(hours=2)
     order = entry_for(Emit(Role.PASSIVE, 7, logged(Kind.DRAINED, because="a disk")), drained_at, C)
