@@ -154,8 +154,8 @@ def sources() -> dict[Path, str]:
             f"from typing import Final\nfrom hadelect.core import frozen as _frozen\n{text}\n"
         )
     texts[Path("hadelect/core/frozen.py")] += BY_NAME
-    stubs = [file.with_suffix(".pyi") for file in files]
-    texts |= {stub: (ROOT / stub).read_text() for stub in stubs if (ROOT / stub).exists()}
+    stub = Path("hadelect/pb/control_pb2.pyi")  # The simulated operator reads a StatusReply.
+    texts[stub] = (ROOT / stub).read_text()
     return texts | {Path("tests/__init__.py"): "", Path("tests/simulator/__init__.py"): ""}
 
 

@@ -246,7 +246,7 @@ def test_nobody_leads(look: Open, serve: Serve, options: dict[str, Any]) -> None
     page = look(serve(status(*rows, warnings=[warning]), web=web), **options)
     has(page, "h1", "Nobody leads")
     has(page, "#todo", "cm1 is unreachable", "cm2 is unreachable", "systemctl start hadelect-had")
-    has(page, "#todo", f"hadelect undrain {C}", "cm3: hears 1 of 3", "hadelect explain")
+    has(page, "#todo", "hadelect undrain cm3", "cm3: hears 1 of 3", "hadelect explain")
     has(page, "#members", "no answer for 13 min", "nobody")
 
 
