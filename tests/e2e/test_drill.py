@@ -82,7 +82,7 @@ def test_with_a_primary_and_a_witness(build: Build, tmp_path: Path) -> None:
 
 
 FAULTS = {
-    "missing program": "No such file",
+    "missing interpreter": "No such file",
     "broken configuration": "cannot read its configuration",
     "unreadable state": "Permission denied",
     "failing probe": "the probe",
@@ -114,10 +114,10 @@ def test_it_finds_a_broken_standby(build: Build, fault: str) -> None:
     home = disk.path / "2"
     if fault == "unreadable state":
         (home / "state").chmod(0o700)
+    elif fault == "missing interpreter":  # `status` itself would notice a missing program.
+        (home / "scheduler").write_text("#!/missing\n")
     else:
-        (
-            home / {"missing program": "scheduler", "failing probe": "well"}.get(fault, "conf")
-        ).unlink()
+        (home / ("well" if fault == "failing probe" else "conf")).unlink()
     report = drill(lab[2], code=2)
     assert verdicts(report) == ["failed", "not tried", "not tried"]
     assert FAULTS[fault] in report["members"][0]["because"]

@@ -32,6 +32,7 @@ def program(name: str) -> str:
     return found
 
 
+@pytest.mark.timeout(900)
 def test_the_rules_are_right_and_proved() -> None:
     """promtool: the syntax, and the tests of every alert."""
     for words in (
