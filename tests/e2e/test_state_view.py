@@ -4,7 +4,7 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.e2e.administrator import alarm_of, command_in, not_ok, one_line, status_ok, typed
+from tests.e2e.administrator import not_ok, one_line, status_ok, typed
 from tests.e2e.faults import proves
 from tests.e2e.replicas import Replicas
 
@@ -31,7 +31,6 @@ def test_sigterm_saves_what_went_to_a_replaced_file(keyed: Replicated) -> None:
     pool.lab.start()
     pool.grown()
     assert pool.found() >= taken
-    typed(leader, *command_in(alarm_of(leader), "state forget"))
     status_ok(pool.lab.hosts)
 
 
