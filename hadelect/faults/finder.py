@@ -160,11 +160,17 @@ def _of_member(
         yield from [] if is_unfit else [fault(row.unfit_name, "gives no vote", row.unfit_because)]
     elif row.mute:  # To stop another member now may cost the leader its majority.
         yield fault(FaultName.MEMBER_STARTING, "has just started", "its vote does not count yet")
-    elif row.lacks_votes_of:
-        why = f"it has no link with {' or '.join(row.lacks_votes_of)}"
+    elif why := _why_not_elected(view, row):
         yield fault(FaultName.TOO_FEW_VOTES, "could not be elected if the leader failed", why)
     elif (row.fit or row.witness) and leader and leader.member not in (row.leader, row.member):
         yield fault(FaultName.FOLLOWS_ANOTHER, f"follows {row.leader or 'nobody'}")
+
+
+def _why_not_elected(view: StatusReply, row: MemberStatus) -> str:
+    if row.lacks_votes_of:
+        return f"it has no link with {' or '.join(row.lacks_votes_of)}"
+    is_changing = row.too_few_voters and view.agreed.changing
+    return "a change of the pool's settings is not finished" if is_changing else ""
 
 
 def _noticed(view: StatusReply) -> Iterator[Fault]:

@@ -7,13 +7,17 @@ import pytest
 from google.protobuf.json_format import ParseDict
 
 from hadelect.cli.check_pool import report_of
+from hadelect.core.frozen import replace
+from hadelect.core.membership.pool_config import settings_of
+from hadelect.core.vocabulary import PoolConfig
 from hadelect.faults.fault import Severity
 from hadelect.faults.health import judge_pool
 from hadelect.pb.control_pb2 import StatusReply
+from hadelect.runtime.admin.status import status_of
 from hadelect.runtime.admin.status_json import reply_in, status_dict
 from hadelect.runtime.telemetry.metrics import Metrics
 from hadelect.schedulers.interface import Findings
-from tests.faults.pools import NOW, POOLS, B, paths, pool, view_of
+from tests.faults.pools import NOW, POOLS, A, B, C, paths, pool, view_of
 
 HERE = Path(__file__).parent
 THEN = {
@@ -97,6 +101,17 @@ def test_faults_have_names_and_effects(name):
     health = judge_pool(view)
     names = " ".join(fault.name for fault in health.all)
     assert (names, health.takeover(view.members[1])[0], health.serves_users) == NAMED[name]
+
+
+def test_an_unfinished_change_of_the_members_is_a_fault_if_it_prevents_a_failover():
+    """The new list lacks the witness, so the standby would need the leader's vote."""
+    facts, state = pool(me=B)
+    before = settings_of(facts.rules)
+    config = PoolConfig(64, 2, replace(before, witnesses=()), before)
+    state = replace(state, record=replace(state.record, config=config))
+    rules = replace(facts.rules, lists=((A, B), (A, B, C)))
+    health = judge_pool(status_of(replace(facts, rules=rules), {}, state, NOW))
+    assert [(one.name, one.member) for one in health.degrading] == [("too_few_votes", B)]
 
 
 @each_pool

@@ -15,7 +15,7 @@ from hadelect.core.replication.effects import Announce, Note, Persist, Report
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, Warned
 from hadelect.core.replication.records import Phase, shifted
 from hadelect.core.replication.state import Draft, ReplicationRules, State
-from hadelect.core.replication.verdict import is_written_by_stranger, verdict
+from hadelect.core.replication.verdict import is_written_by_stranger, verdict, why_unrepaired
 from hadelect.core.replication.versions import Replica, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
@@ -94,6 +94,9 @@ def report(rules: ReplicationRules, state: Draft) -> None:
     warned = state.warned
     if is_written_by_stranger(rules, state):
         warned += (Warned(FaultName.STRANGER_WRITES, (STRANGER_WRITES,), hinders=True),)
+    if not found.problem and (why := why_unrepaired(state)):
+        text = f"its files differ from its last version, and are not repaired yet: {why}"
+        warned += (Warned(FaultName.COPY_NOT_UPDATED, (text,), hinders=True),)
     if state.unflushed:
         warned += (Warned(FaultName.LAST_WRITES_MISSING, (unflushed.warning(rules, state),)),)
     replica = Replica(

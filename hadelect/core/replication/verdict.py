@@ -102,6 +102,14 @@ def must_repair(state: State) -> bool:
     return state.held is not None and bool(changed or state.live.missing)
 
 
+def why_unrepaired(state: State) -> str:
+    """Return the last failure of a standby whose files differ from its version, or "".
+
+    The lag is that of the version, so it says nothing about a start on such files.
+    """
+    return state.job.trouble if state.live.dirty and not state.writes else ""
+
+
 def is_written_by_stranger(rules: ReplicationRules, state: State) -> bool:
     """Return whether some other program keeps writing to this standby's copy, so that the files
     have changed again after several repairs.

@@ -250,6 +250,25 @@ def test_last_writes_that_could_not_be_taken_at_once_are_a_quiet_break() -> None
     assert pool.saved(B) == [([1], KEPT)]
 
 
+@pytest.mark.parametrize("work", [Snapshot, Install])
+def test_a_standby_warns_at_the_first_failure_if_its_files_are_in_no_version(work) -> None:
+    """Somebody has copied a backup over the files, and the disk is full."""
+    pool = leading()
+    pool.write(A, 2)
+    name = A if work is Snapshot else B
+    standby = pool.daemons[name]
+    standby.fails[work] = Failure.DISK
+    if work is Snapshot:
+        pool.end()
+    standby.put_live(1)
+    pool.run()
+    assert standby.replica.warning_names == ("copy_not_updated",)
+    assert standby.replica.hindrance
+    standby.fails.clear()
+    pool.wait(6_000)
+    assert not standby.replica.warnings
+
+
 def test_an_upgrade_without_a_record_loses_nothing_and_saves_nothing() -> None:
     """The catalog tells who took the held version. The leader's scheduler writes meanwhile."""
     pool = leading()
