@@ -372,6 +372,7 @@ class Failed:
     failure: Failure
     because: str
     whole: Version | None = None  # With EMPTY, `whole` has the same meaning as `Job.whole`.
+    errno: int | None = None  # The system's error behind the failure, if there was one.
 
 
 # --- Operators ---

@@ -36,7 +36,6 @@ from hadelect.core.vocabulary import Millis
 
 Result = Scanned | TermOpened | Snapped | Fetched | Installed | Restored | Failed
 
-NO_DIGITS = str.maketrans("", "", "0123456789")
 VERBS: dict[type[Work], str] = {
     Scan: "a check of the state files",
     OpenTerm: "the first version of this leadership",
@@ -294,8 +293,11 @@ def on_fetch_failed(rules: ReplicationRules, state: Draft, work: Fetch, event: F
         return
     failures = source.failures + 1
     later = Millis(state.now + backoff(rules, failures))
-    because = source.because if same_words(source.because, event.because) else event.because
-    state.update_peer(replace(source, failures=failures, avoid_until=later, because=because))
+    kind = (event.failure, event.errno)
+    because = source.because if source.failures and source.failed_by == kind else event.because
+    state.update_peer(
+        replace(source, failures=failures, avoid_until=later, because=because, failed_by=kind)
+    )
     if (preparing := state.had.preparing) is not None:
         without = (*preparing.without, work.source)
         tried = replace(preparing, without=without, because=event.because)
@@ -305,10 +307,3 @@ def on_fetch_failed(rules: ReplicationRules, state: Draft, work: Fetch, event: F
             f"version {work.lineage.version} could not be had from {work.source}: {event.because}"
         )
         state.warn(Matter.FAILED, words, work.lineage.version)
-
-
-def same_words(one: str, other: str) -> bool:
-    """Return whether two error messages are equal apart from their digits. This keeps a repeated
-    error from being reported as a new one.
-    """
-    return one.translate(NO_DIGITS) == other.translate(NO_DIGITS)

@@ -11,7 +11,7 @@ from typing import Self
 
 from hadelect.core.frozen import Frozen, astuple, frozen_struct
 from hadelect.core.replication.effects import Effect, Emit, Matter, Work
-from hadelect.core.replication.events import Advert, AskRestore, LeaderUpdate, Warned
+from hadelect.core.replication.events import Advert, AskRestore, Failure, LeaderUpdate, Warned
 from hadelect.core.replication.records import LONG_AGO, LagRecord, Provenance
 from hadelect.core.replication.versions import Lineage, Replica, Version
 from hadelect.core.vocabulary import NO_TERM, TERM_STRIDE, Millis, Name, Term
@@ -134,9 +134,10 @@ class Peer:
     owed: bool = False  # `owed` means that the peer must get an advert at once.
     avoid_until: Millis = LONG_AGO  # Nothing is fetched from the peer before `avoid_until`.
     failures: int = 0  # `failures` counts the transfers from the peer that have failed in a row.
-    # `because` is the message of the last failure. A repeat that differs only in digits does not
-    # replace it.
+    # The message of the last failure. A repeat of the same kind does not replace it, because its
+    # numbers differ, and each attempt would be a line of the log.
     because: str = ""
+    failed_by: tuple[Failure, int | None] | None = None  # With the errno.
 
 
 @frozen_struct

@@ -538,7 +538,8 @@ class FileWork:
                 self._tools.restart()
             result = failure.value
             whole = await self._whole_version() if failure is Failure.EMPTY else None
-            return Failed(effect.id, failure, str(error), whole)
+            errno = error.__cause__.errno if isinstance(error.__cause__, OSError) else None
+            return Failed(effect.id, failure, str(error), whole, errno)
         finally:
             seconds = asyncio.get_running_loop().time() - began
             self._tools.metrics.worked(work, result, seconds)

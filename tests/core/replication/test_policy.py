@@ -1,5 +1,7 @@
 """What becomes of the state in the stories that an administrator would tell."""
 
+from errno import ENOSPC, EROFS
+
 from hadelect.core.frozen import replace
 from hadelect.core.replication import events, lineages
 from hadelect.core.replication.effects import (
@@ -12,7 +14,6 @@ from hadelect.core.replication.effects import (
     Snapshot,
 )
 from hadelect.core.replication.events import Advert, Failure
-from hadelect.core.replication.results import same_words
 from hadelect.core.replication.versions import Lineage, TermEnd, Version
 from hadelect.core.vocabulary import NO_TERM, Millis
 from tests.core.replication.policies import A, B, C, Disk, Pool, said, term, warned
@@ -181,8 +182,18 @@ def test_a_copy_that_cannot_be_had_is_told() -> None:
 
 def test_a_reason_with_numbers_in_it_is_told_once() -> None:
     """Else each attempt on a full disk would be a line of the log."""
-    assert same_words("7.1 needs 12 bytes more: make room", "7.2 needs 4711 bytes more: make room")
-    assert not same_words("7.1 needs 12 bytes more: make room", "7.1 cannot be written: mount it")
+    pool = fetching()
+    standby = pool.daemons[C]
+    pool.cut(B, C)
+
+    def reason_after(because: str, errno: int) -> str:
+        pool.wait(20_000, work=False)
+        standby.feed(events.Failed(standby.work.pop().id, Failure.DISK, because, errno=errno))
+        return standby.state.peer(A).because
+
+    assert reason_after("needs 12 bytes", ENOSPC) == "needs 12 bytes"
+    assert reason_after("needs 4711 bytes", ENOSPC) == "needs 12 bytes"
+    assert reason_after("mount it", EROFS) == "mount it"
 
 
 def test_who_may_get_it_from_another_has_no_problem() -> None:
