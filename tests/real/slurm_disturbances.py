@@ -20,10 +20,13 @@ from tests.real.slurm_site import AccountedCluster, as_user
 from tests.real.watch import Schedulers, repeated
 
 # The judge reads the finished jobs at the end. Commands show the whole federation, once it exists.
-SETTINGS = "MinJobAge=1200\nFederationParameters=fed_display\n"
+# With the default BatchStartTimeout, Slurm itself requeues jobs in a slow Prolog when their node
+# registers, as it does after `scontrol reconfigure`.
+SETTINGS = "MinJobAge=1200\nFederationParameters=fed_display\nBatchStartTimeout=120\n"
 SIBLING = "far"
 LOG = "/var/log/slurm/slurmctld.log"
-NODE_IS_CHANGED = re.compile(r".*(?:update_node|drain_nodes|state set to|set(?:ting)? DOWN).*")
+# A node was changed, or a job was requeued.
+HARM = re.compile(r".*(?:update_node|drain_nodes|state set to|set(?:ting)? DOWN|Requeuing).*")
 LONG_PROLOG_SECONDS = 60
 
 
@@ -82,7 +85,7 @@ class SlurmUsers(Users):
         jobs = self._new_jobs("all")
         found = [f"job {line}" for line in jobs if line.split()[2:4] != ["COMPLETED", "0"]]
         for head, earlier in self._earlier_lines.items():
-            found += filter(NODE_IS_CHANGED.fullmatch, self._log(head)[earlier:])
+            found += filter(HARM.fullmatch, self._log(head)[earlier:])
         return found + self.desk.sh("sinfo --local -h --list-reasons").splitlines()
 
     def _new_jobs(self, states: str) -> list[str]:
