@@ -249,7 +249,8 @@ def _with_corrected_end(span: Span, ordered: Sequence[Milestone]) -> Span:
     """
     last = span.last
     assert last is not None
-    was_killed = last.kind is Mark.ENDED or last.cause == Cause.LOST_AUTHORITY.value
+    # A member that was frozen records the end of its lease before anything else.
+    was_killed = last.cause == Cause.LOST_AUTHORITY.value
     if last.kind is not Mark.STARTED and not (was_killed and _was_overtaken(span, ordered)):
         return span
     heard = _heard_until(span, last.at, ordered, in_any_term=True)

@@ -170,9 +170,8 @@ def _may_be_in_turn(earlier: Span, later: Span) -> bool:
         return True
     if later.exact and later.end < earlier.end:  # The earlier run went on after the later one.
         return False
-    has_ended = earlier.last is not None and earlier.last.kind is Mark.ENDED  # Perhaps late, too.
     pool_was_restarted = earlier.planned_end and later.cold and later.end > earlier.end
-    return has_ended or earlier.heard or pool_was_restarted
+    return earlier.heard or pool_was_restarted
 
 
 def _is_proven(earlier: Span, later: Span, by_term: RunsOf) -> bool:

@@ -75,6 +75,16 @@ def test_the_first_leader_is_the_one_that_is_stopped() -> None:
     assert moves(events)[-1]["to"] == "cm2"
 
 
+def test_the_first_leaders_supervisor_is_killed() -> None:
+    killed = [
+        Milestone(120, "cm1", Mark.ENDED, 64),
+        Milestone(120, "cm1", Mark.LEFT, 64, cause="unfit"),
+    ]
+    events = [*FIRST, *SECOND, *killed]
+    assert found(events) == [("cm2", 20)]
+    assert {one["gap_seconds"] for one in moves(events)[1:]} == {0}
+
+
 @pytest.mark.parametrize("member", sorted(BOTH))
 def test_one_history_is_enough_after_a_meeting(member: str) -> None:
     events = [one for one in (*FIRST, *SECOND, *mended(120)) if one.member == member]
