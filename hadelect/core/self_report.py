@@ -47,6 +47,8 @@ from hadelect.core.vocabulary import (
 Named = tuple[str, str]  # The name of a fault, and its sentence.
 
 NOT_UP = (ControlleeState.STOPPED, ControlleeState.STARTING)
+# After an exit, a scheduler counts as failing for PROOF_MS for each earlier exit.
+PROOF_MS, LONGEST_PROOF_MS = 10_000, 60_000
 # The other denials show elsewhere in the report.
 DENIALS: dict[VoteDenial | None, str] = {
     VoteDenial.PROMISED: "its own scheduler is not verified dead yet",
@@ -149,7 +151,7 @@ def faults_of(rules: Rules, state: State, now: Millis, *, is_fit: bool) -> Itera
         yield from zip_longest(service.fault_names, service.faults, fillvalue="")
     fitness, me = state.fitness, rules.me
     if state.leading:
-        yield from leaders_faults(rules, state, state.leading)
+        yield from leaders_faults(rules, state, state.leading, now)
     elif is_fit or rules.witness:
         why = fitness.store or DENIALS.get(denial_to_anybody(rules, state, now))
         if why and rules.counts_votes and not rules.uses_lock:
@@ -160,11 +162,20 @@ def faults_of(rules: Rules, state: State, now: Millis, *, is_fit: bool) -> Itera
         yield FaultName.DEACTIVATED, f"{me} gives no vote: {fitness.inactive}"
 
 
-def leaders_faults(rules: Rules, state: State, leading: LeaderState) -> Iterator[Named]:
+def is_failing(state: State, now: Millis) -> bool:
+    """Return whether the scheduler is down, or has not run for long after repeated exits."""
+    proof_ms = min(PROOF_MS * (len(state.exits) - 1), LONGEST_PROOF_MS)
+    is_unproven = proof_ms > 0 and now < state.exits[-1] + proof_ms
+    return state.controllee.state in NOT_UP or is_unproven
+
+
+def leaders_faults(
+    rules: Rules, state: State, leading: LeaderState, now: Millis
+) -> Iterator[Named]:
     fitness, me, scheduler = state.fitness, rules.me, rules.identity.controllee
     if state.gate.because:
         yield FaultName.START_REFUSED, f"{scheduler} does not start on {me}: {state.gate.because}"
-    elif leading.failure and state.controllee.state in NOT_UP and not state.leaving:
+    elif leading.failure and not state.leaving and is_failing(state, now):
         yield FaultName.SCHEDULER_EXITS, f"{scheduler} has failed on {me}: {leading.failure}"
     if fitness.is_unable and not why_stopped(state):
         text = f"{me} leads, but its scheduler is of no use there: {fitness.unready}"

@@ -12,7 +12,7 @@ from hadelect.core.queries import denial_to_anybody
 from hadelect.core.replication.events import UNKNOWN_MS
 from hadelect.core.replication.versions import Replica
 from hadelect.core.scheduler.start_gate import needs_consent
-from hadelect.core.self_report import peer_state_of
+from hadelect.core.self_report import PROOF_MS, peer_state_of
 from hadelect.core.state import Fitness
 from hadelect.core.vocabulary import Arbitration, ControlleeState, Millis, Rules, VoteDenial
 from tests.core.member import A, B, C, Member, peer_state, rules_of
@@ -150,6 +150,17 @@ def test_a_scheduler_that_has_exited_is_shown_with_its_last_words_until_it_runs(
     member.feed(Restart(1, "an operator asks"))
     member.feed(replace(exits(member), asked=True))
     assert report(member).fault_names == ()
+
+
+def test_a_scheduler_that_exits_again_must_run_for_a_while_before_the_fault_ends() -> None:
+    member = running(copy_of(5))
+    for pid in (8, 9):
+        member.feed(replace(exits(member), because=LAST_WORDS))
+        member.wait(300)
+        member.feed(ControlleeChanged(member.state.term, ControlleeState.RUNNING, pid=pid))
+    assert member.state.controllee.state is ControlleeState.RUNNING
+    assert faults(report(member))["scheduler_exits"].endswith(LAST_WORDS)
+    assert peer_state_of(member.rules, member.state, member.now + PROOF_MS).fault_names == ()
 
 
 def test_a_program_that_cannot_be_started_is_shown_with_the_reason() -> None:
