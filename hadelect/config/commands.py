@@ -8,7 +8,6 @@ import os
 import pwd
 import shutil
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
 
 from hadelect.config.model import MODULE_PROBE_SECONDS, ActionSpec, CheckSpec, Config, ExternalSpec
@@ -123,25 +122,6 @@ def uid_of(user: str) -> int | None:
         return pwd.getpwnam(user).pw_uid
     except (KeyError, ValueError):
         return None
-
-
-def start_obstacles(config: Config) -> Iterator[str]:
-    """Yield what a start of the scheduler needs, but has gone since the configuration was loaded.
-
-    Raises OSError.
-    """
-    scheduler, name = config.controllee, config.controllee.name
-    needed = {name: scheduler.argv}
-    needed |= {key: spec.argv for key, spec in config.actions if key in {"HAD_PRE_START", FENCE}}
-    for variable, argv in needed.items():
-        if argv and (why := why_not_runnable(argv[0])):
-            yield f"{variable}: {argv[0]} {why}"
-    if other := scheduler.external:
-        for suffix, argv in (("_START", other.start), ("_STATUS", other.status)):
-            if argv and shutil.which(argv[0]) is None:
-                yield f"{name}{suffix} names no program that can be run"
-    if scheduler.user and uid_of(scheduler.user) is None:
-        yield f"{name}_USER: there is no user {scheduler.user}"
 
 
 def _check_probe(settings: Settings, config: Config) -> None:

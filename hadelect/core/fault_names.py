@@ -133,7 +133,7 @@ class FaultName(StrEnum):
 
 
 # A head node that is not ready for one of these reasons cannot take over at all.
-NO_START = frozenset((FaultName.SCHEDULER_OLDER, FaultName.CANNOT_START))
+NO_START = frozenset((FaultName.SCHEDULER_OLDER, FaultName.CANNOT_START, FaultName.STATE_DIR_FAILS))
 
 
 def with_subject(name: str, subject: str) -> str:

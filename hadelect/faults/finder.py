@@ -155,7 +155,9 @@ def _of_member(
     cannot_start = row.unready_name in NO_START
     if row.unready_because and (cannot_start or not is_unfit) and not is_held_back(view, row):
         effect = Effect.NO_TAKEOVER if cannot_start else Effect.LAST_RESORT
-        yield fault(row.unready_name, "is not ready yet", row.unready_because, effect)
+        cannot = "cannot vote" if row.witness else "cannot take over"
+        words = cannot if cannot_start else "is not ready yet"
+        yield fault(row.unready_name, words, row.unready_because, effect)
     if row.mute and row.unfit_name == FaultName.MODE_UNCONFIRMED:
         yield from [] if is_unfit else [fault(row.unfit_name, "gives no vote", row.unfit_because)]
     elif row.mute:  # To stop another member now may cost the leader its majority.
@@ -169,7 +171,7 @@ def _of_member(
 def _why_not_elected(view: StatusReply, row: MemberStatus) -> str:
     if row.lacks_votes_of:
         return f"it has no link with {' or '.join(row.lacks_votes_of)}"
-    is_changing = row.too_few_voters and view.agreed.changing
+    is_changing = row.too_few_voters and view.agreed.changing and not view.HasField("paused")
     return "a change of the pool's settings is not finished" if is_changing else ""
 
 

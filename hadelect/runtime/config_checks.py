@@ -22,6 +22,7 @@ from pathlib import Path
 
 from hadelect.config import checks, service_address, state_faults
 from hadelect.config.bind_mounts import bind_mounts
+from hadelect.config.errors import printable
 from hadelect.config.hook_warnings import missing_arping, missing_guard
 from hadelect.config.model import Config, LogSpec, ReplicationSpec
 from hadelect.config.own_entry import resolve_within_limit, same_member
@@ -34,6 +35,7 @@ from hadelect.runtime.address_place import trouble_with
 from hadelect.runtime.membership import Membership, in_force, proposed
 from hadelect.runtime.net import tls
 from hadelect.runtime.service.ledger import Ledger
+from hadelect.runtime.start_needs import start_obstacles
 from hadelect.runtime.store import Store, StoreError, preview
 from hadelect.runtime.telemetry import history
 from hadelect.schedulers.state_faults import crowded_state, scheduler_faults
@@ -350,6 +352,12 @@ def obstacles_to_serving(subject: Subject) -> Iterable[str]:
     return [one.text for one in service.obstacles(leads=False, in_doubt=False)]
 
 
+def obstacles_to_start(subject: Subject) -> Iterable[str]:
+    """Return warnings about programs that exist, but would fail at the scheduler's start."""
+    is_asked = subject.is_here and not subject.config.witness
+    return map(printable, start_obstacles(subject.config)) if is_asked else ()
+
+
 def conflicts_of_scheduler(subject: Subject) -> Iterable[str]:
     """Return warnings about settings in the scheduler's own configuration that break this pool.
 
@@ -416,6 +424,7 @@ CHECKS = (
     Check(_of_config(place_warnings)),
     Check(volatile_state_dir),
     Check(address_trouble),
+    Check(obstacles_to_start),
     Check(obstacles_to_serving),
     Check(conflicts_of_scheduler),
     Check(_of_config(missing_guard)),

@@ -44,7 +44,12 @@ from hadelect.runtime.net.ports import Datagrams, PortError
 from hadelect.runtime.net.session import LocalMember
 from hadelect.runtime.net.transport import AddressBook, Lookup, Resolver, lookup
 from hadelect.runtime.net.wire import Wire
-from hadelect.runtime.readiness import Readiness, keep_asking, keep_checking_start
+from hadelect.runtime.readiness import (
+    Readiness,
+    keep_asking,
+    keep_checking_disk,
+    keep_checking_start,
+)
 from hadelect.runtime.reload import Reloader
 from hadelect.runtime.replication_client import client_of
 from hadelect.runtime.service.watch import ServiceWatch, WatchDeps
@@ -354,9 +359,11 @@ class Member:
         for part in (*lasting_parts, self._restorer.watch(), self._recall_killed_stop(), *others):
             self._start_task(part)
         self._start_task(self._splits.keep(self._pool_history))
+        config, state = lambda: self.config, lambda: self.driver.state
+        disk_fails = self._readiness.add_source(FaultName.STATE_DIR_FAILS, unable=True)
+        self._start_task(keep_checking_disk(self._prepared.store.path, state, disk_fails))
         if self.rules.me in self.rules.identity.members:  # A witness never leads.
             self._start_task(self._ad.keep())
-            config, state = lambda: self.config, lambda: self.driver.state
             self._start_task(
                 keep_asking(
                     config,

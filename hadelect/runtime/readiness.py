@@ -14,14 +14,15 @@ import os
 import subprocess
 from collections.abc import Awaitable, Callable
 from functools import partial
+from pathlib import Path
 
-from hadelect.config.commands import start_obstacles
 from hadelect.config.errors import printable
 from hadelect.config.model import ActionSpec, Address, Config
 from hadelect.core.events import Event, ReadinessChanged
 from hadelect.core.fault_names import NO_START, FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.state import State
+from hadelect.runtime.start_needs import start_obstacles, why_unwritable
 from hadelect.runtime.threads import NoThreadError, in_a_daemon_thread
 from hadelect.schedulers.table import program_of
 
@@ -29,7 +30,8 @@ UNKNOWN = "its first check is under way"
 # These are the pauses until the next check, for each result of the last check.
 UNKNOWN_SECONDS, UNREADY_SECONDS, READY_SECONDS = 1.0, 5.0, 30.0
 LEADER_SECONDS = 3.0
-START_SECONDS = 5.0  # A standby checks this often that the programs for a start are still there.
+START_SECONDS = 5.0  # The pause between two checks of what a failover needs.
+DISK_SECONDS = 10.0  # A disk that is silent for so long is reported.
 
 # A Tell gets the reason why this member is not ready, or "" if it is ready.
 Tell = Callable[[str], None]
@@ -135,6 +137,25 @@ async def keep_checking_start(
         with contextlib.suppress(NoThreadError):
             because = "" if state().leading else await in_a_daemon_thread("readiness", check)
             tell("" if state().leading else because)
+
+
+async def keep_checking_disk(record: Path, state: Callable[[], State], tell: Tell) -> None:
+    """Tell again and again why this member could not store a vote, until the task is cancelled.
+
+    A follower writes nothing for months, so it would learn of a failed disk only in the election.
+    """
+    while True:
+        await asyncio.sleep(START_SECONDS)
+        if state().leading:  # A thread that waits for the disk would delay the daemon's death.
+            tell("")
+            continue
+        check = in_a_daemon_thread("disk", partial(why_unwritable, record))
+        while not check.done():
+            await asyncio.wait([check], timeout=DISK_SECONDS)
+            with contextlib.suppress(NoThreadError):
+                because = check.result() if check.done() else "HAD_STATE_DIR does not answer"
+                is_told = state().leading or state().fitness.store
+                tell("" if is_told else because)
 
 
 async def _leave_if_cold(config: Config, tell: Tell, hand_over: HandOver) -> None:

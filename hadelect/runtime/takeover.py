@@ -50,7 +50,7 @@ def _voters(said: Reports, standby: Name) -> list[Name]:
         if name != standby
         and one.role not in (Role.LEADER, Role.PRE)
         and not one.vote_embargoed
-        and NO_VOTE.isdisjoint((one.unfit_name, *one.fault_names))
+        and NO_VOTE.isdisjoint((one.unfit_name, one.unready_name, *one.fault_names))
     ]
 
 

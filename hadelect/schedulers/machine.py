@@ -196,6 +196,18 @@ def closed_directory(user: str, directories: Sequence[Path]) -> Path | None:
     return None
 
 
+def may_not_run(user: str, program: Path, *, is_script: bool) -> bool:
+    """Return whether the permissions keep `user` from running this program. False if unknown."""
+    account, rights = account_of(user), "rx" if is_script else "x"
+    bits = stat.S_IXOTH | stat.S_IROTH * is_script
+    with contextlib.suppress(OSError):
+        above = {*program.parents, *program.resolve().parents}
+        is_public = all(one.stat().st_mode & stat.S_IXOTH for one in above)
+        is_public = is_public and program.stat().st_mode & bits == bits
+        return account is not None and not is_public and _is_denied(account, rights, program)
+    return False
+
+
 def _is_denied(account: pwd.struct_passwd, rights: str, path: Path) -> bool:
     """Return whether `test`, run as this user, finds one of `rights` (such as "rwx") missing.
 

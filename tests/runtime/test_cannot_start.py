@@ -1,12 +1,16 @@
 """A standby notices that something which a start needs has gone."""
 
+import os
 import shutil
+import subprocess
 
-from hadelect.config.commands import start_obstacles
+import pytest
+
 from hadelect.config.model import ActionSpec, ControlleeSpec, ExternalSpec
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.runtime import readiness
+from hadelect.runtime.start_needs import start_obstacles
 from hadelect.runtime.takeover import failures_survived
 from tests.runtime.members import addresses, config_of, led, pool_of, until
 
@@ -46,3 +50,65 @@ async def test_a_standby_without_its_program_does_not_count(tmp_path, monkeypatc
         await until(lambda: survives(0) and reasons() == [FaultName.CANNOT_START] * 2)
         program.chmod(0o755)
         await until(lambda: survives(1))
+
+
+@pytest.mark.parametrize(
+    ("script", "words"),
+    [
+        (b"#! /bin/sh -e\nsleep 9\n", ""),
+        (b"#!/no/such/shell\n", "needs the interpreter /no/such/shell, which does not exist"),
+        (b"#!/bin/sh\r\nsleep 9\r\n", "has the line ends of Windows; convert it with dos2unix"),
+    ],
+)
+def test_a_script_needs_its_interpreter(tmp_path, script, words):
+    (me,) = addresses(1)
+    program = tmp_path / "scheduler"
+    program.write_bytes(script)
+    program.chmod(0o755)
+    config = replace(
+        config_of(me, (me,), tmp_path), controllee=ControlleeSpec("X", (str(program),))
+    )
+    assert list(start_obstacles(config)) == [f"X: {program} {words}"] * bool(words)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can ask as another user")
+def test_the_schedulers_user_must_be_allowed_to_run_it(tmp_path):
+    (me,) = addresses(1)
+    program = shutil.copy("/bin/true", tmp_path)
+    tmp_path.chmod(0o700)
+
+    def obstacles(path):
+        spec = ControlleeSpec("X", (path,), user="nobody")
+        return list(start_obstacles(replace(config_of(me, (me,), tmp_path), controllee=spec)))
+
+    assert obstacles("/bin/true") == []
+    assert obstacles(program) == [f"X: the user nobody may not run {program}; see its permissions"]
+
+
+async def test_an_idle_voter_notices_that_its_disk_takes_no_writes(tmp_path, monkeypatch):
+    monkeypatch.setattr(readiness, "START_SECONDS", 0.02)
+    async with pool_of(tmp_path, 3) as pool:
+        await led(pool)
+        drivers = [one.member.driver for one in pool]
+        voter = next(one.member for one in pool if not one.member.driver.state.leading)
+        record = voter.config.state_dir / "election.record"
+
+        def survives(failures):
+            return all(failures_survived(it.rules, it.state, it.now) == failures for it in drivers)
+
+        await until(lambda: survives(1))
+        if not _chattr("+i", record):
+            pytest.skip("no file can be made immutable here")
+        try:
+            await until(lambda: survives(0))
+            assert voter.driver.state.fitness.unready_name == FaultName.STATE_DIR_FAILS
+        finally:
+            _chattr("-i", record)
+        await until(lambda: survives(1))
+
+
+def _chattr(flag, path):
+    return (
+        shutil.which("chattr")
+        and not subprocess.run(["chattr", flag, path], check=False).returncode
+    )
