@@ -331,7 +331,8 @@ async def daemon_of(source: ConfigSource) -> AsyncIterator[StateStub]:
             text = (
                 f"no replication daemon answers on {socket}: run"
                 f" `systemctl start {REPLICATION_UNIT}` on this machine, or name"
-                " its configuration with --config"
+                " its configuration with --config. A witness has no such daemon, so type this"
+                " command on a head node"
             )
         raise Failure(text, problem.exit_code)
     async with channel_here(socket, "the replication daemon") as channel:

@@ -23,8 +23,8 @@ def link_warning(roots: Sequence[Path]) -> str:
     found = sorted(islice(_leading_out(roots), MOST_NAMED))
     links = ", ".join(f"{link} -> {target}" for link, target in found)
     return links and printable(
-        f"STATE_FILE: the files behind a symbolic link are not replicated ({links}); add that"
-        " directory to STATE_FILE, or move it back in place of the link"
+        f"STATE_FILE: the files behind a symbolic link are not replicated ({links}); move that"
+        " directory back in place of the link"
     )
 
 

@@ -81,7 +81,7 @@ def _unusable(row: MemberStatus) -> Fault:
     elif lag >= UNKNOWN_LAG_SECONDS:
         why = f"the lag of {name}'s copy is unknown"
     text = (
-        f"{why}, so it could not take over; wait for the transfer, or see"
+        f"{why}, so it could not take over; if no transfer is under way, see"
         f" `journalctl -u {REPLICATION_UNIT}` there"
     )
     return Fault(FaultName.COPY_UNUSABLE, Severity.DEGRADED, text, name, Effect.NO_TAKEOVER)

@@ -408,7 +408,7 @@ class ReplicationClient(Observer):
     def _no_answer_text(self) -> str:
         return (
             f"the replication daemon does not answer on {self._deps.socket}:"
-            f" run `systemctl start {REPLICATION_UNIT}`, or look at its log"
+            f" run `systemctl restart {REPLICATION_UNIT}`, or look at its log"
         )
 
 

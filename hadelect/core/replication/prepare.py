@@ -230,7 +230,7 @@ def what_would_be_lost(rules: ReplicationRules, state: State, preparing: Prepari
     """
     if state.writes:
         return ""
-    ours = f"here is {state.version}" if state.version else "here is no copy at all"
+    ours = f"here is {state.version}" if state.version else "this head node has no copy"
     if state.known is not None and newer(state.known, state.version):
         if preparing.without:
             tried = ", ".join(dict.fromkeys(preparing.without))
@@ -263,12 +263,13 @@ def how_to_get_it(rules: ReplicationRules, state: State) -> str:
     back = f"bring {who} back, or " if who else ""
     if not who and last in rules.peers:  # Its replication daemon runs, so its HAD may be back soon.
         back = f"wait for {last}, and start its HAD if that is stopped. If {last} cannot lead, "
-    limit, alone = rules.max_lag_ms / 1000, rules.young_ms / 1000
-    return (
-        f"{back}give it up: `{HADELECT} state accept --accept-loss --reason WHY` here"
-        f" (up to REPLICATION_MAX_LAG, {limit:g} s, is given up unasked"
-        f" once nobody has led for {alone:g} s)"
+    what = "the loss" if state.held else "the loss of the whole state"
+    advice = (
+        f"{back}accept {what}: `{HADELECT} state accept --accept-loss --reason WHY` on {rules.me}"
     )
+    if may_lack_too_much(rules, state):
+        return advice
+    return f"{advice}; if no other head node takes over, the scheduler starts soon without that"
 
 
 def loss_in_words(rules: ReplicationRules, state: State) -> str:

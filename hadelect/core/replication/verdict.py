@@ -193,8 +193,8 @@ def too_old_remedy(state: State) -> str:
     if state.writer.exists:
         return ""
     return (
-        f"; start the head node that has it, or give it up: `{HADELECT} state accept --accept-loss"
-        " --reason WHY`"
+        f"; start the head node that has it, or accept the loss on this one:"
+        f" `{HADELECT} state accept --accept-loss --reason WHY`"
     )
 
 

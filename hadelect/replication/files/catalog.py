@@ -209,13 +209,14 @@ class Catalog:
         """
         store = self.path.parent
         remedy = (
-            f"remove {store} on one head node after the other, each once the one before has its"
-            f" copy again (`{HADELECT} status`)"
+            f"rename {store}, which has the saved copies, on one head node after the other, each"
+            f" once the one before has its copy again (`{HADELECT} status`)"
         )
         if len(old_roots) != len(roots):
             remedy = (
-                f"stop the pool, remove {store} and {store.parent}/replication.note on all head"
-                " nodes, and start first the one that led last"
+                f"stop the pool, rename {store}, which has the saved copies, and remove"
+                f" {store.parent}/replication.note on all head nodes, and start first the one that"
+                " led last"
             )
         listed = ", ".join(old_roots), ", ".join(roots)
         return StoreError(

@@ -214,7 +214,7 @@ def test_much_is_lost_only_with_consent() -> None:
     assert replica.lag_ms >= LONG
     ok, because = answered(pool, B, 2)
     assert not ok
-    assert "bring cm1 back, or give it up: `hadelect state accept --accept-loss" in because
+    assert "bring cm1 back, or accept the loss: `hadelect state accept --accept-loss" in because
     ok, again = answered(pool, B, 2)
     assert (ok, again) == (False, because)
     assert said(pool.daemons[B], Matter.REFUSED) == [because]
@@ -238,10 +238,10 @@ def test_who_is_to_be_brought_back_is_not_who_is_there() -> None:
     pool.start(A, B)
     pool.wait(6_000)
     _, because = answered(pool, A, 3)
-    assert "is out of reach, here is no copy at all; bring cm3 back, or give it up" in because
+    assert "has no copy; bring cm3 back, or accept the loss of the whole" in because
     pool.start(C)
     _, because = answered(pool, A, 4)
-    assert "is out of reach, here is no copy at all; give it up" in because
+    assert "has no copy; accept the loss of the whole state" in because
 
 
 def test_too_old_without_knowing_of_anything_newer() -> None:
@@ -322,7 +322,7 @@ def test_a_new_machine_does_not_start_on_nothing() -> None:
     assert not pool.daemons[C].replica.ready
     ok, because = answered(pool, C, 3)
     assert not ok
-    assert "here is no copy at all" in because
+    assert "this head node has no copy" in because
 
 
 def test_what_the_first_leader_could_not_save_is_not_given_up_unasked() -> None:
@@ -339,7 +339,9 @@ def test_what_the_first_leader_could_not_save_is_not_given_up_unasked() -> None:
         pool.tell(None, FIRST)
         ok, because = answered(pool, B, 1)
         assert not ok
-        assert "cm1 has run a scheduler on the pool's state, and here is no copy" in because
+        assert (
+            "cm1 has run a scheduler on the pool's state, and this head node has no copy" in because
+        )
         assert "; wait for cm1, and start its HAD if that is stopped. If cm1 cannot" in because
         if accepted:
             pool.daemons[B].feed(events.Accept(5, "cm1 burnt (ann)", loss=True))
@@ -408,7 +410,7 @@ def test_a_transfer_that_fails_is_not_a_loss_to_be_accepted_silently() -> None:
     ok, because = answered(pool, B, 2)
     assert not ok
     assert because.startswith(f"state {FIRST}.3 could not be had from cm3: it is peer")
-    assert "is given up unasked once nobody has led for 5 s" in because  # Not yet.
+    assert "the scheduler starts soon without that" in because  # Not yet.
 
 
 def test_what_nobody_can_read_keeps_nobody_from_leading() -> None:

@@ -77,7 +77,10 @@ def test_a_member_that_never_had_a_copy_does_not_start_by_itself(mark, certain) 
     pool.start(B)
     refusal = asks(pool, B, SECOND, mark, certain=certain)
     assert not refusal.ok
-    assert "cm1 has run a scheduler on the pool's state, and here is no copy" in refusal.because
+    assert (
+        "cm1 has run a scheduler on the pool's state, and this head node has no copy"
+        in refusal.because
+    )
     assert "bring cm1 back" in refusal.because
     pool.daemons[B].feed(events.Accept(5, "cm1 has burnt (ann)", loss=True))
     assert asks(pool, B, SECOND, mark, certain=certain).ok

@@ -254,7 +254,7 @@ def test_copies_that_want_an_operator() -> None:
     assert list(status_of(facts, {}, replicating(OWN, THEIRS), NOW).warnings)[-2:] == [
         (
             f"{B}'s copy is 100 s behind, which is too much for REPLICATION_MAX_LAG, so it could"
-            " not take over; wait for the transfer, or see"
+            " not take over; if no transfer is under way, see"
             " `journalctl -u hadelect-replication` there"
         ),
         f"{A} and {B} hold different states 64.5: `hadelect state list` on both",
