@@ -80,6 +80,7 @@ class Init:
         self._prelude_pid = 0
         self._started_at = 0
         self._daemonised = False
+        self._asked: set[int] = set()  # These children of a script have had the stop signal.
         # `_main_is_root` is True while all other processes of the scheduler descend from the main
         # one.
         self._main_is_root = True
@@ -241,10 +242,18 @@ class Init:
         self._loop.after(timeout, lambda: self._end(f"SIGKILL: it did not stop in {timeout} ms"))
 
     def _send_stop_signal(self) -> None:
-        others = self._tree_pids() if self._daemonised else [self._main_pid]
+        self._ask_to_stop(self._tree_pids() if self._daemonised else [self._main_pid])
+
+    def _ask_to_stop(self, pids: list[int]) -> None:
         for number in (self._spec.stop_signal, signal.SIGCONT):  # A stopped process must wake up.
-            for pid in others:
+            for pid in pids:
                 _signal(pid, number)
+
+    def _pass_on_stop_signal(self) -> None:
+        """Stop the children of a script that has died of the signal, but not their helpers."""
+        orphans = set(children_of(os.getpid())[os.getpid()]) - self._asked
+        self._asked |= orphans
+        self._ask_to_stop(sorted(orphans))
 
     # --- Events of the process tree ---
 
@@ -304,20 +313,25 @@ class Init:
             self._is_orderly = os.WIFEXITED(status) or os.WTERMSIG(status) == self._spec.stop_signal
             self._end(f"{words} after {seconds:.1f} s")
         if self._stopping and not self._daemonised:
-            if not os.WIFSIGNALED(status) or os.WTERMSIG(status) != self._spec.stop_signal:
+            if os.WIFSIGNALED(status) and os.WTERMSIG(status) == self._spec.stop_signal:
+                self._pass_on_stop_signal()
+            elif self._asked.isdisjoint(others):
                 self._is_orderly = status == 0
                 self._end(f"{words}; {killed}")
-            # It had no handler, so it may have been a script around the real scheduler.
-            self._daemonised = True
-            self._send_stop_signal()
-        crashed = status != 0 and self._main_is_root and not self._stopping
+        if self._stopping:  # A report would tell HAD that the scheduler runs again.
+            self._follow(next((pid for pid in others if pid in self._asked), others[0]))
+            return
+        crashed = status != 0 and self._main_is_root
         if crashed or not (self._daemonised or in_grace):
             self._is_orderly = status == 0
             self._end(f"{words} after {seconds:.1f} s; {killed}")
         self._daemonised = True
-        self._main_pid = others[0]
-        self._main_is_root = len(children_of(os.getpid())[os.getpid()]) == 1
+        self._follow(others[0])
         self._report_main("daemonised")
+
+    def _follow(self, pid: int) -> None:
+        self._main_pid = pid
+        self._main_is_root = len(children_of(os.getpid())[os.getpid()]) == 1
 
     def _tree_pids(self) -> list[int]:
         """Return the pids of all living processes below the init. The init's own children come

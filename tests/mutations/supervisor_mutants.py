@@ -176,6 +176,16 @@ INIT = (
         "a crash that leaves helpers behind is taken for a daemon that went to the background",
         test("supervisor/test_controllee.py::test_crash_with_others_left"),
     ),
+    Mutant(
+        "a script's child is reported during the stop",
+        "supervisor/init.py",
+        "        if self._stopping:  # A report would",
+        "        if False:  # A report would",
+        "a planned restart counts as a crash, and HAD_POST_START runs during the stop",
+        test(
+            "supervisor/test_controllee.py::test_only_the_children_of_a_script_get_its_stop_signal"
+        ),
+    ),
 )
 
 DAEMON = (

@@ -93,6 +93,24 @@ def leaves_a_helper() -> None:
     up_and_run()
 
 
+def wraps() -> None:
+    """A script around a scheduler that stops its helper by itself, and tells how that has ended."""
+
+    def scheduler() -> None:
+        helper = child(run)
+
+        def stop(*_: object) -> None:
+            os.kill(helper, signal.SIGUSR1)
+            print("helper", os.WTERMSIG(os.waitpid(helper, 0)[1]), flush=True)
+            os._exit(0)
+
+        signal.signal(signal.SIGTERM, stop)
+        up_and_run()
+
+    child(scheduler)
+    run()
+
+
 def goes_on_without_its_first_thread() -> None:
     """As by pthread_exit(3) in main: /proc shows a zombie."""
     import ctypes  # noqa: PLC0415
@@ -187,6 +205,7 @@ def floods() -> None:
 KINDS: dict[str, Callable[[], None]] = {
     "runs": up_and_run,
     "forks": forks,
+    "wraps": wraps,
     "daemonises": daemonises,
     "daemonises-when-told": daemonises_when_told,
     "sets-uid": sets_uid,

@@ -134,6 +134,17 @@ class Had:
             self.init = found["init"]
         return found
 
+    def all_until(self, event: str, **fields: object) -> list[Said]:
+        """As `expect`, but return the lines before it, too."""
+
+        def is_there() -> bool:
+            self._read()
+            return any(({"event": event} | fields).items() <= one.items() for one in self.said)
+
+        until(is_there)
+        before = list(self.said)
+        return before[: before.index(self.expect(event, **fields)) + 1]
+
     def expect_proof(self) -> Said:
         """That it was stopped, with the secret; a supervisor that is late proves it afterwards."""
         said = self.expect("ControlleeChanged", state="stopped")

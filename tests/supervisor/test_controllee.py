@@ -309,6 +309,17 @@ def test_how_a_stop_has_ended(had: Had, kind: str, killed: str) -> None:
     assert bool(killed) == bool(stopped["killed"])
 
 
+def test_only_the_children_of_a_script_get_its_stop_signal(had: Had) -> None:
+    """HAD must not hear that the scheduler runs again, or it takes the end for a crash."""
+    had.running("wraps", controllee=LONG_STOP)
+    had.order("stop", term=1, kill=False)
+    said = had.all_until("ControlleeChanged", state="stopped")
+    assert [one["state"] for one in said if "state" in one] == ["stopped"]
+    assert not said[-1]["killed"]
+    lines = [one["line"] for one in said if one.get("line", "").startswith("helper")]
+    assert (lines or [had.expect("output")["line"]]) == [f"helper {signal.SIGUSR1.value}"]
+
+
 def test_output(had: Had) -> None:
     """Lines come named by stream; long ones in pieces; bytes that are no text do not hurt."""
     had.ready("speaks")
