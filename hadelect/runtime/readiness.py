@@ -121,10 +121,7 @@ async def keep_asking(
 async def keep_checking_start(
     config: Callable[[], Config], state: Callable[[], State], tell: Tell
 ) -> None:
-    """Tell again and again what this standby lacks for a start, until the task is cancelled.
-
-    A leader tells nothing, because its scheduler runs, or has failed with words of its own.
-    """
+    """Tell again and again what this standby lacks for a start, until the task is cancelled."""
 
     def check() -> str:
         try:
@@ -132,11 +129,7 @@ async def keep_checking_start(
         except OSError as error:
             return printable(f"a program for the start cannot be reached: {error}")
 
-    while True:
-        await asyncio.sleep(START_SECONDS)  # Loading the configuration was the first check.
-        with contextlib.suppress(NoThreadError):
-            because = "" if state().leading else await in_a_daemon_thread("readiness", check)
-            tell("" if state().leading else because)
+    await _keep_checking(check, "the disk with its programs does not answer", state, tell)
 
 
 async def keep_checking_disk(record: Path, state: Callable[[], State], tell: Tell) -> None:
@@ -144,18 +137,29 @@ async def keep_checking_disk(record: Path, state: Callable[[], State], tell: Tel
 
     A follower writes nothing for months, so it would learn of a failed disk only in the election.
     """
+
+    def tell_news(because: str) -> None:
+        tell("" if state().fitness.store else because)
+
+    check = partial(why_unwritable, record)
+    await _keep_checking(check, "HAD_STATE_DIR does not answer", state, tell_news)
+
+
+async def _keep_checking(
+    check: Callable[[], str], if_silent: str, state: Callable[[], State], tell: Tell
+) -> None:
+    """A leader checks nothing, as a thread that waits for a disk would delay the daemon's death."""
     while True:
-        await asyncio.sleep(START_SECONDS)
-        if state().leading:  # A thread that waits for the disk would delay the daemon's death.
+        await asyncio.sleep(START_SECONDS)  # The daemon's start was the first check.
+        if state().leading:
             tell("")
             continue
-        check = in_a_daemon_thread("disk", partial(why_unwritable, record))
-        while not check.done():
-            await asyncio.wait([check], timeout=DISK_SECONDS)
-            with contextlib.suppress(NoThreadError):
-                because = check.result() if check.done() else "HAD_STATE_DIR does not answer"
-                is_told = state().leading or state().fitness.store
-                tell("" if is_told else because)
+        answer = in_a_daemon_thread("readiness", check)
+        while not (await asyncio.wait([answer], timeout=DISK_SECONDS))[0]:
+            tell("" if state().leading else if_silent)
+        with contextlib.suppress(NoThreadError):
+            because = answer.result()
+            tell("" if state().leading else because)
 
 
 async def _leave_if_cold(config: Config, tell: Tell, hand_over: HandOver) -> None:

@@ -1,5 +1,6 @@
 """A standby notices that something which a start needs has gone."""
 
+import asyncio
 import os
 import shutil
 import subprocess
@@ -12,6 +13,7 @@ from hadelect.core.frozen import replace
 from hadelect.runtime import readiness
 from hadelect.runtime.start_needs import start_obstacles
 from hadelect.runtime.takeover import failures_survived
+from tests.faults.pools import pool as pool_state
 from tests.runtime.members import addresses, config_of, led, pool_of, until
 
 
@@ -112,3 +114,17 @@ def _chattr(flag, path):
         shutil.which("chattr")
         and not subprocess.run(["chattr", flag, path], check=False).returncode
     )
+
+
+async def test_a_disk_that_does_not_answer(tmp_path, monkeypatch):
+    """Opening a pipe waits as a file server that is away does."""
+    monkeypatch.setattr(readiness, "START_SECONDS", 0.02)
+    monkeypatch.setattr(readiness, "DISK_SECONDS", 0.02)
+    os.mkfifo(record := tmp_path / "record")
+    told, (_, state) = [], pool_state()
+    checking = asyncio.create_task(readiness.keep_checking_disk(record, lambda: state, told.append))
+    await until(lambda: "HAD_STATE_DIR does not answer" in told)
+    reader = os.open(record, os.O_RDONLY | os.O_NONBLOCK)
+    await until(lambda: told[-1] == "")
+    checking.cancel()
+    os.close(reader)
