@@ -488,7 +488,6 @@ TIMED = (
     FaultName.SCHEDULER_STARTING,
     FaultName.SCHEDULER_STOPPED,
     FaultName.STOP_FAILED,
-    FaultName.STATE_DIR_FAILS,
     FaultName.REPLICATION_DOWN,
     FaultName.REPLICATION_CUT,
     FaultName.COPY_NOT_UPDATED,
@@ -510,7 +509,11 @@ EXPECTED = (
 def faults(present: Present) -> Iterator[Failure]:
     """Yield a failure for each other fault that degrades the pool."""
     for fault in present.faults:
-        if fault.degrades and fault.name not in (*TIMED, *EXPECTED) and not _may_be_timed(fault):
+        if (
+            fault.name == FaultName.STATE_DIR_FAILS
+        ):  # The history has it only if a write has failed.
+            yield Failure(What.DISK, str(fault), present.now, None, fault.member)
+        elif fault.degrades and fault.name not in (*TIMED, *EXPECTED) and not _may_be_timed(fault):
             what = What.REPLICATION if _is_about_copy(fault) else What.FAULT
             yield Failure(what, str(fault), present.now, None, _subject(fault))
 

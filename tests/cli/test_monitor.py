@@ -208,6 +208,17 @@ def test_a_standby_without_a_copy(monitored: Monitored, hadelect: Terminal) -> N
     assert monitored.run() == 0
 
 
+def test_a_disk_that_has_failed_while_nothing_was_written(monitored: Monitored) -> None:
+    names = monitored.pool.names
+    for name, member in zip(names, monitored.members.values(), strict=True):
+        view = healthy(names, name)
+        view.members[2].unready_because = "HAD_STATE_DIR does not take writes"
+        view.members[2].unready_name = "state_dir_fails"
+        member.change(view)
+    assert (monitored.run(), "does not take writes" in monitored.mail()) == (1, True)
+    assert (monitored.run(), monitored.mail()) == (1, "")
+
+
 def test_an_alarm_is_announced_once_however_its_words_change(monitored: Monitored) -> None:
     """The member is upgraded to a release that names its faults, and then has other advice."""
     alarm = ReplicaStatus(version="64.7", warnings=["look at 64.2"])
