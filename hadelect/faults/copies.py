@@ -76,6 +76,9 @@ def _needs_consent(view: StatusReply, row: MemberStatus) -> bool:
 def _unusable(row: MemberStatus) -> Fault:
     name, lag = row.member, row.replica.lag_seconds
     why = f"{name}'s copy is {lag:.0f} s behind, which is too much for REPLICATION_MAX_LAG"
+    if row.replica.version and not lag:
+        text = f"REPLICATION_MAX_LAG is shorter than a failover to {name} would take; raise it"
+        return Fault(FaultName.COPY_UNUSABLE, Severity.DEGRADED, text, name, Effect.NO_TAKEOVER)
     if not row.replica.version:
         why = f"{name} has no copy of the state"
     elif lag >= UNKNOWN_LAG_SECONDS:

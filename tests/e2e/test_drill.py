@@ -114,8 +114,8 @@ def test_it_finds_a_broken_standby(build: Build, fault: str) -> None:
     home = disk.path / "2"
     if fault == "unreadable state":
         (home / "state").chmod(0o700)
-    elif fault == "missing interpreter":  # `status` itself would notice a missing program.
-        (home / "scheduler").write_text("#!/missing\n")
+    elif fault == "missing interpreter":  # `status` itself would notice "#!/missing".
+        (home / "scheduler").write_text("#!/usr/bin/env missing\n")
     else:
         (home / ("well" if fault == "failing probe" else "conf")).unlink()
     report = drill(lab[2], code=2)

@@ -157,6 +157,7 @@ class StateView:
         restore = restore_command(copy.name, "" if copy.digest or alone else me)
         everywhere = " --pool" if copy.digest and not alone else ""
         forget = f"`{HADELECT} state forget {copy.name}{everywhere}` on {me} deletes it"
+        forget += " on all head nodes" if everywhere else ""
         what = f"saved copy {copy.name} may hold what the state has lost ({copy.because})"
         if newer_state := self.newer_state_out_of_reach():
             return f"{what}. Restore nothing until a scheduler runs again, because {newer_state}"
