@@ -19,7 +19,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 PERIOD = 0.005
-JOB_PERIOD = 0.1
+JOB_PERIOD = 0.3  # Each job is a version on every head node, which is most of a story's cost.
 BOMBER, BOMBS = 51450, 60  # A user that nobody else is, and the processes it may have.
 SLOW_STOP = 0.7  # Longer than the margin of the fast preset, shorter than its lease.
 HUGE = 1 << 30  # Bytes.
@@ -133,7 +133,7 @@ def keeps_jobs() -> None:
 
 
 def take_jobs(tell: Callable[[str, int], None], ended: threading.Event) -> None:
-    """One file is appended to, another is replaced: as schedulers do."""
+    """One file is appended to, another is replaced. The stop signal causes one last job."""
     state = Path(os.environ["STATE"])
     state.mkdir(exist_ok=True)
     jobs, last = state / "jobs", state / "last"
@@ -143,7 +143,9 @@ def take_jobs(tell: Callable[[str, int], None], ended: threading.Event) -> None:
     whole = whole and (int(last.read_text()) if last.exists() else 0) in {number, number - 1}
     tell("began" if whole or not number else "torn", number)
     with jobs.open("a") as book:
-        while not ended.wait(JOB_PERIOD):
+        is_last = False
+        while not is_last:
+            is_last = ended.wait(JOB_PERIOD)
             number += 1
             book.write(f"{number}\n")
             book.flush()

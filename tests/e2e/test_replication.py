@@ -245,7 +245,7 @@ def test_a_cold_start_finds_the_newest_copy(replicated: Replicated, mode: str) -
     assert pool.current() is last
     for behind in (first, second):
         pool.kill(behind)
-    pool.grown(10)
+    pool.grown(4)
     before = pool.lab.ran()
     pool.power_off()
     pool.lose_live(second)

@@ -123,7 +123,7 @@ def backed_up(pool: Replicas) -> tuple[Host, Path]:
     with pool.quiet():
         backup = shutil.copytree(pool.state(leader), leader.home / "backup")
     pool.submit(leader, 20)
-    pool.everywhere(pool.grown(20))
+    pool.everywhere(pool.grown(7))
     return leader, backup
 
 

@@ -105,7 +105,7 @@ def test_a_replicating_pool_changes_its_release_one_member_at_a_time(
         assert replayed.returncode == 0, replayed.stdout[-2000:] + replayed.stderr
 
 
-@pytest.mark.full
+@pytest.mark.release
 @pytest.mark.slow
 @pytest.mark.parametrize("release", EACH_RELEASE)
 @pytest.mark.timeout(900)

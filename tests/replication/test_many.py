@@ -10,6 +10,7 @@ FILES = 100_000
 
 
 @pytest.mark.full
+@pytest.mark.release
 @pytest.mark.timeout(600)
 def test_a_hundred_thousand_files(place: Path) -> None:
     """All of them arrive, and the next one costs no look at the others."""
