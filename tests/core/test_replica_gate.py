@@ -104,6 +104,16 @@ def standby(replica: Replica | None = None, rules: Rules = RULES) -> Member:
     return member
 
 
+def test_peers_hear_at_once_of_a_lag_that_has_jumped() -> None:
+    """After a freeze, HAD reads old reports of its daemon, and may have passed the first one on."""
+    member = standby(copy_of(5, lag_ms=Millis(2000)))
+    member.wait(100)
+    member.feed(ReplicaChanged(copy_of(5, lag_ms=Millis(2100))))
+    assert not sent(member.wait(1), Report)
+    member.feed(ReplicaChanged(copy_of(5, lag_ms=Millis(3100))))
+    assert sent(member.wait(1), Report)
+
+
 def test_the_replication_daemon_hears_who_led_last() -> None:
     """Of any peer that knows of a later leadership than we do; nonsense is not passed on."""
     member = standby()

@@ -19,6 +19,7 @@ from hadelect.core.replication.lag import FRESH_MS
 from hadelect.core.replication.state import SILENT_MS
 from hadelect.core.vocabulary import Arbitration, Millis, Name, Rules, promise_length
 from hadelect.faults.health import Verdict, judge_pool
+from hadelect.faults.rows import leaders
 from hadelect.pb.control_pb2 import StatusReply
 from tests.simulator.bounds import bound_ms
 from tests.simulator.chaos import Chaos
@@ -198,7 +199,7 @@ class VerdictDay:
     # -- the trial -------------------------------------------------------------------------------
 
     def _try(self, view: StatusReply) -> None:
-        world, leader = self.world, Name(view.leader)
+        world, leader = self.world, Name(leaders(view)[0].member)
         self.is_over = True
         world.counters[TRIALS] += 1
         shown = {row.member: round(1000 * row.replica.lag_seconds) for row in view.members}

@@ -73,6 +73,7 @@ RESTART_LONGEST_MS = 30_000
 # If no other head node could lead, the leader waits at least as long as before this restart (2 s).
 RESTARTS_ALONE = 5
 STORE_RETRY_MS = 1_000
+LAG_JUMP_MS = 500  # Half of the time between two reports of the replication daemon.
 NO_PROGRAM = "it was started as a witness: put it into HAD_LIST in its file, and restart it"
 
 
@@ -840,6 +841,9 @@ def on_replica(rules: Rules, state: Draft, changed: ReplicaChanged) -> None:
     if old is None:
         return  # Replication is not configured.
     state.replica, state.hears_replication = new, not changed.silent
+    # Reports pile up while HAD is frozen, so the peers may just have got the lag of an old one.
+    if old.lag_ms and new.lag_ms > old.lag_ms + (state.now - state.replica_at) + LAG_JUMP_MS:
+        state.report_due = state.now
     # While the daemon is silent, the lag grows from its last report: 2 s at 10.0 is 5 s at 13.0. If
     # that lag was 0, HAD's client has put in the length of the silence, which grows from now.
     if not (changed.silent and old.lag_ms):
