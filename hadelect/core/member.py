@@ -844,7 +844,9 @@ def passive_instants(rules: Rules, state: State) -> list[Millis]:
     probe = candidate.probe_due(rules, state)
     if leader_lives(state, state.now):
         instants = [state.patience_until, probe]
-        return instants if state.ask_at is None else [*instants, state.ask_at]
+        if state.ask_at is not None:  # A time from before a pause would look like our own stall.
+            instants.append(max(state.ask_at, state.heard_at))
+        return instants
     if state.stand_at is not None:
         return [state.stand_at, probe]
     return [listens_until(rules, state)]

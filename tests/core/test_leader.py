@@ -27,8 +27,10 @@ from hadelect.core.events import (
     Retry,
     Shutdown,
     SupervisorReady,
+    Tick,
 )
 from hadelect.core.frozen import replace
+from hadelect.core.member import wake_at
 from hadelect.core.messages import (
     Alive,
     AliveAck,
@@ -724,6 +726,15 @@ def test_the_primary_asks_for_its_place() -> None:
     primary.follow(B, 65)
     primary.wait(1100)
     assert primary.state.ask_at is None
+
+
+def test_an_old_plan_to_ask_is_not_taken_for_a_stall() -> None:
+    """The plan is from before a pause. A stall would double the wait for a dead leader."""
+    primary = Member(primary_rules(A))
+    primary.follow(B, 65)
+    primary.state = replace(primary.state, ask_at=Millis(primary.now - 5000))
+    assert sent(primary.feed(Tick(wake_at(primary.rules, primary.state))), AskHandover, B)
+    assert primary.state.stalled_ms == 0
 
 
 def test_a_primary_whose_promise_is_not_written_yet_does_not_ask() -> None:
