@@ -166,6 +166,8 @@ def _of_member(
         yield fault(FaultName.TOO_FEW_VOTES, "could not be elected if the leader failed", why)
     elif (row.fit or row.witness) and leader and leader.member not in (row.leader, row.member):
         yield fault(FaultName.FOLLOWS_ANOTHER, f"follows {row.leader or 'nobody'}")
+    elif leader and leader.hears and row.member not in (*leader.hears, leader.member):
+        yield fault(FaultName.FOLLOWS_ANOTHER, "is not heard by the leader")
 
 
 def _why_not_elected(view: StatusReply, row: MemberStatus) -> str:

@@ -104,13 +104,15 @@ def standby(replica: Replica | None = None, rules: Rules = RULES) -> Member:
     return member
 
 
-def test_peers_hear_at_once_of_a_lag_that_has_jumped() -> None:
+@pytest.mark.parametrize(("first", "usual", "jump"), [(2000, 2100, 3100), (0, 1000, 2000)])
+def test_peers_hear_at_once_of_a_lag_that_has_jumped(first: int, usual: int, jump: int) -> None:
     """After a freeze, HAD reads old reports of its daemon, and may have passed the first one on."""
-    member = standby(copy_of(5, lag_ms=Millis(2000)))
+    member = standby(copy_of(5, lag_ms=Millis(first)))
     member.wait(100)
-    member.feed(ReplicaChanged(copy_of(5, lag_ms=Millis(2100))))
+    member.feed(ReplicaChanged(copy_of(5, lag_ms=Millis(usual))))
     assert not sent(member.wait(1), Report)
-    member.feed(ReplicaChanged(copy_of(5, lag_ms=Millis(3100))))
+    member.feed(ReplicaChanged(copy_of(5, lag_ms=Millis(first))))
+    member.feed(ReplicaChanged(copy_of(5, lag_ms=Millis(jump))))
     assert sent(member.wait(1), Report)
 
 

@@ -114,6 +114,12 @@ def test_an_unfinished_change_of_the_members_is_a_fault_if_it_prevents_a_failove
     assert [(one.name, one.member) for one in health.degrading] == [("too_few_votes", B)]
 
 
+def test_a_voter_that_the_leader_does_not_hear_is_a_fault():
+    """A standby that has just woken from a freeze still takes a dead witness to be there."""
+    health = judge_pool(view_of(me=B, cm1={"hears": (B,)}))
+    assert [(one.name, one.member) for one in health.degrading] == [("follows_another", C)]
+
+
 @each_pool
 def test_all_readers_select_from_one_list(name):
     facts, state = pool(**POOLS[name])

@@ -10,7 +10,8 @@ There are three special cases:
 
 1. The lag is 0 if the last leader has confirmed, after its scheduler's end, that our version has
    everything, and the voters say that no scheduler has started since.
-2. The lag is unknown if the last scheduler ran on an unrelated state, for example after a restore.
+2. The lag is unknown if the last scheduler ran on an unrelated state, for example after a restore
+   or a split brain.
 3. If the last leader has never confirmed our version, the lag runs from the last time at which we
    had all of that head node's files. Example: cm1 is cut off at 10:00:00. cm2 takes over, and
    confirms our copy until 10:00:40. Then cm1 leads again, out of our reach. The lag runs from
@@ -66,7 +67,7 @@ def lag_ms(rules: ReplicationRules, state: State) -> Millis:
     """
     if state.writes or not (state.terms.last_start or state.held) or shares_newest(rules, state):
         return Millis(0)
-    if is_other_state(state):
+    if is_other_state(state) or has_lost_a_split(state):
         return UNKNOWN_MS
     if wrote_newest(state) and nobody_led_unheard(rules, state):
         return state.lag.cut_ms
@@ -120,6 +121,12 @@ def is_other_state(state: State) -> bool:
     """
     held, mark = state.held, state.had.update.mark
     return held is not None and mark is not None and not is_marked_state(held, mark)
+
+
+def has_lost_a_split(state: State) -> bool:
+    """Return whether the last known scheduler was ours, and ran beside the present leader's."""
+    follows = state.had.update.leader is not None and not state.leads
+    return follows and state.terms.yielded == state.terms.last_start != NO_TERM
 
 
 def has_final_version(state: State) -> bool:

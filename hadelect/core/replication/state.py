@@ -270,12 +270,7 @@ class Consent:
 
 @frozen_struct
 class Terms:
-    """Terms holds three terms that the replication daemon remembers:
-
-    - `last_start` is the highest term in which a scheduler may have run on any head node.
-    - `unstarted` is the last term that this head node led without starting its scheduler.
-    - `planned_end` is the last term in which its scheduler was stopped on purpose.
-    """
+    """The terms that the replication daemon remembers."""
 
     # `last_start` is the highest term in which a scheduler may have written. It never falls.
     last_start: Term = NO_TERM
@@ -285,6 +280,7 @@ class Terms:
     unstarted: Term = NO_TERM
     # `planned_end` is our own last term whose scheduler was stopped on purpose.
     planned_end: Term = NO_TERM
+    yielded: Term = NO_TERM  # Our last term that has ended because it met an older leader.
 
 
 @frozen_struct

@@ -44,7 +44,11 @@ def on_leader_update(rules: ReplicationRules, state: Draft, before: LeaderUpdate
     unstarted = terms.unstarted
     if update.leads:
         unstarted = NO_TERM if update.started else update.term
-    state.terms = Terms(terms.last_start, unstarted, max(terms.planned_end, update.planned_end))
+    # A successor has a higher term. So a leader without one has led beside us.
+    yields = update.leader is not None and not update.leads and update.term <= state.provenance.term
+    yielded = state.provenance.term if yields else terms.yielded
+    planned_end = max(terms.planned_end, update.planned_end)
+    state.terms = Terms(terms.last_start, unstarted, planned_end, yielded)
     if update.started or update.mark is None:
         on_started(rules, state, update.term)
     if update.mark is not None and update.mark != before.mark:

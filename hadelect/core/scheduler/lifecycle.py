@@ -39,6 +39,7 @@ from hadelect.core.events import (
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Controllee, DeathProof, Resign
 from hadelect.core.queries import is_idle, lacks_state, unfit_because
+from hadelect.core.replication.lag import FRESH_MS
 from hadelect.core.replication.versions import Replica
 from hadelect.core.scheduler import actions, cooldown, start_gate
 from hadelect.core.state import (
@@ -842,7 +843,7 @@ def on_replica(rules: Rules, state: Draft, changed: ReplicaChanged) -> None:
         return  # Replication is not configured.
     state.replica, state.hears_replication = new, not changed.silent
     # Reports pile up while HAD is frozen, so the peers may just have got the lag of an old one.
-    if old.lag_ms and new.lag_ms > old.lag_ms + (state.now - state.replica_at) + LAG_JUMP_MS:
+    if new.lag_ms > (old.lag_ms or FRESH_MS) + (state.now - state.replica_at) + LAG_JUMP_MS:
         state.report_due = state.now
     # While the daemon is silent, the lag grows from its last report: 2 s at 10.0 is 5 s at 13.0. If
     # that lag was 0, HAD's client has put in the length of the silence, which grows from now.

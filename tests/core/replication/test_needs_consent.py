@@ -9,8 +9,9 @@ from hadelect.core.replication.effects import Fetch
 from hadelect.core.replication.events import Failure
 from hadelect.core.replication.lag import growth_ms
 from hadelect.core.replication.policy import lag_at
+from hadelect.core.replication.versions import StateMark
 from hadelect.core.vocabulary import Millis
-from tests.core.replication.policies import A, B, C, Pool
+from tests.core.replication.policies import A, B, C, Pool, term
 from tests.core.replication.test_policy import FIRST, SECOND, crashed, leading
 
 
@@ -58,6 +59,20 @@ def test_the_lag_stops_growing_although_the_dead_leaders_stream_is_still_open() 
     pool.wait(8_000)
     standby = pool.daemons[B]
     assert 3_000 <= lag_at(standby.rules, standby.state, pool.now) <= growth_ms(Millis(1_000))
+
+
+def test_the_loser_of_a_split_does_not_call_its_copy_current() -> None:
+    """The leader that stays raises its term, and only then marks a start in that term."""
+    pool = leading()
+    pool.cut(A, B)
+    pool.cut(C, B)
+    pool.daemons[B].feed(events.LeaderUpdate(B, SECOND, True, True, False, pool.now))
+    pool.run()
+    assert pool.daemons[B].replica.lag_ms == 0
+    mark = StateMark(SECOND, 0, pool.daemons[B].replica.state_id)
+    for highest in (SECOND, term(9, A)):
+        pool.daemons[B].feed(events.LeaderUpdate(A, highest, mark=mark))
+        assert pool.daemons[B].replica.lag_ms == events.UNKNOWN_MS
 
 
 def test_problems_and_warnings_have_names() -> None:
