@@ -208,7 +208,7 @@ async def test_a_daemon_that_was_restarted_is_asked_again(tmp_path: Path) -> Non
         lost = await side.changed(lambda copy: bool(copy.problem))
         assert lost.version == Version(Term(64), 5, DIGEST)
         assert not lost.ready
-        assert "`systemctl start hadelect-replication`" in lost.problem
+        assert "`systemctl restart hadelect-replication`" in lost.problem
         daemon.heard.clear()
         await daemon.start()
         assert (await daemon.hears("prepare")).prepare.id == 7
