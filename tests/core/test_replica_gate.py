@@ -116,6 +116,13 @@ def test_peers_hear_at_once_of_a_lag_that_has_jumped(first: int, usual: int, jum
     assert sent(member.wait(1), Report)
 
 
+def test_peers_hear_at_once_of_a_new_warning_about_the_copy() -> None:
+    member = standby(copy_of(5))
+    member.wait(100)
+    member.feed(ReplicaChanged(copy_of(5, warnings=("why",), warning_names=("copy_not_updated",))))
+    assert sent(member.wait(1), Report)
+
+
 def test_the_replication_daemon_hears_who_led_last() -> None:
     """Of any peer that knows of a later leadership than we do; nonsense is not passed on."""
     member = standby()

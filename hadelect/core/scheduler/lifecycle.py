@@ -850,8 +850,9 @@ def on_replica(rules: Rules, state: Draft, changed: ReplicaChanged) -> None:
     if not (changed.silent and old.lag_ms):
         state.replica_at = state.now
     state.silent_when_ready = changed.silent and (old.ready or state.silent_when_ready)
-    if new.problem != old.problem:
+    if (new.problem, new.warning_names) != (old.problem, old.warning_names):
         state.report_due = state.now
+    if new.problem != old.problem:
         if new.problem:
             state.warn(Kind.COPY_UNWELL, problem=new.problem)
         else:
