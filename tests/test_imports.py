@@ -2,6 +2,7 @@
 
 import ast
 import re
+import subprocess
 import sys
 from pathlib import Path
 
@@ -76,3 +77,17 @@ def test_nothing_needs_what_condas_python_lacks() -> None:
     lacking = re.compile(r"os\.(pidfd_open|memfd_create|MFD_)|signal\.pidfd|fcntl\.F_\w*SEAL")
     sources = (Path(__file__).parent.parent / "hadelect").rglob("*.py")
     assert [source.name for source in sources if lacking.search(source.read_text())] == []
+
+
+@pytest.mark.full
+def test_the_real_stories_can_be_loaded() -> None:
+    """They run rarely, so a renamed helper would break one of them unnoticed."""
+    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-p", "no:cacheprovider"]
+    done = subprocess.run(
+        [*command, "tests/real", "tests/real/soak.py"],
+        cwd=ROOT,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert done.returncode == 0, done.stdout
