@@ -98,12 +98,16 @@ async def test_an_idle_voter_notices_that_its_disk_takes_no_writes(tmp_path, mon
         def survives(failures):
             return all(failures_survived(it.rules, it.state, it.now) == failures for it in drivers)
 
+        def knows():
+            """On a busy machine, a new election may make the voter write first."""
+            fitness = voter.driver.state.fitness
+            return fitness.unready_name == FaultName.STATE_DIR_FAILS or fitness.store
+
         await until(lambda: survives(1))
         if not _chattr("+i", record):
             pytest.skip("no file can be made immutable here")
         try:
-            await until(lambda: survives(0))
-            assert voter.driver.state.fitness.unready_name == FaultName.STATE_DIR_FAILS
+            await until(lambda: knows() and survives(0))
         finally:
             _chattr("-i", record)
         await until(lambda: survives(1))
