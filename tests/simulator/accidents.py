@@ -63,8 +63,9 @@ def strike(side: "Side", accident: Accident) -> None:
     running = "under a running scheduler" if side.store.locked else "where no scheduler runs"
     history, name = side.pool.referees.history, side.machine.name
     history.before_accident(name)
+    before = side.store.live
     world.say(name, accident(side))
-    history.after_accident(name)
+    history.after_accident(name, before)
     world.counters["accidents"] += 1
     world.counters[f"accidents {running}"] += 1
     side.writer.noticed()

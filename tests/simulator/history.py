@@ -140,9 +140,13 @@ class History:
                 leadership.content, leadership.ended_as_planned = store.content, False
                 excuse(self._world.counters, Exemption.DESTROYED)
 
-    def after_accident(self, name: Name) -> None:
-        self._changed_at[name] = self._world.now
-        self.edited(name, self._pool.stores[name].live)
+    def after_accident(self, name: Name, before: Content) -> None:
+        """Old writes that come back under a running scheduler are in the state only from now on."""
+        live, now = self._pool.stores[name].live, self._world.now
+        if any(one.name == name and one.tree is not None for one in self.begun):
+            self._contents.brought_back(live, before, now)
+        self._changed_at[name] = now
+        self.edited(name, live)
 
     def edited(self, name: Name, content: Content) -> None:
         """Note files that no scheduler wrote. They may be the state, unless they are a copy."""
