@@ -23,7 +23,7 @@ MANY = 20  # So many failures are no accident: none of them runs again.
 # cores busy.
 PARTS = {
     QUICK: ("tests", "-m", "not full", "--numprocesses=6"),
-    "unit": ("tests", "--ignore=tests/e2e", "--ignore=tests/core", "--numprocesses=4"),
+    "unit": ("tests", "--ignore=tests/e2e", "--ignore=tests/core", "--numprocesses=6"),
     STORIES: ("tests/e2e", "--numprocesses=6"),
 }
 

@@ -15,9 +15,11 @@ TWO = "two_schedulers"  # Of a failed story's report.
 
 
 def is_quick(item: pytest.Item) -> bool:
-    callspec = getattr(item, "callspec", None)
-    mode = callspec.params.get("mode") if callspec else None
-    return item.get_closest_marker("quick") is not None and mode != "none"
+    return item.get_closest_marker("quick") is not None and mode_of(item) != "none"
+
+
+def mode_of(item: pytest.Item) -> str:
+    return item.callspec.params.get("mode", "") if hasattr(item, "callspec") else ""
 
 
 def twin_in_mode(item: pytest.Item, mode: str) -> str | None:
@@ -29,18 +31,22 @@ def twin_in_mode(item: pytest.Item, mode: str) -> str | None:
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Mark each story for its target, and put the long ones first, so that none is left at the end.
 
-    `make test` has the quick stories in mode majority. Where the mode does not matter, only
-    `make test-release` repeats a story in mode none.
+    `make test` has the quick stories in mode majority. `make test-all` has the first variant of
+    each story, in each mode that matters. `make test-release` has the rest.
     """
     stories = [item for item in items if item.path.parent == STORIES]
     with_majority = {twin_in_mode(item, "majority") for item in stories} - {None}
+    first_variants = {}
     for item in stories:
+        marks = {mark.name for mark in item.iter_markers()}
         if not is_quick(item):
             item.add_marker("full")
-        if twin_in_mode(item, "none") in with_majority and not item.get_closest_marker(
-            "both_modes"
-        ):
+        if twin_in_mode(item, "none") in with_majority and "both_modes" not in marks:
             item.add_marker("release")
+        elif "release" not in marks:
+            first = first_variants.setdefault((item.path, item.originalname, mode_of(item)), item)
+            if first is not item and not is_quick(item) and "all_variants" not in marks:
+                item.add_marker("release")
     items.sort(key=lambda item: item.get_closest_marker("slow") is None)
 
 

@@ -49,6 +49,7 @@ def test_frozen_for_half_a_lease(build: Build, mode: str, part: Part) -> None:
 
 @EACH_PART
 @pytest.mark.both_modes
+@pytest.mark.all_variants
 def test_frozen_for_three_leases(build: Build, mode: str, part: Part) -> None:
     """A pause of three leases: others take over, and what thaws finds its scheduler gone."""
     lab = build(Pool(mode))

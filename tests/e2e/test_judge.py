@@ -98,6 +98,7 @@ ODD = {"fails", "fork_bomb", "huge", "keeps_jobs", "maps_a_file", "writes_to_a_d
 
 
 @pytest.mark.parametrize("manner", sorted(set(MANNERS) - ODD))
+@pytest.mark.all_variants
 def test_every_manner_writes(journal: Journal, begin: Begin, manner: str) -> None:
     """A stand-in of any manner is one writer, and shows the manner it is named for."""
     first = begin(manner, 1)

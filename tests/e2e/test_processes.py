@@ -43,6 +43,7 @@ def test_cold_start(build: Build, mode: str) -> None:
     ids=lambda part: part.value,
 )
 @pytest.mark.both_modes
+@pytest.mark.all_variants
 def test_a_part_of_the_leader_is_killed(build: Build, mode: str, part: Part) -> None:
     """SIGKILL of any part of the leader takes its scheduler with it before another one starts; and
     that is soon: whoever waited for the lease would come later than this.
@@ -82,6 +83,7 @@ def test_the_scheduler_is_killed(build: Build, mode: str) -> None:
     [("none", "changes_uid"), ("majority", "double_forks"), ("majority", "daemonises")],
     indirect=["mode"],
 )
+@pytest.mark.all_variants
 def test_no_manner_outlives_its_supervisor(build: Build, mode: str, manner: str) -> None:
     """A scheduler that changes uid, double-forks or daemonises still dies with its supervisor."""
     lab = build(Pool(mode, manner=manner))
@@ -99,6 +101,7 @@ def test_no_manner_outlives_its_supervisor(build: Build, mode: str, manner: str)
 @proves("no_pid_namespaces")
 @pytest.mark.parametrize("part", [Part.DAEMON, Part.SUPERVISOR], ids=lambda part: part.value)
 @pytest.mark.parametrize("fence", ["subreaper", *(["cgroup"] if cgroup_writable() else [])])
+@pytest.mark.all_variants
 def test_without_pid_namespaces(build: Build, fence: str, part: Part, mode: str) -> None:
     """Fenced by a cgroup, or a subreaper alone, a tree that double-forks dies with its member."""
     settings = (("HAD_FENCE_TREE", fence), ("HAD_ALLOW_UNFENCED", "true"))

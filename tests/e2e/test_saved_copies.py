@@ -325,6 +325,7 @@ def pool_restarted(pool: Replicas, _: Host) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 @proves("ordinary_failovers")
+@pytest.mark.release
 def test_ordinary_failovers_alarm_nobody(keyed: Replicated, mode: str) -> None:
     """One member leads and loses its place, again and again, in five ways. What it leaves behind
     does not pile up.

@@ -71,6 +71,7 @@ class Site:
 @pytest.mark.slow
 @pytest.mark.parametrize("release", EACH_RELEASE)
 @pytest.mark.parametrize("way", ["upgraded", "taken back"])
+@pytest.mark.all_variants
 def test_a_replicating_pool_changes_its_release_one_member_at_a_time(
     build: Callable[[Pool], Lab], tmp_path: Path, way: str, release: str
 ) -> None:
