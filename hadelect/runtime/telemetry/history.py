@@ -57,6 +57,13 @@ class HistoryFile(RotatingFile):
                 private_lines.store(Path(self.baseFilename), [line], self.maxBytes)
         super().emit(logging.makeLogRecord({"msg": public}))
 
+    def sync(self) -> None:
+        """If a power cut lost the end of a scheduler, its run would look like a split brain."""
+        history = Path(self.baseFilename)
+        for path in (history, private_lines.private_name(history)):
+            with contextlib.suppress(OSError), path.open("rb") as file:
+                os.fsync(file.fileno())
+
 
 class History:
     """A History appends entries to the history file `path`, in a thread of its own.

@@ -11,6 +11,7 @@ import os
 import queue
 import sys
 import threading
+import time
 from collections.abc import Callable, Mapping, Sequence
 from io import TextIOWrapper
 from pathlib import Path
@@ -86,6 +87,7 @@ def and_more(text: str, left_out: int) -> str:
 
 QUEUED = 2_000  # At most this many lines wait for a slow or full disk.
 SYSLOG_PRIORITIES = {logging.WARNING: 4, logging.INFO: 6, logging.DEBUG: 7}
+SYNC_SECONDS = 1.0  # Lines are synced this late, so that no election waits for the disk.
 AGAIN_SECONDS = 1.0  # A line that could not be written is tried again after this time.
 
 
@@ -111,6 +113,9 @@ class Sink(logging.Handler):
     place = "standard error"
     trouble = ""  # `trouble` says why the last write failed. It is "" if that write worked.
 
+    def sync(self) -> None:
+        """Make the written lines outlast a power cut, if they are worth that."""
+
 
 class Writer(threading.Thread):
     """A Writer is a thread that writes the queued log lines to a sink,
@@ -134,13 +139,24 @@ class Writer(threading.Thread):
         self.recovered = recovered
         self._stuck = ""  # `_stuck` says why no line can be written at present, or is "".
         self._dropped_before = 0
+        self._sync_at = 0.0
         self._ending = threading.Event()
 
     def run(self) -> None:
-        while (record := self._waiting.get()) is not None:
+        while (record := self._next()) is not None:
             if why := self._write(record):
                 self._retry_write(record, why)
+            self._sync_at = self._sync_at or time.monotonic() + SYNC_SECONDS
         self.sink.close()
+
+    def _next(self) -> logging.LogRecord | None:
+        """Wait for a line, and sync the earlier ones when that is due."""
+        if self._sync_at:
+            with contextlib.suppress(queue.Empty):
+                return self._waiting.get(timeout=max(0, self._sync_at - time.monotonic()))
+            self.sink.sync()
+            self._sync_at = 0.0
+        return self._waiting.get()
 
     def _write(self, record: logging.LogRecord) -> str:
         """Write one log line to the sink. Return why that failed, or "" if the line was written."""
