@@ -1,27 +1,30 @@
-"""`hadelect lost` shows the job ids that a start of the scheduler has skipped, and the lost jobs
-that had them.
-
-These ids are called void. They are skipped after a failover, a crash or a restore, so that no new
-job gets the id of a lost one.
-"""
+"""`hadelect lost` shows what each failover, crash or restore has done to the users' jobs."""
 
 import asyncio
+import itertools
 import json
-from collections.abc import Iterable, Iterator
-from typing import Any
+from collections.abc import Iterator
 
 import click
 
 from hadelect.cli.history import Entry, RemoteHistory, merged_entries
+from hadelect.cli.loss_report import KINDS, Job, Loss, losses_in
 from hadelect.cli.options import TIME_HELP, ConfigSource, Time, config_options, format_option
-from hadelect.cli.output import counted, print_wrapped
+from hadelect.cli.output import counted, print_line, print_wrapped
 from hadelect.cli.targets import pool_to_ask
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.runtime.telemetry.milestones import event_of
 
-Loss = dict[str, Any]
-LOSSES = (Kind.IDS_VOID, Kind.LOSS_UNKNOWN)
-KINDS = (*LOSSES, Kind.JOB_LOST)
+HEADINGS = {
+    "jobs": "lost, and must be submitted again",
+    "finished": "finished anyway",
+    "ran_twice": "started a second time, or will be",
+    "stuck": "stuck, until the commands below are typed",
+}
+DAG_NODES = (
+    "lost nodes of a DAG: do not submit them again; if the DAG has aborted, repeat its"
+    " `condor_submit_dag`, which goes on from the rescue file"
+)
 
 
 @click.command()
@@ -36,84 +39,34 @@ KINDS = (*LOSSES, Kind.JOB_LOST)
 def lost(source: ConfigSource, since: str, form: str) -> None:
     """Show which jobs were lost in a failover, in a crash of the scheduler, or in a restore.
 
-    The command shows ranges of void job ids. A job whose id is in such a range was lost, even if
-    the command does not list that job. hadelect records losses only if HAD_SCHEDULER is set.
+    The command shows ranges of void job ids. A job whose id is in such a range has left the queue,
+    even if the command does not list that job. With Slurm's accounting, the command also shows
+    which jobs finished anyway, ran twice or are stuck, and prints the commands that repair this.
+    hadelect records losses only if HAD_SCHEDULER is set.
 
     The exit code is 0, or 3 if no history could be read.
     """
     pool = pool_to_ask(source)
+    sources = [RemoteHistory(pool, entry.name) for entry in pool.members]
 
     async def read() -> list[Entry]:
-        sources = [RemoteHistory(pool, entry.name) for entry in pool.members]
         entries = merged_entries(sources, since, follow=False)
         return [entry async for entry in entries if event_of(entry)[0] in KINDS]
 
-    losses = losses_in(asyncio.run(read()))
+    losses = [loss for loss in losses_in(asyncio.run(read())) if loss["time"] >= since]
+    unread = [one.name for one in sources if not one.was_read]
     if form == "json":
-        click.echo(json.dumps({"losses": losses}))
+        click.echo(json.dumps({"losses": losses, "unread": unread}))
         return
-    for line in [line for loss in losses for line in lines_of(loss)] or ["no loss is recorded"]:
-        print_wrapped(line)
-
-
-def losses_in(entries: Iterable[Entry]) -> list[Loss]:
-    """Return one record for each start of the scheduler that came after a loss.
-
-    A record has the range of the skipped ids and the jobs that are known to be lost, with the keys
-    of the JSON output. Both ends of the range are None if no ids could be skipped.
-    """
-    losses: list[Loss] = []
-    for entry in entries:
-        kind, fields = event_of(entry)
-        if kind in LOSSES:
-            for earlier in losses:
-                _bring_back(earlier, fields.get("first"))
-            ids = {"first_void_id": fields.get("first"), "last_void_id": fields.get("last")}
-            losses.append({"time": entry["time"], "member": entry["member"], **ids, "jobs": []})
-        elif kind is Kind.JOB_LOST:
-            known = {key: fields.get(key) or None for key in ("user", "directory", "script")}
-            _add_job(losses, entry["member"], {"id": fields.get("job"), **known})
-    return losses
-
-
-def _add_job(losses: list[Loss], member: str, job: dict[str, Any]) -> None:
-    """Add `job`, which `member` has reported as lost, to the matching record in `losses`, unless it
-    is listed there already.
-
-    Each record describes one start of the scheduler that has skipped a range of job ids. The match
-    is the last record whose range includes the job's id, or else the last record from `member`.
-    Without a match, nothing is added.
-    """
-    own = [loss for loss in losses if loss["member"] == member]
-    void = [loss for loss in losses if _is_void(job["id"], loss)]
-    for loss in (void or own)[-1:]:
-        # The old leader may report a job late, and again after each start of its daemon.
-        if job["id"] not in (known["id"] for known in loss["jobs"]):
-            loss["jobs"].append({**job, "member": member})
-
-
-def _is_void(job: object, loss: Loss) -> bool:
-    first, last = loss["first_void_id"], loss["last_void_id"]
-    return (
-        isinstance(job, int)
-        and isinstance(first, int)
-        and isinstance(last, int)
-        and first <= job <= last
-    )
-
-
-def _bring_back(loss: Loss, first_void: object) -> None:
-    """Update `loss`, a range of skipped job ids with the jobs that were lost, after a restore has
-    brought some of these jobs back.
-
-    `first_void` is the lowest job id that is still lost after the restore. All lower ids and their
-    jobs are removed from `loss`. Do nothing unless `first_void` is an integer inside the range.
-    """
-    first, last = loss["first_void_id"], loss["last_void_id"]
-    is_known = isinstance(first, int) and isinstance(last, int)
-    if is_known and isinstance(first_void, int) and first < first_void <= last:
-        loss["first_void_id"] = first_void
-        loss["jobs"] = [job for job in loss["jobs"] if job["id"] not in range(first, first_void)]
+    for loss in losses:
+        for line in lines_of(loss):
+            print_wrapped(line)
+        for line in commands_of(loss):
+            print_line(line)  # A command must stay on one line.
+    if not losses:
+        print_wrapped("no loss is recorded")
+    if unread:
+        print_wrapped(f"this report lacks what only {' and '.join(unread)} has recorded")
 
 
 def lines_of(loss: Loss) -> Iterator[str]:
@@ -122,7 +75,36 @@ def lines_of(loss: Loss) -> Iterator[str]:
         void = str(logged(Kind.LOSS_UNKNOWN))
     known = counted(len(loss["jobs"]), "lost job")
     yield f"{loss['time']}  {loss['member']}  {void}; {known} known"
-    for job in loss["jobs"]:
-        script = f"{job['script']} on {job['member']}" if job["script"] else "unknown"
-        user, directory = (job[key] or "unknown" for key in ("user", "directory"))
-        yield f"  job {job['id']}  user {user}  directory {directory}  script {script}"
+    rows = [
+        (job["user"] or "unknown", _heading(key, job), job) for key in HEADINGS for job in loss[key]
+    ]
+    order = [*HEADINGS.values(), DAG_NODES]
+    rows.sort(key=lambda row: (row[0], order.index(row[1]), row[2]["id"] or 0))
+    for (user, heading), group in itertools.groupby(rows, key=lambda row: row[:2]):
+        yield f"  user {user}: {heading}"
+        yield from (f"    {_line_of(job)}" for _, _, job in group)
+    if loss["incomplete"]:
+        yield f"  The list may be incomplete: {loss['incomplete']}."
+
+
+def commands_of(loss: Loss) -> Iterator[str]:
+    if loss["commands"]:
+        yield "  Type these commands as root, on a head node:"
+        yield from (f"    {command}" for command in loss["commands"])
+
+
+def _heading(key: str, job: Job) -> str:
+    return DAG_NODES if job["dag"] else HEADINGS[key]
+
+
+def _line_of(job: Job) -> str:
+    script = job["script"] and f"{job['script']} on {job['member']}"
+    details = {
+        "state": job["state"],
+        "DAG": job["dag"],
+        "directory": job["directory"],
+        "script": script,
+    }
+    return "  ".join(
+        [f"job {job['name']}", *(f"{key} {text}" for key, text in details.items() if text)]
+    )

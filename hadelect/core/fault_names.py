@@ -39,6 +39,10 @@ class FaultName(StrEnum):
     NOT_REPAIRED = auto()
     UNKNOWN_FORMAT = auto()
     STOP_KILLED = auto()
+    ACCOUNTING_WAITS = auto()
+    ACCOUNTING_HANGS = auto()
+    SLOTS_BLOCKED = auto()
+    JOBS_STUCK = auto()
 
     # One member
     UNREACHABLE = auto()

@@ -6,10 +6,10 @@ HAD_SCHEDULER selects the subclass. Its methods answer these questions:
 |---|---|
 | Are users served now? | `ask`, `patience`, `tend` |
 | Could this member take over? | `obstacles`, `facts`, `difference`, `conversion` |
-| How is the scheduler stopped? | `before_stop`, `shut_down`, `after_stop` |
+| How is the scheduler stopped? | `harm_of_move`, `before_stop`, `shut_down`, `after_stop` |
 | Which job ids were given? | `counter`, `confirms_counter`, `later_id` |
 | What must be repaired after an unplanned end? | `plan_start`, `clean_up` |
-| Which jobs were lost? | `plan_start`, `lost_in` |
+| Which jobs were lost? | `plan_start`, `lost_in`, `note_loss`, `survey` |
 
 The callers are in runtime/service/. These rules hold for all methods but the constructor,
 `environment` and `later_id`:
@@ -24,7 +24,7 @@ The callers are in runtime/service/. These rules hold for all methods but the co
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from enum import IntEnum
+from enum import IntEnum, StrEnum, auto
 from pathlib import Path
 
 from hadelect.config.model import Config
@@ -98,18 +98,49 @@ class Counter:
     all_saved_at: float = 0.0
 
 
+class Fate(StrEnum):
+    """What a loss has done to a job. The history stores these values."""
+
+    STUCK = auto()  # It is in the queue, and goes on only after a command.
+    LOST = auto()
+    RAN_TWICE = auto()  # The second run may still be to come.
+    FINISHED = auto()  # It had ended, but the queue does not know that.
+
+
 @dataclass(frozen=True, slots=True)
 class LostJob:
-    """A LostJob describes a job that the scheduler had accepted, but that the state lacks.
+    """A job that a loss has harmed, as `hadelect lost` shows it.
 
-    It has the job's id, user, working directory and script, which `hadelect lost` shows. An unknown
-    string is "". The strings come from the user's own environment, so they cannot be trusted.
+    An unknown string is "". The strings come from the job's user, so they cannot be trusted.
     """
 
     id: int
     user: str
     directory: str
-    script: str  # `script` is the path of our copy of the job's script, or of the user's program.
+    script: str  # The path of our copy of the job's script, or of the user's program.
+    name: str = ""  # The id as users know it, if it may be more than a number, such as 19_24.
+    fate: Fate = Fate.LOST
+    state: str = ""  # In the scheduler's words: how it stood before the loss, or why it is stuck.
+    dag: str = ""  # The DAG whose node it is.
+
+
+@dataclass(frozen=True, slots=True)
+class Loss:
+    """One start without the last changes. Without void ids, `first` and `last` are 0."""
+
+    at: int  # Seconds since 1970.
+    first: int
+    last: int
+
+
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """What the running scheduler and its accounting say about a loss."""
+
+    jobs: tuple[LostJob, ...]
+    commands: tuple[str, ...]  # Lines for a shell, which repair what is still wrong.
+    incomplete: str = ""  # Why `jobs` may lack some.
+    is_provisional: bool = False  # The accounting has not answered yet.
 
 
 @dataclass(frozen=True, slots=True)
@@ -271,6 +302,14 @@ class Service(ABC):
         """
         return ""
 
+    def harm_of_move(self) -> str:
+        """Say why a planned move to any head node would leave users without a scheduler, or "".
+
+        The leader calls this before a move that an operator has ordered, and waits 10 s. An error
+        is no reason to refuse the move.
+        """
+        return ""
+
     def before_stop(self) -> None:  # noqa: B027 - Most schedulers need nothing.
         """Prepare for a planned stop, while the scheduler still runs. The default does nothing.
 
@@ -366,6 +405,20 @@ class Service(ABC):
         history, for `hadelect lost`. An error is ignored.
         """
         return ()
+
+    def note_loss(self, loss: Loss) -> None:  # noqa: B027 - Most schedulers need nothing.
+        """Read the evidence about `loss` that the next scheduler would destroy.
+
+        The leader calls this after `plan_start`. The start does not wait, and an error is ignored.
+        """
+
+    def survey(self, loss: Loss) -> Survey | None:
+        """Find out what `loss` has done to the jobs. The default, None, means that nobody knows.
+
+        Change nothing. The leader calls this when it calls `clean_up`, for each recent loss that it
+        has heard of, and writes the result into the history. After an error, it tries again.
+        """
+        return None
 
     def clean_up(self, lost_at: float) -> str:
         """Repair what the loss at `lost_at` has left wrong in the running scheduler.

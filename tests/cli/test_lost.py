@@ -1,7 +1,10 @@
 """`hadelect lost` reads the events of the members' histories."""
 
-from hadelect.cli.lost import lines_of, losses_in
+from hadelect.cli.loss_report import losses_in
+from hadelect.cli.lost import commands_of, lines_of
 from hadelect.core.texts.log_events import Kind, logged
+from hadelect.runtime.service.loss_events import MOST_SURVEYED, events_of, job_lost
+from hadelect.schedulers.service import Fate, Loss, LostJob, Survey
 
 
 def entry(member, kind, **fields):
@@ -17,9 +20,10 @@ def test_each_job_stands_below_the_start_that_lost_it():
         entry("cm1", Kind.JOB_LOST, **job),
         entry("cm1", Kind.STARTS),
     ]
-    assert [line for loss in losses_in(entries) for line in lines_of(loss)] == [
+    assert [line for loss in losses_in(entries) for line in list(lines_of(loss))[:-1]] == [
         "T  cm1  job ids 5 to 10007 are void; 1 lost job known",
-        "  job 7  user alice  directory unknown  script /lost-jobs/7.sh on cm1",
+        "  user alice: lost, and must be submitted again",
+        "    job 7  script /lost-jobs/7.sh on cm1",
         "T  cm2  job ids 10008 to 20007 are void; 0 lost jobs known",
     ]
 
@@ -42,7 +46,7 @@ def test_the_old_leader_may_name_a_job_later_and_twice():
         *[entry("cm1", Kind.JOB_LOST, **job)] * 2,
     ]
     assert [len(loss["jobs"]) for loss in losses_in(entries)] == [0, 1]
-    assert list(lines_of(losses_in(entries)[1]))[-1].endswith("script /7.sh on cm1")
+    assert list(lines_of(losses_in(entries)[1]))[-2].endswith("script /7.sh on cm1")
 
 
 def test_a_loss_without_skipped_ids_is_listed_with_its_jobs():
@@ -55,6 +59,71 @@ def test_a_loss_without_skipped_ids_is_listed_with_its_jobs():
     earlier, loss, _ = losses_in(entries)
     assert loss.keys() == earlier.keys()
     assert (loss["first_void_id"], loss["last_void_id"], earlier["jobs"]) == (None, None, [])
-    heading, job = lines_of(loss)
+    heading, _, job, doubt = lines_of(loss)
     assert "may be given again" in heading
-    assert job == "  job 7  user alice  directory /a  script unknown"
+    assert job == "    job 7  directory /a"
+    assert "may be incomplete" in doubt
+
+
+VOID = entry("cm1", Kind.IDS_VOID, first=5, last=99, jobs=0)
+
+
+def job(number, fate, user="alice", state="RUNNING"):
+    return LostJob(number, user, "", "", str(number), fate, state)
+
+
+def surveyed(member, *jobs, commands=(), incomplete=""):
+    events = events_of(Loss(1_800_000_000, 5, 99), Survey(jobs, commands, incomplete))
+    return [{"time": "U", "member": member, "event": event.as_dict()} for event in events]
+
+
+def test_each_user_gets_the_fate_of_each_job_and_a_finished_job_is_not_lost():
+    found = [entry("cm1", Kind.JOB_LOST, job=n, user="", directory="", script="/s") for n in (6, 7)]
+    jobs = (job(6, Fate.FINISHED, state="COMPLETED"), job(7, Fate.LOST, "bob"), job(3, Fate.STUCK))
+    (loss,) = losses_in([VOID, *found, *surveyed("cm1", *jobs, commands=("scancel 3",)), *found])
+    assert [*lines_of(loss), *commands_of(loss)] == [
+        "T  cm1  job ids 5 to 99 are void; 1 lost job known",
+        "  user alice: finished anyway",
+        "    job 6  state COMPLETED  script /s on cm1",
+        "  user alice: stuck, until the commands below are typed",
+        "    job 3  state RUNNING",
+        "  user bob: lost, and must be submitted again",
+        "    job 7  state RUNNING  script /s on cm1",
+        "  Type these commands as root, on a head node:",
+        "    scancel 3",
+    ]
+
+
+def test_the_first_survey_says_what_is_lost_and_the_last_one_what_is_left_to_do():
+    first = surveyed("cm1", job(7, Fate.LOST), job(3, Fate.STUCK), commands=("scancel 3",))
+    later = surveyed("cm2", job(7, Fate.FINISHED), incomplete="it was asked late")
+    (loss,) = losses_in([VOID, *first, *later])
+    assert [one["id"] for one in loss["jobs"]] == [7]
+    assert not any(loss[key] for key in ("finished", "stuck", "commands", "incomplete"))
+
+
+def test_a_job_that_the_accounting_lacks_shows_that_the_list_is_incomplete():
+    found = entry("cm1", Kind.JOB_LOST, job=8, user="bob", directory="", script="")
+    (loss,) = losses_in([VOID, found, *surveyed("cm1", job(7, Fate.LOST))])
+    assert "accounting lacks" in loss["incomplete"]
+
+
+def test_a_survey_tells_of_a_loss_that_only_a_dead_member_has_recorded():
+    (loss,) = losses_in(surveyed("cm2", job(7, Fate.LOST), incomplete="it was asked late"))
+    assert (loss["time"][:10], loss["last_void_id"], len(loss["jobs"])) == ("2027-01-15", 99, 1)
+    assert loss["incomplete"] == "it was asked late"
+
+
+def test_a_survey_that_is_too_long_keeps_what_needs_action_and_says_so():
+    jobs = [*(job(n, Fate.FINISHED) for n in range(MOST_SURVEYED)), job(5000, Fate.LOST)]
+    (loss,) = losses_in([VOID, *surveyed("cm1", *jobs)])
+    assert [one["id"] for one in loss["jobs"]] == [5000]
+    assert "only the first 1000" in loss["incomplete"]
+
+
+def test_the_node_of_a_dag_is_not_to_be_submitted_again():
+    event = job_lost(LostJob(7, "alice", "", "", dag="/a/d.dag")).as_dict()
+    (loss,) = losses_in([VOID, {"time": "U", "member": "cm2", "event": event}])
+    _, heading, line, _ = lines_of(loss)
+    assert "condor_submit_dag" in heading
+    assert line == "    job 7  DAG /a/d.dag"

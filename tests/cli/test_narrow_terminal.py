@@ -100,7 +100,9 @@ def changes() -> None:
 
 def lost_jobs() -> None:
     job = {"id": 10423377, "user": "marie", "directory": ASIDE, "script": ASIDE, "member": ONE}
-    loss = {"time": TIME, "member": TWO, "first_void_id": 1, "last_void_id": 9, "jobs": [job]}
+    job |= {"name": "10423377_24", "state": "COMPLETED", "dag": None}
+    loss = {"time": TIME, "member": TWO, "first_void_id": 1, "last_void_id": 9}
+    loss |= {**dict.fromkeys(lost.HEADINGS, (job,)), "incomplete": "slurmdbd has not answered yet"}
     for line in lost.lines_of(loss):
         print_wrapped(line)
 

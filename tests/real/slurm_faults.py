@@ -3,16 +3,17 @@
 import contextlib
 import re
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from tests.e2e.lab import until
 from tests.real import manual, slurm_site
 from tests.real.faults import Faults, is_degraded, takes_over
-from tests.real.judge import Judge, Outage
+from tests.real.judge import Job, Judge, Outage
 from tests.real.machines import Machine, on_all, power_cut, run
 from tests.real.manual import all_ok
-from tests.real.slurm import STATE
+from tests.real.slurm import STATE, Cluster
+from tests.real.slurm_report import Report
 from tests.real.watch import repeated
 
 GHOST_AGE = 20  # Seconds after its start by which a job of the judge has ended, with its Prolog.
@@ -24,12 +25,24 @@ OLD_KEY = "mv /root/munge.key .; systemctl restart munge"
 
 
 class SlurmJudge(Judge):
+    """After a loss, `lost` must agree with `sacct`, and its commands must free every stuck job."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        super().__init__(cluster, runs_jobs=True)
+        self.report = Report(cluster)
+
     @contextlib.contextmanager
     def fault(self, outages: list[Outage], *, may_lose: bool) -> Iterator[None]:
+        stuck_before = self.report.stuck()
         with super().fault(outages, may_lose=may_lose):
             yield
-        if may_lose and self.cancel_ghosts():
-            assert "run `scancel JOB`" in self.cluster.desk.sh("hadelect status", code=None)
+        if may_lose:
+            lost = self.report.agrees_with_sacct()
+            self.report.mend(stuck_before, lost)
+            # Not even slurmdbd has learned of the end of these jobs.
+            if self.cancel_ghosts():
+                assert "run `scancel JOB`" in self.cluster.desk.sh("hadelect status", code=None)
+                self.report.mend(stuck_before, lost)
 
     def cancel_ghosts(self) -> list[str]:
         """Follow the manual for jobs whose end slurmctld has missed. Return their names.
@@ -55,7 +68,7 @@ class SlurmJudge(Judge):
 def judged_pool(home: Path, root: Path, package: Path) -> Iterator[Judge]:
     """Set a pool up by the manual, and have the judge watch it."""
     with slurm_site.running(home, root, package) as cluster:
-        judge = SlurmJudge(cluster, runs_jobs=True)
+        judge = SlurmJudge(cluster)
         with judge.watching(), repeated(cluster.work_interactively, 5):
             judge.serves()
             yield judge
@@ -177,6 +190,58 @@ def frozen_disk(judge, leader, standby):
         run("fsfreeze", "--unfreeze", disk)
     judge.is_served_again()
     assert leader.pids_of("slurmctld") == pids
+
+
+# --- The accounting ---
+
+
+@contextlib.contextmanager
+def locked_database(judge: Judge) -> Iterator[None]:
+    """As by `mysqldump --lock-all-tables`."""
+    db, lock = judge.cluster.db, "flush tables with read lock; select sleep(900)"
+    db.sh(f"systemd-run -q --collect --unit backup mariadb -e '{lock}'")
+    db.wait_for("mariadb -e 'show processlist' | grep 'User sleep'")
+    try:
+        yield
+    finally:
+        db.sh("systemctl stop backup")
+
+
+def is_accounted(judge: Judge, jobs: Sequence[Job]) -> None:
+    known = f"sacct -a -X -nP -o JobID -j {','.join(str(job.id) for job in jobs)}"
+    judge.cluster.login.wait_for(f"[ $({known} | cut -d_ -f1 | sort -u | wc -l) = {len(jobs)} ]")
+
+
+@fault()
+def handover_during_a_backup_of_the_database(judge, leader, standby):
+    first = len(judge.jobs)
+    with locked_database(judge):
+        for command in ("handover", f"drain {leader}"):
+            assert "slurmdbd hangs" in leader.sh(f"hadelect {command}", code=1)
+        is_degraded(judge, "slurmdbd hangs")
+        assert judge.cluster.controllers.leader() is leader
+    is_accounted(judge, judge.jobs[first:])
+
+
+@fault()
+def handover_while_slurmdbd_is_down(judge, leader, standby):
+    first = len(judge.jobs)
+    judge.cluster.db.sh("systemctl stop slurmdbd")
+    leader.wait_for("hadelect status | grep '^warning.*accounting_waits'", 60)
+    leader.sh("hadelect status; hadelect handover")
+    judge.is_served_again()
+    judge.cluster.db.sh("systemctl start slurmdbd")
+    is_accounted(judge, judge.jobs[first:])
+
+
+@fault(may_lose=True, within=120)
+def power_loss_during_a_backup_of_the_database(judge, leader, standby):
+    with locked_database(judge):
+        leader.power_off()
+        standby.wait_for("hadelect status | grep 'users are not served.*slurmdbd hangs'", 90)
+    judge.is_served_again()
+    standby.wait_for("hadelect lost --since 2m | grep 'incomplete: slurmdbd took no records'")
+    leader.boot()
 
 
 # --- A standby that could not serve ---

@@ -58,5 +58,44 @@ def test_a_job_in_a_long_prolog_survives(judge, cluster, blow):
     cluster.login.sh(f"test -e /shared/{name}")
 
 
+BEFORE = """
+sbatch() { command sbatch --parsable --comment=0 -o /dev/null "$@"; }
+ghost=$(sbatch --no-requeue --wrap 'until [ -e /shared/lagging ]; do sleep 0.2; done')
+echo $ghost $(sbatch -d afterok:$ghost -b now+30 --wrap 'touch /shared/dependent')
+sbatch -H --wrap 'echo >> /shared/twice'
+"""
+MEANWHILE = """
+sbatch() { command sbatch --parsable --comment=0 -o /dev/null "$@"; }
+sbatch --wrap true; sbatch -H --array=1-3 --wrap true
+"""
+
+
+def test_lost_tells_the_fate_of_each_job(judge, cluster):
+    """The leader's replication daemon is frozen, so that the loss is certain."""
+    login, leader = cluster.login, cluster.controllers.leader()
+    ghost, dependent, twice = login.sh(as_user("bob", BEFORE)).split()
+    login.wait_for(f"squeue -h -j {ghost} -t running -o %M | grep -v '^0:0[0-7]'")
+    login.sh(f"scontrol update JobId={twice} StartTime=now+8; scontrol release {twice}; sleep 7")
+    with judge.fault([], may_lose=True):
+        leader.sh("systemctl kill --signal=STOP hadelect-replication; touch /shared/lagging")
+        finished, held = login.sh(as_user("bob", MEANWHILE)).split()
+        ended = f"sacct -a -X -n -j {ghost},{twice},{finished} -o State | grep -c COMPLETED"
+        login.wait_for(f"[ $({ended}) = 3 ]")
+        leader.power_off()
+        login.wait_for(f"hadelect lost | grep 'scancel.*{ghost}'")
+        print(login.sh("hadelect lost --since 1m"))
+        loss = judge.report.losses()[-1]
+        leader.boot()
+    fates = {
+        key: {job["name"] for job in loss[key] if job["user"] == "bob"}
+        for key in ("jobs", "finished", "ran_twice", "stuck")
+    }
+    assert f"{held}_[1-3]" in fates["jobs"]
+    assert {ghost, finished} <= fates["finished"]
+    assert twice in fates["ran_twice"]
+    assert {ghost, dependent} <= fates["stuck"]
+    login.wait_for("test -e /shared/dependent")
+
+
 def test_no_job_stays_running_and_no_node_drained(judge, cluster):
     cluster.node_works()

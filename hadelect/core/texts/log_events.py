@@ -137,6 +137,8 @@ class Kind(Enum):
         " state is unknown"
     )
     JOB_LOST = "job {job} is lost: user {user}, directory {directory}, script {script}"
+    JOB_HARMED = "job {name} after the loss: {fate}, {state}"
+    LOSS_SURVEYED = "the loss of job ids {first} to {last} is surveyed; commands to type: {count}"
     SERVICE_WARNING = "HAD_SCHEDULER: {because}"
     HOOK_FAILED = "{hook} failed: {because}"
 

@@ -18,7 +18,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
 
-from hadelect.config.errors import printable
 from hadelect.core.effects import Cancel, Run
 from hadelect.core.events import ActionFinished, Event, ServiceLogged
 from hadelect.core.frozen import frozen_struct, replace
@@ -27,9 +26,9 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import ActionKind, Cause, Outcome
 from hadelect.runtime.driver import ActionPort
 from hadelect.runtime.service.ledger import Ledger
-from hadelect.runtime.telemetry.private_lines import private_name
+from hadelect.runtime.service.loss_events import job_lost
 from hadelect.runtime.threads import in_a_daemon_thread
-from hadelect.schedulers.service import Answer, Counter, LostJob, Service, StartPlan
+from hadelect.schedulers.service import Answer, Counter, Loss, LostJob, Service, StartPlan
 
 T = TypeVar("T")
 STEP_SECONDS = 10.0
@@ -41,9 +40,6 @@ ENDING_SECONDS = 3.0  # A scheduler that shuts down exits this soon after its la
 # A scheduler that exits within this time, and has never answered us, has failed to start. A
 # scheduler that ran longer may have served users, although it never answered us.
 FAILED_START_SECONDS = 5.0
-# The history's own thread gets this long to write the lost jobs before the file is flushed.
-HISTORY_SECONDS = 0.2
-LONGEST_TEXT = 300  # A lost job's user, directory and script are cut to this length.
 
 
 class Supervisor(Protocol):
@@ -81,10 +77,6 @@ async def call(work: Callable[[], T], seconds: float | None = STEP_SECONDS) -> T
 
 
 def sync_files(paths: Sequence[Path]) -> None:
-    """Flush these files to the disk with fsync.
-
-    They record which jobs a crash has lost, and a power cut must not erase that record.
-    """
     for path in filter(Path.exists, paths):
         with path.open("rb") as file:
             os.fsync(file.fileno())
@@ -102,7 +94,6 @@ class ActionDeps:
     ledger: Ledger
     hear: Callable[[Event], None]
     publish: Callable[[], None]  # `publish` sends the ledger's newest entry to the other members.
-    history: Path
     has_own_probe: Callable[[], bool]  # This returns whether the administrator has set <X>_CHECK.
     # Saves a copy if the start would convert the state, and returns a line for the log, or "".
     before_conversion: Callable[[], Awaitable[str]]
@@ -295,16 +286,17 @@ class ServiceActions:
                 last_void=last,
                 lost_jobs=len(plan.lost),
             )
+            self._spawn(self._note(Loss(entry.lost_at, first, last)))
         ledger.add(entry)
         self.unanswered, self._started_at = ledger.newest.serial, time.monotonic()
         self._deps.publish()
         self._deps.hear(ran)
         self._log_plan(plan)
-        if has_lost:
-            await asyncio.sleep(HISTORY_SECONDS)
-            scripts = [Path(job.script) for job in plan.lost if job.script]
-            history = self._deps.history
-            await call(partial(sync_files, [history, private_name(history), *scripts]), None)
+        if scripts := [Path(job.script) for job in plan.lost if job.script]:
+            await call(partial(sync_files, scripts), None)
+
+    async def _note(self, loss: Loss) -> None:
+        await call(partial(self._deps.service.note_loss, loss), seconds=None)
 
     async def _plan(self, given: int, *, follows_crash: bool) -> StartPlan:
         """Return how the state must be repaired before this start, and which job ids to skip.
@@ -337,6 +329,4 @@ class ServiceActions:
 
     def log_lost_jobs(self, lost: Sequence[LostJob]) -> None:
         for job in lost:
-            texts = (job.user, job.directory, job.script)
-            user, directory, script = (printable(text)[:LONGEST_TEXT] for text in texts)
-            self._log(Kind.JOB_LOST, job=job.id, user=user, directory=directory, script=script)
+            self._deps.hear(ServiceLogged(job_lost(job), warning=True))

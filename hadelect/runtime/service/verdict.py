@@ -35,6 +35,10 @@ UNPROVED = Obstacle(
     "it has had no answer from the scheduler since its start",
     FaultName.NOT_CHECKED_YET,
 )
+# This keeps the primary from taking the scheduler back.
+START_WOULD_HANG = Obstacle(
+    Severity.NOT_READY, "a new scheduler would wait for the accounting", FaultName.ACCOUNTING_HANGS
+)
 
 
 @frozen_struct
@@ -176,9 +180,12 @@ def _standby_obstacles(rules: Rules, state: State, confirmed: ConfirmedFindings)
         else []
     )
     if confirmed.conversion and not _needs_relief(rules, state, confirmed):
-        text = f"its {confirmed.conversion}; to upgrade the pool, run `{HADELECT} handover`"
+        text = f"its {confirmed.conversion}, so a move there cannot be undone"
+        text += f"; to upgrade the pool, run `{HADELECT} handover`"
         found.append(Obstacle(Severity.NOT_READY, text, FaultName.SCHEDULER_NEWER))
     leaders = report_of(rules, state, state.leader)
+    if leaders and FaultName.ACCOUNTING_HANGS in leaders.fault_names:
+        found.append(START_WOULD_HANG)
     agreeing = bool(confirmed.unserved) + len(unserved_peers(rules, state))
     if (leaders and leaders.unserved) or agreeing >= AGREEING:
         return found

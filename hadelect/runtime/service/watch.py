@@ -31,6 +31,7 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import ActionKind, ControlleeState, Name, Outcome
 from hadelect.runtime.driver import Driver, Observer
 from hadelect.runtime.service.actions import ActionDeps, ServiceActions, Supervisor, call
+from hadelect.runtime.service.after_loss import AfterLoss
 from hadelect.runtime.service.findings import Comparison, Findings, Match, Timing
 from hadelect.runtime.service.hangs import HangWatch
 from hadelect.runtime.service.ledger import MENTIONED_SECONDS, Ledger
@@ -46,11 +47,9 @@ from hadelect.runtime.service.verdict import (
     verdict_on,
 )
 from hadelect.runtime.state_copy import save_before_upgrade
-from hadelect.runtime.telemetry import history
 from hadelect.schedulers.service import Answer, Obstacle, Service, Severity
 
 CHECK_SECONDS = 5.0  # A query before a planned move may take this long.
-RECENT_SECONDS = 600  # The harm of a loss may show this late.
 
 
 @frozen_struct
@@ -106,7 +105,7 @@ class ServiceWatch(Observer):
         self._runs_on: Name | None = None  # The scheduler runs on this member, as far as we know.
         self._of_run: list[asyncio.Task[None]] = []  # These tasks end when that scheduler stops.
         self._hangs = HangWatch(service, deps.driver, deps.config, deps.timing)
-        self._left_over = ""  # What the last clean-up has left for the administrator.
+        self._after_loss = AfterLoss(service, deps.driver.hear, deps.timing)
         self._findings = Findings(deps.timing)
         # `_leaders` has the last known leader and its facts. It stays while no leader is reachable.
         self._leaders: tuple[Name, Facts] | None = None
@@ -126,7 +125,6 @@ class ServiceWatch(Observer):
             self.ledger,
             self._driver.hear,
             self._publish,
-            self._deps.config().state_dir / history.FILE,
             self._has_own_probe,
             self._before_conversion,
         )
@@ -167,6 +165,7 @@ class ServiceWatch(Observer):
         ids are used. The core sends it to the peers.
         """
         self._service.is_misread = self.ledger.newest.is_misread
+        self._after_loss.hear(self.ledger.newest)
         self._report = replace(self._report, ids=self.ledger.newest, remedies=self._hangs.remedies)
         if self._report != self._published:
             self._published = self._report
@@ -200,13 +199,15 @@ class ServiceWatch(Observer):
         """
         for task in self._of_run:
             task.cancel()
-        self._runs_on, self._left_over = runs_on, ""
+        self._runs_on = runs_on
+        self._after_loss.begin_run()
         self._findings.begin_run(time.monotonic(), runs=runs_on is not None)
         self._hangs.begin_run()
         self._has_news.set()
         parts: list[Coroutine[Any, Any, None]] = [self._ask_again_and_again()] if runs_on else []
         if runs_on == self._driver.rules.me:
-            parts += [self._hangs.keep(self._is_served), self._clean_up(), self._tend()]
+            watches = (self._hangs, self._after_loss)
+            parts += [*(one.keep(self._is_served) for one in watches), self._tend()]
         self._of_run = [asyncio.get_running_loop().create_task(part) for part in parts]
 
     # --- Are users served? ---
@@ -302,7 +303,7 @@ class ServiceWatch(Observer):
         """
         known, actions = self.ledger.newest, self.actions
         if actions is not None and self._leads:
-            texts = filter(None, (actions.unrepaired, self._left_over))
+            texts = filter(None, (actions.unrepaired, *self._after_loss.left_over))
             warnings = (Obstacle(Severity.WARNING, text, FaultName.NOT_REPAIRED) for text in texts)
             checked = replace(checked, obstacles=(*checked.obstacles, *warnings))
         if not checked.next_id or checked.next_id == known.next_id:
@@ -446,7 +447,11 @@ class ServiceWatch(Observer):
         rules, state = self._driver.rules, self._driver.state
         if report_of(rules, state, to) is None:
             return ""
-        lacks, unserved = await examine(await self.own_facts())
+        (lacks, unserved), harm = await asyncio.gather(
+            examine(await self.own_facts()), call(self._service.harm_of_move)
+        )
+        if harm and isinstance(harm, str):
+            return harm
         if lacks or not unserved or len(unserved_peers(rules, state)) >= AGREEING:
             return lacks
         if await self._converts_at(to):  # Newer commands need not work with our scheduler.
@@ -472,18 +477,3 @@ class ServiceWatch(Observer):
                     self._publish()
                 await call(self._service.tend, seconds=None)
             await asyncio.sleep(self._timing.tend if is_served else self._timing.local_check / 5)
-
-    async def _clean_up(self) -> None:
-        """Repair what the last loss of jobs has left wrong in the running scheduler."""
-        # An earlier leader may have left something.
-        is_done = False
-        while True:
-            await asyncio.sleep(self._timing.clean_up)
-            lost_at = self.ledger.newest.lost_at
-            age = time.time() - lost_at
-            if age > (RECENT_SECONDS if is_done else MENTIONED_SECONDS):
-                self._left_over = ""
-            elif self._is_served():
-                clean_up = partial(self._service.clean_up, lost_at)
-                self._left_over = str(await call(clean_up, seconds=None))
-                is_done = not self._left_over

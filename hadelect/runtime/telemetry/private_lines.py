@@ -14,8 +14,9 @@ from typing import Any
 from hadelect.core.texts.log_events import Kind
 from hadelect.runtime.telemetry.log import ends_a_line, old_name
 
-KIND = Kind.JOB_LOST.name.lower()
-FIELDS = ("user", "directory", "script")  # A schedd's script is a path that the user has chosen.
+KINDS = (Kind.JOB_LOST.name.lower(), Kind.JOB_HARMED.name.lower())
+# A schedd's script is a path that the user has chosen.
+FIELDS = ("user", "directory", "script", "dag")
 
 Entry = Mapping[str, Any]
 
@@ -27,19 +28,21 @@ def private_name(history: Path) -> Path:
 def public_entry(entry: Entry) -> Entry:
     """Return an entry of the history as anybody may see it."""
     event = entry["event"]
-    if event["kind"] != KIND or not any(event.get(name) for name in FIELDS):
+    if event["kind"] not in KINDS or not any(event.get(name) for name in FIELDS):
         return entry
-    because = f"job {event.get('job')} is lost"
-    return {**entry, "because": because, "event": {**event, **dict.fromkeys(FIELDS, "")}}
+    # The sentence about a harmed job has no private field.
+    because = entry.get("because") if "fate" in event else f"job {event.get('job')} is lost"
+    blanks = {name: "" for name in FIELDS if name in event}
+    return {**entry, "because": because, "event": {**event, **blanks}}
 
 
 def lost_job_in(line: str) -> Entry | None:
     """Return the entry in this line of the history if it is about a lost job."""
-    if KIND not in line:
+    if not any(kind in line for kind in KINDS):
         return None
     try:
         entry: Entry = json.loads(line)
-        return entry if entry["event"]["kind"] == KIND else None
+        return entry if entry["event"]["kind"] in KINDS else None
     except (ValueError, RecursionError, KeyError, TypeError):
         return None
 
@@ -62,7 +65,8 @@ def whole_lines(history: Path, lines: Sequence[str]) -> tuple[str, ...]:
 
 
 def _key(entry: Entry) -> str:
-    return f"{entry.get('time')} {entry['event'].get('job')}"
+    event = entry["event"]
+    return f"{entry.get('time')} {event.get('job')} {event.get('name')} {event.get('fate')}"
 
 
 def _stored(history: Path) -> Iterator[str]:

@@ -34,7 +34,8 @@ T = TypeVar("T")
 UNKNOWN_SECONDS = 30
 IDS_PER_SECOND = 5_000  # Slurm's guide to high throughput names a tenth of this.
 MOST_NAMED = 500  # The history has room for this many lost jobs.
-KEPT_SECONDS = 30 * 86_400  # Our copies of the scripts are deleted after this time.
+DAY = 86_400
+KEPT_SECONDS = 30 * DAY  # Our copies of the scripts are deleted after this time.
 # On a slow disk, the search for lost jobs must not delay the start for longer than this.
 NAMING_SECONDS = 5.0
 CLOCKS_APART = 300  # The clocks of two machines differ by at most so many seconds, or munge fails.
@@ -115,6 +116,12 @@ class Planner:
         new = self.ids.plus(used, self.ids.margin)
         void = (saved, self.ids.plus(new, -1))
         return StartPlan(new, self._command(counter.next_id, new), void, self._save(jobs, deadline))
+
+    def jobs_among(self, void: tuple[int, int]) -> tuple[LostJob, ...]:
+        """Return the jobs with these ids in a state that was put aside. Raises OSError."""
+        saved_at = (self.state / repair.JOB_STATE).stat().st_mtime
+        found = self._jobs_after(Counter(void[0], saved_at - DAY), self.ids.steps(*void) + 1)
+        return self._save(dict(found), math.inf)
 
     def _command(self, old_id: int, new_id: int) -> tuple[str, ...]:
         python = (sys.executable, "-I", "-S", repair.__file__)

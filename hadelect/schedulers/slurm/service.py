@@ -29,7 +29,19 @@ from hadelect.schedulers.machine import (
     find_tool,
     run_tool,
 )
-from hadelect.schedulers.service import Answer, Counter, Obstacle, Service, Severity, StartPlan
+from hadelect.schedulers.service import (
+    Answer,
+    Counter,
+    Loss,
+    LostJob,
+    Obstacle,
+    Service,
+    Severity,
+    StartPlan,
+    Survey,
+)
+from hadelect.schedulers.slurm.accounting import HANGS, Accounting, has_accounting
+from hadelect.schedulers.slurm.aftermath import Aftermath
 from hadelect.schedulers.slurm.conf import DEFAULT_STATE, MOST_FILES, SlurmConf, number_in
 from hadelect.schedulers.slurm.false_drains import FalseDrains
 from hadelect.schedulers.slurm.fitness import (
@@ -39,7 +51,8 @@ from hadelect.schedulers.slurm.fitness import (
     usable_files,
 )
 from hadelect.schedulers.slurm.header_check import HeaderCheck
-from hadelect.schedulers.slurm.job_ids import Planner, counter_in, id_range_of, unknown_format
+from hadelect.schedulers.slurm.job_ids import DAY, Planner, counter_in, id_range_of, unknown_format
+from hadelect.schedulers.slurm.job_lists import JobLists
 from hadelect.schedulers.slurm.program import Slurmctld
 from hadelect.schedulers.slurm.repair import JOB_STATE
 from hadelect.schedulers.slurm.state_format import protocols_in, why_unreadable
@@ -50,7 +63,7 @@ LOST_JOBS = "lost-jobs"  # This directory in HAD_STATE_DIR gets the scripts of l
 RARELY_SAVED = "part_state"  # slurmctld saves this file every five minutes, and at its end.
 NOT_INSTALLED = "none"
 # These variables change what a command prints, or which cluster it asks.
-DEFAULT_OPTIONS = ("SQUEUE_", "SCONTROL_", "SLURM_CLUSTERS")
+DEFAULT_OPTIONS = ("SQUEUE_", "SCONTROL_", "SACCT_", "SLURM_CLUSTERS")
 # Without --local, `squeue` waits for every cluster of a federation.
 QUERY = ("squeue", "--local", "--noheader", "--me", "--format=%i")
 # These are names in the result of `facts`. The facts are Slurm's release, the path of each further
@@ -86,6 +99,9 @@ class SlurmService(Service):
         self._installed: tuple[list[int], str] = ([], "")
         self._running = (0, "")  # The pid of this member's slurmctld, and its release.
         self._header = HeaderCheck(self._run)
+        self._accounting = Accounting(self._run)
+        self._aftermaths: dict[Loss, Aftermath] = {}
+        self._saved_at = 0.0  # When the state of this member's last start was saved.
         self._nft_lock = threading.Lock()
         # An earlier HAD may have left the nftables table of `before_stop` behind.
         self._table_may_exist = True
@@ -122,7 +138,12 @@ class SlurmService(Service):
         return Path(conf.values.get("statesavelocation", DEFAULT_STATE))
 
     def _run(
-        self, tool: str, *words: str, seconds: float = TOOL_SECONDS, leads: bool = True
+        self,
+        tool: str,
+        *words: str,
+        seconds: float = TOOL_SECONDS,
+        leads: bool = True,
+        given: str = "",
     ) -> ToolResult:
         """Run one of Slurm's commands as the scheduler's user, with the scheduler's environment.
 
@@ -139,7 +160,7 @@ class SlurmService(Service):
         environ["SLURM_TIME_FORMAT"] = "%s"
         if leads:
             environ["SLURM_CONF"] = str(self._conf_path())
-        return run_tool((self._tool(tool), *words), seconds, environ, user=program.spec.user)
+        return run_tool((self._tool(tool), *words), seconds, environ, given, program.spec.user)
 
     def _tool(self, name: str) -> str:
         program = self._program
@@ -169,6 +190,9 @@ class SlurmService(Service):
             return Answer(Outcome.UNKNOWN, because)
         if munge := next(self._munge(conf), None):
             return Answer(Outcome.UNKNOWN, munge.text)
+        is_new = leads and not self._has_served
+        if is_new and has_accounting(conf) and self._accounting.has_hung(time.monotonic()):
+            return Answer(Outcome.UNKNOWN, HANGS)
         known = self._answered_with
         if conf and known and conf.address_lines() != known.address_lines():
             return Answer(Outcome.UNKNOWN, f"{because}; {conf.path} names another host or port now")
@@ -235,6 +259,8 @@ class SlurmService(Service):
                 found += disk_obstacles(
                     state, sum(one.stat().st_size for one in state.glob("*_state"))
                 )
+        if leads and self.is_in_daemon and not in_doubt and has_accounting(conf):
+            found += self._accounting.obstacles(time.monotonic())
         return [*found, *(self._munge(conf) if in_doubt else ())]
 
     def _munge(self, conf: SlurmConf | None) -> Iterator[Obstacle]:
@@ -314,7 +340,7 @@ class SlurmService(Service):
         if our_release and their_release[:1].isdigit() and not can_read(our_release, their_release):
             return (
                 f"its Slurm {our_release} cannot read the state that Slurm {their_release} writes"
-                f" on {leader}; install that release"
+                f" on {leader}; the scheduler cannot move back, so install that release"
             )
         if theirs and not ours:
             return f"{self._conf_path()} or an included file cannot be read; copy it from {leader}"
@@ -329,6 +355,9 @@ class SlurmService(Service):
         return missing and f"slurm.conf needs {missing}; copy that from {leader}, with its mode"
 
     # --- A planned stop ---
+
+    def harm_of_move(self) -> str:
+        return HANGS if has_accounting(self._last_conf()) and self._accounting.hangs() else ""
 
     def before_stop(self) -> None:
         """Refuse new TCP connections to the service address, with a rule of nftables.
@@ -397,13 +426,36 @@ class SlurmService(Service):
 
     def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
         self._has_served, self._header = False, HeaderCheck(self._run)
+        self._accounting = Accounting(self._run)
         conf = self._last_conf()
         if conf is None:
             return StartPlan(given)  # slurmctld will say what is wrong with the file.
-        state, copies = self._state(conf), self._config().state_dir / LOST_JOBS
-        owner = locked_out_user(conf, state)
-        planner = Planner(state, id_range_of(conf.values), copies, owner, self.is_misread)
-        return planner.plan(given, is_unplanned=is_unplanned)
+        self._saved_at = counter.saved_at if (counter := self.counter()) else 0.0
+        return self._planner(conf, self._state(conf)).plan(given, is_unplanned=is_unplanned)
+
+    def _planner(self, conf: SlurmConf, state: Path) -> Planner:
+        copies, owner = self._config().state_dir / LOST_JOBS, locked_out_user(conf, state)
+        return Planner(state, id_range_of(conf.values), copies, owner, self.is_misread)
+
+    def lost_in(self, copy: Path, void: tuple[int, int]) -> Iterator[LostJob]:
+        for job_state in copy.glob(f"*/{JOB_STATE}"):
+            yield from self._planner(self._read_conf(), job_state.parent).jobs_among(void)
+
+    def note_loss(self, loss: Loss) -> None:
+        if has_accounting(self._last_conf()):
+            aftermath = self._aftermath(loss, self._saved_at)
+            aftermath.read_early()
+            if self._accounting.hangs():
+                aftermath.note_hang()
+
+    def survey(self, loss: Loss) -> Survey:
+        return self._aftermath(loss).survey(has_accounting=has_accounting(self._last_conf()))
+
+    def _aftermath(self, loss: Loss, saved_at: float = 0) -> Aftermath:
+        ids = id_range_of(self._conf.values if self._conf else {})
+        known = {one: it for one, it in self._aftermaths.items() if one.at > loss.at - DAY}
+        self._aftermaths = {loss: Aftermath(JobLists(self._run), loss, ids, saved_at), **known}
+        return self._aftermaths[loss]
 
     def clean_up(self, lost_at: float) -> str:
         return FalseDrains(self._run, lost_at).undo()

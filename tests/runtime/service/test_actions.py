@@ -32,7 +32,6 @@ class Leader:
             self.ledger,
             self.heard.append,
             publish=lambda: None,
-            history=home / "history",
             has_own_probe=lambda: False,
             before_conversion=lambda: asyncio.sleep(0, ""),
         )

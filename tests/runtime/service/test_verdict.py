@@ -42,6 +42,12 @@ def test_a_standby_without_an_answer(leaders, witnesses, found):
     assert fault.name == ("no_answer_here" if is_alone else "users_not_served")
 
 
+def test_no_standby_is_ready_while_the_leaders_accounting_hangs():
+    leaders = ServiceReport(faults=("it hangs",), fault_names=("accounting_hangs",))
+    assert severity(follower(B, leaders, WELL), ConfirmedFindings()) is Severity.NOT_READY
+    assert severity(follower(B, WELL, WELL), ConfirmedFindings()) is None
+
+
 def test_a_witness_alone_degrades_nothing_but_names_its_own_unit():
     witness = follower(C, WELL, WELL)
     assert not verdict_on(witness.rules, witness.state, NO_ANSWER).faults

@@ -12,7 +12,16 @@ from hadelect.core.vocabulary import Outcome
 from hadelect.runtime import member
 from hadelect.runtime.service.findings import Timing
 from hadelect.runtime.service.watch import WatchDeps
-from hadelect.schedulers.service import Answer, Counter, Obstacle, Service, Severity, StartPlan
+from hadelect.schedulers.service import (
+    Answer,
+    Counter,
+    LostJob,
+    Obstacle,
+    Service,
+    Severity,
+    StartPlan,
+    Survey,
+)
 from tests.runtime.members import led, pool_of, until
 
 FAST = Timing(ask=0.05, local_check=0.02, clean_up=0.02, tend=0.02)
@@ -22,7 +31,7 @@ class Module(Service):
     def __init__(self):
         super().__init__(lambda: None)
         self.answers, self.left_over, self.next_id = [], "", 100
-        self.clean_ups = []
+        self.clean_ups, self.surveys, self.commands = [], [], ()
         self.error = self.agrees = None
         self.release = "old"
 
@@ -60,6 +69,10 @@ class Module(Service):
 
     def plan_start(self, given, *, is_unplanned):
         return StartPlan(given)
+
+    def survey(self, loss):
+        self.surveys.append(loss.at)
+        return Survey((LostJob(7, "alice", "/secret", "", "7", state="RUNNING"),), self.commands)
 
     def clean_up(self, lost_at):
         self.clean_ups.append(lost_at)
@@ -106,6 +119,35 @@ async def test_what_a_clean_up_leaves_is_a_warning_until_it_is_done(module, lead
     await until(lambda: "undrain n1" in str(report(leader).warnings))
     module.left_over = ""
     await until(lambda: not report(leader).warnings)
+
+
+async def test_each_of_two_losses_is_surveyed_until_no_command_is_left(module, leader, tmp_path):
+    module.commands = ("scancel 7",)
+    first = lose(leader, 3600)
+    await until(lambda: "lost` prints the commands" in str(report(leader).warnings))
+    second = lose(leader, 1800)
+    await until(lambda: module.surveys[-4:] == [first, second] * 2)
+    module.commands = ()
+    await until(lambda: not report(leader).warnings)
+    (history,) = tmp_path.rglob("history")
+    await until(lambda: history.read_text().count('"count":0') == 2)
+    assert history.read_text().count('"job_harmed"') == 2
+    assert "/secret" not in history.read_text()
+    assert "/secret" in history.with_name("history.private").read_text()
+
+
+async def test_a_move_that_would_harm_on_any_head_node_is_refused(module, tmp_path):
+    async def examine(_):
+        return "", ""
+
+    async with pool_of(tmp_path, 2) as pool:
+        first = await led(pool)
+        (second,) = (one for one in pool if one is not first)
+        await until(lambda: first.member.driver.state.peer(second.name).peer_state.service)
+        module.harm_of_move = lambda: "slurmdbd hangs"
+        assert await first.member._service.harm_at(second.name, examine) == "slurmdbd hangs"
+        module.harm_of_move = lambda: 1 / 0
+        assert await first.member._service.harm_at(second.name, examine) == ""
 
 
 async def test_ids_that_go_back_degrade_the_pool(module, leader):

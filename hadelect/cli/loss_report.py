@@ -1,0 +1,136 @@
+"""Puts the members' histories together into one record for each loss, as `lost` prints it in JSON.
+
+Several members may report the same job, at different times and with different details.
+"""
+
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from hadelect.cli.history import Entry
+from hadelect.core.texts.log_events import Kind
+from hadelect.runtime.telemetry.milestones import event_of
+
+Loss = dict[str, Any]
+Job = dict[str, Any]
+Fields = Mapping[str, Any]
+LOSSES = (Kind.IDS_VOID, Kind.LOSS_UNKNOWN)
+KINDS = (*LOSSES, Kind.JOB_LOST, Kind.JOB_HARMED, Kind.LOSS_SURVEYED)
+# The key of each fate's list.
+LISTS = {"lost": "jobs", "finished": "finished", "ran_twice": "ran_twice", "stuck": "stuck"}
+DETAILS = ("user", "directory", "script", "state", "dag")
+NOT_ACCOUNTED = "the accounting lacks some of these jobs, so it has missed the last records"
+NOT_SURVEYED = "hadelect knows only the jobs that it has found in the state or in a saved copy"
+
+
+def losses_in(entries: Iterable[Entry]) -> list[Loss]:
+    """Return one record for each start of the scheduler that came after a loss."""
+    losses: list[Loss] = []
+    for entry in entries:
+        kind, fields = event_of(entry)
+        if kind in LOSSES:
+            for earlier in losses:
+                _bring_back(earlier, fields.get("first"))
+            losses.append(_new_loss(entry, fields))
+        elif kind is Kind.JOB_LOST:
+            own = [loss for loss in losses if loss["member"] == entry["member"]]
+            void = [loss for loss in losses if _is_void(fields.get("job"), loss)]
+            for loss in (void or own)[-1:]:
+                _add_found(loss, _job(entry, fields))
+        elif kind is Kind.LOSS_SURVEYED:
+            if not _ending_with(losses, fields):  # The member that has recorded it may be off.
+                losses.append(_new_loss(entry, fields))
+            _add_summary(_ending_with(losses, fields)[0], fields)
+        elif kind is Kind.JOB_HARMED and (key := LISTS.get(str(fields.get("fate")))):
+            for loss in _ending_with(losses, fields):
+                _add_surveyed(loss, key, _job(entry, fields))
+    return sorted(map(_as_of_now, losses), key=lambda loss: str(loss["time"]))
+
+
+def _new_loss(entry: Entry, fields: Fields) -> Loss:
+    return {
+        "time": fields.get("began") or entry["time"],
+        "member": entry["member"],
+        "first_void_id": fields.get("first") or None,
+        "last_void_id": fields.get("last") or None,
+        **{key: [] for key in LISTS.values()},
+        "commands": [],
+        "incomplete": NOT_SURVEYED,
+    }
+
+
+def _job(entry: Entry, fields: Fields) -> Job:
+    number, known = fields.get("job"), {key: fields.get(key) or None for key in DETAILS}
+    return {
+        "id": number,
+        "name": fields.get("name") or str(number),
+        **known,
+        "member": entry["member"],
+    }
+
+
+def _ending_with(losses: list[Loss], fields: Fields) -> list[Loss]:
+    """Return the newest loss with this last void id, if any. A restore changes only the first."""
+    return [loss for loss in losses if loss["last_void_id"] == (fields.get("last") or None)][-1:]
+
+
+def _add_summary(loss: Loss, fields: Fields) -> None:
+    loss["commands"] = str(fields.get("commands", "")).splitlines()
+    loss["still_stuck"] = set(str(fields.get("stuck", "")).split())
+    # What an earlier leader has found out completely stays known.
+    loss["incomplete"] = loss["incomplete"] and (fields.get("incomplete") or None)
+
+
+def _add_found(loss: Loss, job: Job) -> None:
+    """Add a job that was found in the state's files. A survey knows its fate better."""
+    same = [one for one in (*loss["jobs"], *loss["finished"]) if one["id"] == job["id"]]
+    for known in same:
+        _complete(known, job)
+    if not same:
+        loss["jobs"].append(job)
+
+
+def _add_surveyed(loss: Loss, key: str, job: Job) -> None:
+    """Add a job from a survey. The first survey counts, because records are mended later."""
+    is_gone = key in {"jobs", "finished"}
+    rivals = (*loss["jobs"], *loss["finished"]) if is_gone else loss[key]
+    same_id = [one for one in rivals if one["id"] == job["id"]]
+    if any(one["state"] and one["name"] == job["name"] for one in same_id):
+        return
+    for known in same_id if is_gone else ():
+        if not known["state"]:
+            loss["jobs"].remove(known)
+        if known["script"]:
+            job |= {"script": known["script"], "member": known["member"]}
+    loss[key].append(job)
+
+
+def _complete(known: Job, found: Job) -> None:
+    if found["script"] and not known["script"]:
+        known["member"] = found["member"]
+    known |= {key: known[key] or found[key] for key in DETAILS}
+
+
+def _as_of_now(loss: Loss) -> Loss:
+    still_stuck = loss.pop("still_stuck", ())
+    if not all(job["state"] for job in loss["jobs"]):
+        loss["incomplete"] = loss["incomplete"] or NOT_ACCOUNTED
+    return {**loss, "stuck": [job for job in loss["stuck"] if job["name"] in still_stuck]}
+
+
+def _is_void(job: object, loss: Loss) -> bool:
+    first, last = loss["first_void_id"], loss["last_void_id"]
+    return (
+        isinstance(job, int)
+        and isinstance(first, int)
+        and isinstance(last, int)
+        and first <= job <= last
+    )
+
+
+def _bring_back(loss: Loss, first_void: object) -> None:
+    """Take the ids below `first_void` out of `loss`, if a restore has brought their jobs back."""
+    first, last = loss["first_void_id"], loss["last_void_id"]
+    is_known = isinstance(first, int) and isinstance(last, int)
+    if is_known and isinstance(first_void, int) and first < first_void <= last:
+        loss["first_void_id"] = first_void
+        loss["jobs"] = [job for job in loss["jobs"] if job["id"] not in range(first, first_void)]

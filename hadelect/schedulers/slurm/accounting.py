@@ -1,0 +1,75 @@
+"""Watches whether slurmdbd takes slurmctld's records.
+
+slurmctld goes on serving users without slurmdbd, and keeps the records in its memory. But if
+slurmdbd accepts a connection and does not answer, slurmctld can neither stop nor start.
+"""
+
+import math
+import re
+from collections.abc import Callable
+
+from hadelect.core.fault_names import FaultName
+from hadelect.schedulers.machine import ToolResult
+from hadelect.schedulers.service import Obstacle, Severity
+from hadelect.schedulers.slurm.conf import SlurmConf
+
+WAITING_SECONDS = 20.0
+BATCH = 1_000  # slurmctld sends at most this many records at once.
+QUEUE = re.compile(r"^DBD Agent queue size: *(\d+)", re.MULTILINE)
+# A locked database still answers reads. This write is answered with "no", so it is rolled back.
+# It would change nothing anyway, because root is always an administrator.
+TRIAL = ("sacctmgr", "modify", "user", "where", "name=root", "set", "adminlevel=admin")
+# Each trial that hangs occupies a thread of slurmdbd until the lock ends.
+HANG_KEPT_SECONDS = 300.0
+HANGS = (
+    "slurmdbd hangs, or its database is locked, and no slurmctld can stop or start meanwhile;"
+    " end the lock, or stop slurmdbd"
+)
+
+
+def has_accounting(conf: SlurmConf | None) -> bool:
+    return conf is not None and "slurmdbd" in conf.values.get("accountingstoragetype", "")
+
+
+class Accounting:
+    """What one run of slurmctld has shown. Times are seconds on the monotonic clock."""
+
+    def __init__(self, run: Callable[..., ToolResult]) -> None:
+        self._run = run
+        self._size = 0
+        self._waits_since = math.inf
+        self._hung_at = -math.inf
+
+    def hangs(self) -> bool:
+        """Try a write. A slurmdbd that is down refuses it at once, and does no harm."""
+        return self._run(*TRIAL, given="n\n").code is None
+
+    def has_hung(self, now: float) -> bool:
+        """Like `hangs`, for callers that ask again and again."""
+        if now - self._hung_at > HANG_KEPT_SECONDS and self.hangs():
+            self._hung_at = now
+        return now - self._hung_at <= HANG_KEPT_SECONDS
+
+    def obstacles(self, now: float) -> list[Obstacle]:
+        """Take a sample of slurmctld's queue, and report records that have waited for long."""
+        found = QUEUE.search(self._run("sdiag").output)
+        if found is None:
+            return []
+        size, before = int(found[1]), self._size
+        self._size = size
+        if size < before or not size:
+            self._hung_at = -math.inf
+        # The oldest records go first. So those that are left of a short queue are new.
+        if not size or size < before <= BATCH:
+            self._waits_since = math.inf
+        if size:
+            self._waits_since = min(self._waits_since, now)
+        if now - self._waits_since < WAITING_SECONDS:
+            return []
+        text = (
+            "accounting records wait in slurmctld's memory, and a crash would lose them; see"
+            " `sdiag` and `systemctl status slurmdbd`"
+        )
+        waiting = Obstacle(Severity.WARNING, text, FaultName.ACCOUNTING_WAITS)
+        hanging = Obstacle(Severity.NOT_READY, HANGS, FaultName.ACCOUNTING_HANGS)
+        return [waiting, hanging] if size >= before and self.has_hung(now) else [waiting]

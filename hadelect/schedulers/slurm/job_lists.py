@@ -1,0 +1,75 @@
+"""Reads jobs from slurmdbd with `sacct`, and from slurmctld with `squeue`."""
+
+import secrets
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+
+from hadelect.schedulers.machine import ToolResult
+
+TOOL_SECONDS = 60.0
+SACCT = ("sacct", "--local", "--allusers", "--allocations", "--duplicates", "--noheader")
+SQUEUE = ("squeue", "--local", "--all", "--noheader", "--states=all")
+UNFINISHED = frozenset(("PENDING", "RUNNING", "SUSPENDED", "REQUEUED", "RESIZING"))
+
+
+@dataclass(frozen=True, slots=True)
+class Job:
+    """One line of either tool. A time is in seconds since 1970, or 0 if there is none."""
+
+    id: int  # Each task of an array gets an id of its own when it starts.
+    name: str  # The id as users know it, such as 19, 19_24 or 19_[25-30].
+    user: str
+    state: str
+    submit: int
+    start: int
+    end: int
+    directory: str = ""  # Only from `sacct`.
+    reason: str = ""  # Only from `squeue`, as is `dependency`.
+    dependency: str = ""
+
+    @property
+    def has_ended(self) -> bool:
+        return self.state not in UNFINISHED
+
+
+class JobLists:
+    """Each method raises OSError if its tool fails."""
+
+    def __init__(self, run: Callable[..., ToolResult]) -> None:
+        self._run = run
+
+    def queue(self) -> list[Job]:
+        lines = self._output(*SQUEUE, "--format=%A|%i|%u|%T|%V|%S|%e||%r|%E")
+        return list(_jobs(lines, "|", 10))
+
+    def ran_between(self, earliest_ago: int, latest_ago: int) -> list[Job]:
+        """Return the records of the jobs that ran at any time between so many seconds ago."""
+        times = (f"--starttime=now-{earliest_ago}", f"--endtime=now-{latest_ago}")
+        return self._records("--state=RUNNING", *times)
+
+    def records_of(self, ids: Sequence[int]) -> list[Job]:
+        """Ask by id, because a search by time omits held jobs."""
+        return self._records(f"--jobs={','.join(map(str, ids))}") if ids else []
+
+    def _records(self, *options: str) -> list[Job]:
+        # A user chooses the directory, and must not be able to forge a line with it.
+        delimiter = secrets.token_hex(4)
+        fields = "--format=JobIDRaw,JobID,User,State,Submit,Start,End,WorkDir"
+        lines = self._output(*SACCT, "--parsable2", f"--delimiter=<{delimiter}>", fields, *options)
+        return list(_jobs(lines, f"<{delimiter}>", 8))
+
+    def _output(self, *words: str) -> list[str]:
+        ran = self._run(*words, seconds=TOOL_SECONDS)
+        if ran.code != 0:
+            raise OSError(f"`{words[0]}`: {ran.complaint or f'exit code {ran.code}'}")
+        return ran.output.split("\n")
+
+
+def _jobs(lines: Sequence[str], delimiter: str, count: int) -> Iterator[Job]:
+    for line in lines:
+        fields = line.split(delimiter)
+        if len(fields) == count and fields[0].isdecimal():
+            number, name, user, state = fields[:4]
+            submit, start, end = (int(text) if text.isdecimal() else 0 for text in fields[4:7])
+            state = state.partition(" ")[0]  # As in "CANCELLED by 1000".
+            yield Job(int(number), name, user, state, submit, start, end, *fields[7:])

@@ -1,0 +1,78 @@
+"""Judges `hadelect lost` by Slurm's own accounting and queue, and types the commands it prints."""
+
+import json
+import re
+import time
+
+from tests.e2e.lab import until
+from tests.real.slurm import Cluster
+
+PROBED_IDS = 3000  # No fault of ours lets slurmctld give more ids than these.
+RECORDS = "sacct -a -X -D -nP -o JobID,State"
+ACTIVE = ("PENDING", "RUNNING")
+STUCK = "squeue -h -t pending -o '%i %r' | grep -E 'DependencyNever|launch.failed' || true"
+RUNAWAYS = "echo n | sacctmgr -nP show runawayjobs format=id | grep -E '^[0-9]+$' || true"
+MEND_SECONDS = 150
+
+
+class Report:
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster, self._login = cluster, cluster.login
+        self._judged: set[int] = set()  # The last void id of each loss.
+
+    def losses(self) -> list[dict]:
+        told = self._cluster.desk.sh("hadelect lost --format json 2>/dev/null")
+        return json.loads(told)["losses"]
+
+    def stuck(self) -> set[str]:
+        return {line.split()[0] for line in self._login.sh(STUCK).splitlines()}
+
+    def agrees_with_sacct(self) -> dict[int, list[str]]:
+        """Call this before the records are mended. Return the lost jobs of each new loss."""
+        new = [loss for loss in self.losses() if loss["last_void_id"] not in self._judged]
+        self._judged.update(loss["last_void_id"] for loss in new)
+        return {loss["last_void_id"]: self._agrees(loss) for loss in new}
+
+    def _agrees(self, loss: dict) -> list[str]:
+        first, last = loss["first_void_id"], loss["last_void_id"]
+        ids = f"$(seq -s, {first} {min(last, first + PROBED_IDS)})"
+        rows = [line.split("|") for line in self._login.sh(f"{RECORDS} -j {ids}").splitlines()]
+        void = {name: state for name, state in rows if int(re.match(r"\d+", name)[0]) >= first}
+
+        def wrong() -> dict[str, str]:
+            now = self._named(last)
+            lost, finished = ({job["name"]: job for job in now[k]} for k in ("jobs", "finished"))
+            doubted = {name for name, job in lost.items() if job["state"] == "UNKNOWN"}
+            assert now["incomplete"] or not doubted
+            named = {name: lost if void[name] in ACTIVE else finished for name in void}
+            return {name: void[name] for name in void.keys() - doubted if name not in named[name]}
+
+        until(lambda: not wrong(), 60, lambda: f"`lost` lacks {wrong()}: {self._named(last)}")
+        now = self._named(last)
+        print(
+            "        ", *(f"{len(now[k])} {k};" for k in ("jobs", "finished", "ran_twice")), end=""
+        )
+        print(f" {len(now['stuck'])} stuck; sacct has {len(void)}; incomplete: {now['incomplete']}")
+        return [name for name in void if void[name] in ACTIVE]
+
+    def _named(self, last: int) -> dict:
+        return next(loss for loss in self.losses() if loss["last_void_id"] == last)
+
+    def mend(self, stuck_before: set[str], lost: dict[int, list[str]]) -> None:
+        """Type the commands until nothing is stuck. The lost jobs must still be listed then."""
+        deadline, typed = time.monotonic() + MEND_SECONDS, set[str]()
+        while True:
+            commands = [line for loss in self.losses() for line in loss["commands"]]
+            left = commands or self.stuck() - stuck_before or self._login.sh(RUNAWAYS).split()
+            if not left:
+                break
+            assert time.monotonic() < deadline, f"{left} stays: {self.losses()[-2:]}"
+            for line in [one for one in commands if one not in typed or "runaway" in one]:
+                typed.add(line)
+                # Our users know that their jobs succeed.
+                command = re.sub(r"^# Only if [^:]*: ", "", line)
+                print(f"advised: {command}")
+                self._cluster.controllers.leader().tried(f"echo y | {command}")
+            time.sleep(10)
+        for last, names in lost.items():
+            assert set(names) <= {job["name"] for job in self._named(last)["jobs"]}

@@ -1,0 +1,77 @@
+"""What is made of slurmctld's queue of records, and of a slurmdbd that is down or hangs."""
+
+import pytest
+
+from hadelect.core.vocabulary import Outcome
+from hadelect.schedulers.machine import ToolResult
+from hadelect.schedulers.slurm import service
+from hadelect.schedulers.slurm.accounting import HANGS, Accounting
+from tests.schedulers.test_slurm_service import CONF, Head
+
+DOWN, LOCKED = 1, None
+
+
+class Slurm:
+    """Stands in for `sdiag` and `sacctmgr`."""
+
+    def __init__(self, slurmdbd):
+        self.size, self.slurmdbd, self.trials = 0, slurmdbd, 0
+
+    def __call__(self, tool, *_, given=""):
+        if tool == "sdiag":
+            return ToolResult(0, f"Agent queue size:     7\nDBD Agent queue size: {self.size}\n")
+        assert given == "n\n"
+        self.trials += 1
+        return ToolResult(self.slurmdbd)
+
+    def names_after(self, *sizes):
+        """Take one sample every 5 s."""
+        accounting = Accounting(self)
+        for turn, self.size in enumerate(sizes):
+            found = accounting.obstacles(5.0 * turn)
+        return [one.name for one in found]
+
+
+@pytest.mark.parametrize(
+    ("sizes", "slurmdbd", "names"),
+    [
+        ((1, 1, 2, 2), LOCKED, []),
+        ((1, 1, 2, 2, 3), DOWN, ["accounting_waits"]),
+        ((1, 1, 2, 2, 3), LOCKED, ["accounting_waits", "accounting_hangs"]),
+        ((1, 1, 2, 2, 3, 0), LOCKED, []),
+        ((5, 9, 2, 8, 3, 4, 1), LOCKED, []),
+        ((9000, 8000, 7000, 6000, 5000), LOCKED, ["accounting_waits"]),
+    ],
+    ids=["short", "down", "locked", "over", "busy", "catching up"],
+)
+def test_records_that_wait(sizes, slurmdbd, names):
+    assert Slurm(slurmdbd).names_after(*sizes) == names
+
+
+def test_a_locked_database_gets_one_trial_in_five_minutes_and_a_healthy_one_none():
+    locked, healthy = Slurm(LOCKED), Slurm(0)
+    locked.names_after(*[3] * 60)
+    healthy.names_after(*[0, 3] * 30)
+    assert (locked.trials, healthy.trials) == (1, 0)
+
+
+@pytest.fixture
+def head(tmp_path):
+    head = Head(tmp_path / "head")
+    head.write("slurm.conf", f"{CONF}AccountingStorageType=accounting_storage/slurmdbd\n")
+    head.tool("squeue", "echo 'Socket timed out' >&2; exit 1")
+    return head
+
+
+@pytest.mark.full
+def test_a_hang_forbids_a_move_and_explains_a_silent_start(head):
+    head.tool("sacctmgr", f"exec sleep {10 * service.TOOL_SECONDS}")
+    assert head.service.harm_of_move() == HANGS
+    answer = head.service.ask(leads=True)
+    assert (answer.outcome, answer.because) == (Outcome.UNKNOWN, HANGS)
+
+
+def test_a_slurmdbd_that_is_down_forbids_and_explains_nothing(head):
+    head.tool("sacctmgr", "echo 'Connection refused' >&2; exit 1")
+    assert head.service.harm_of_move() == ""
+    assert head.service.ask(leads=True).outcome is Outcome.FAILED

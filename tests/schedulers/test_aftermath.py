@@ -1,0 +1,157 @@
+"""What a loss has done to each job of Slurm. The lines are those of a real power cut."""
+
+import re
+import time
+
+import pytest
+
+from hadelect.schedulers.id_range import IdRange
+from hadelect.schedulers.machine import ToolResult
+from hadelect.schedulers.service import Loss
+from hadelect.schedulers.slurm.aftermath import Aftermath
+from hadelect.schedulers.slurm.job_lists import JobLists
+
+AT = int(time.time())
+
+
+def rows(text):
+    """Return the fields of each line. A time is given in seconds from the loss."""
+    found = []
+    for line in text.strip().splitlines():
+        number, name, state, *rest = line.split(None, 6)
+        times = [one if one == "None" else str(AT + int(one)) for one in rest[:3]]
+        found.append([number, name, "alice", state, *times, *rest[3:]])
+    return found
+
+
+class Slurm:
+    """Stands in for `sacct` and `squeue`. A line has: id, name, state, submit, start, end."""
+
+    def __init__(self, records, queue="", directory="/home"):
+        self.records, self.queue, self.directory = records, queue, directory
+        ids = IdRange(1, 1_000_000, 10_000)
+        self.aftermath = Aftermath(JobLists(self), Loss(AT, 20, 10_019), ids, AT - 9)
+
+    def __call__(self, tool, *words, seconds):
+        if tool == "squeue":
+            lines = [[*row[:7], "", *(row[7:] or ["None|(null)"])] for row in rows(self.queue)]
+            return ToolResult(0, "\n".join(map("|".join, lines)))
+        if self.records is None:
+            return ToolResult(1, complaint="Connection refused")
+        options = dict(re.findall(r"--(\w+)=(\S+)", " ".join(words)))
+        ids = options.get("jobs", "").split(",")
+        is_wanted = (lambda row: row[0] in ids) if ids[0] else (lambda row: row[5] != "None")
+        lines = [[*row, self.directory] for row in filter(is_wanted, rows(self.records))]
+        return ToolResult(0, "\n".join(map(options["delimiter"].join, lines)))
+
+    def survey(self):
+        survey = self.aftermath.survey(has_accounting=True)
+        self.commands = [line.partition("  #")[0] for line in survey.commands]
+        self.incomplete = survey.incomplete
+        return sorted(f"{job.name} {job.fate}" for job in survey.jobs)
+
+
+def surveyed(records, queue="", **more):
+    slurm = Slurm(records, queue, **more)
+    slurm.aftermath.read_early()
+    return slurm, slurm.survey()
+
+
+VOID = """
+20 20 COMPLETED -6 -4 -4
+21 21 PENDING -6 None None
+22 22 RUNNING -6 -4 None
+23 23_[2-4] PENDING -6 None None
+24 23_1 FAILED -6 -4 -2
+"""
+FATES = ["20 finished", "21 lost", "22 lost", "23_1 finished", "23_[2-4] lost"]
+MENDED = VOID.replace("PENDING -6 None None", "COMPLETED -6 None -6").replace(
+    "RUNNING -6 -4 None", "COMPLETED -6 -4 -4"
+)
+
+
+def test_a_void_job_is_lost_unless_it_has_ended_or_is_from_before_the_ids_began_again():
+    slurm, fates = surveyed(VOID)
+    assert (fates, slurm.commands, slurm.incomplete) == (FATES, ["sacctmgr show runawayjobs"], "")
+    slurm.records = MENDED
+    assert (slurm.survey(), slurm.commands) == (FATES, [])
+    assert surveyed("25 25 COMPLETED -9000 None -7000")[1] == []
+
+
+def test_a_later_leader_does_not_take_a_mended_record_for_a_finished_job():
+    slurm = Slurm(MENDED)
+    assert slurm.survey() == ["20 lost", "21 lost", "22 lost", "23_1 finished", "23_[2-4] lost"]
+    assert "only after the start" in slurm.incomplete
+
+
+def test_a_job_that_a_restore_has_brought_back_is_neither_lost_nor_a_runaway():
+    slurm, fates = surveyed("21 21 PENDING -6 None None", "21 21 PENDING -6 None None")
+    assert (fates, slurm.commands) == ([], [])
+
+
+def test_a_slurmdbd_that_is_down_is_asked_again():
+    slurm = Slurm(None)
+    with pytest.raises(OSError, match="refused"):
+        slurm.aftermath.read_early()
+    assert slurm.aftermath.survey(has_accounting=True).is_provisional
+    slurm.records = "21 21 PENDING -6 None None"
+    assert slurm.survey() == ["21 lost"]
+
+
+def test_a_job_that_started_in_the_lost_seconds_runs_twice():
+    records = """
+        7 7 RUNNING -60 -50 None
+        8 8 COMPLETED -60 -50 -15
+        9 9 REQUEUED -60 -50 -15
+        13 13_8 RUNNING -60 -3 None
+        14 14 RUNNING -60 -4 None
+        15 15 COMPLETED -60 -4 -3
+        27 13_5 COMPLETED -60 -4 -2"""
+    queue = """
+        7 7 RUNNING -60 -50 999
+        8 8 COMPLETED -60 -50 -15
+        9 9 PENDING -15 None None
+        13 13_[5-8] PENDING -60 None None
+        14 14 FAILED -60 4 5
+        15 15 RUNNING -60 4 999"""
+    slurm, fates = surveyed(records, queue)
+    assert fates == [f"{name} ran_twice" for name in ("13_5", "13_8", "14", "15")]
+    assert slurm.commands == []
+
+
+def test_the_dependents_of_a_job_that_only_seems_to_run_are_freed_before_it_is_cancelled():
+    records = "11 11 COMPLETED -60 -50 -3\n13 13 COMPLETED -60 -2 -1"
+    queue = """
+        11 11 RUNNING -60 -50 999
+        12 12 PENDING -60 None None Dependency|afterok:11(unfulfilled),afterany:5_*(unfulfilled)
+        13 13 PENDING -60 None None Dependency|afterok:11(unfulfilled)
+        14 14 PENDING -60 None None Dependency|afterany:11(unfulfilled)"""
+    slurm, fates = surveyed(records, queue)
+    assert fates == ["11 finished", "11 stuck", "12 stuck", "13 ran_twice", "13 stuck"]
+    assert slurm.commands == [
+        "scontrol update JobId=12 Dependency=afterany:5",
+        "scancel 13",
+        "scancel 11",
+    ]
+
+
+def test_only_the_holds_and_the_failed_dependencies_of_the_loss_are_named():
+    queue = """
+        3 3 FAILED -900 -800 -700
+        4 4 PENDING -900 None None DependencyNeverSatisfied|afterok:3(failed)
+        5 5 PENDING -900 None None launch failed requeued held|(null)
+        6 6 PENDING 5 None None JobHeldUser|(null)
+        7 7 NODE_FAIL -60 -50 30
+        8 8 PENDING -60 None None DependencyNeverSatisfied|afterok:7(failed)
+        10020 19_24 PENDING 5 None None launch failed requeued held|(null)"""
+    survey = Slurm(None, queue).aftermath.survey(has_accounting=False)
+    assert [job.name for job in survey.jobs] == ["8", "19_24"]
+    assert survey.commands[0].startswith("# Only if")
+    assert survey.commands[1].startswith("scontrol release 19_24 ")
+    assert "no slurmdbd" in survey.incomplete
+
+
+def test_a_user_cannot_forge_a_record_with_the_name_of_a_directory():
+    forged = f"/x\n7|7|bob|COMPLETED|{AT - 60}|{AT - 50}|{AT - 3}|/"
+    _, fates = surveyed("21 21 PENDING -6 None None", "7 7 RUNNING -60 -50 9", directory=forged)
+    assert fates == ["21 lost"]
