@@ -8,6 +8,7 @@ import re
 import shlex
 from collections.abc import Collection, Sequence
 
+from tests.e2e.lab import until
 from tests.real import firewall, manual
 from tests.real.batch import Batch
 from tests.real.judge import Judge
@@ -23,12 +24,6 @@ CHOOSE_SCHEDD = (
     "export _CONDOR_SCHEDD_DAEMON_AD_FILE=/etc/condor/ha-schedd.ad _CONDOR_TCP_KEEPALIVE_INTERVAL=5"
 )
 EVENTS = "events.log"  # In each user's directory, for all jobs.
-NOT_RECONNECTED = (
-    "condor_q -name ha-schedd@ -allusers"
-    " -constraint 'JobStatus == 2 && JobCurrentReconnectAttempt >= 3' -af ClusterId ProcId"
-)
-NO_SESSION = "grep 'Server rejected our session id' \"$(condor_config_val SHADOW_LOG)\""
-VACATE = "_CONDOR_SEC_CLIENT_AUTHENTICATION_METHODS=FS condor_vacate_job -name ha-schedd@ -fast"
 
 # None of this is for hadelect's sake. A container may not do the first three.
 CONTAINER = """
@@ -211,27 +206,14 @@ class Schedd(Batch):
         self.login.tried(self.alice(f"condor_rm {' '.join(map(str, ids))}"))
 
     def node_works(self) -> None:
+        """Only `status` may tell what to type for a job or a slot that is stuck."""
         is_long = "JobStatus == 2 && time() - EnteredCurrentStatus > 60"
         running = self.alice(f"condor_q -constraint '{is_long}' -af JobBatchName")
-        try:
-            self._vacate_jobs_without_a_session()
-            self.login.wait_for(f"! ({running}) | grep ^judged")
-        except AssertionError as error:
-            listed = self.login.sh(self.alice(f"condor_q -constraint '{is_long}' -af ClusterId"))
-            for cluster, machine in itertools.product(listed.split(), self.machines):
-                lines = f"cd /var/log/condor; grep -w '{cluster}[.]0' S*Log* | tail -n 40"
-                error.add_note(f"--- job {cluster} on {machine} ---\n{machine.tried(lines).stdout}")
-            raise
+        is_held = 'RemoteScheddName == "ha-schedd@" && time() - EnteredCurrentActivity > 60'
+        slots = f"condor_status -constraint '{is_held}' -af Name"
 
-    def _vacate_jobs_without_a_session(self) -> None:
-        """Follow the manual for jobs that were starting when a schedd stopped.
+        def stuck() -> str:
+            Judge(self).recovers(may_lose=False)
+            return self.login.sh(f"{slots}; ({running}) | grep ^judged || true; sleep 1")
 
-        HTCondor cannot reconnect to them. Every other job that stays running fails the story.
-        """
-        leader = self.controllers.leader()
-        listed = leader.sh(manual.typed("trouble.md", NOT_RECONNECTED))
-        refused = leader.tried(manual.typed("trouble.md", NO_SESSION)).stdout
-        for job in (".".join(row.split()) for row in listed.splitlines()):
-            if f"({job})" in refused:
-                print(f"by the manual: {VACATE} {job}")
-                leader.sh(f"{manual.typed('trouble.md', VACATE)} {job}")
+        until(lambda: not stuck(), 120, lambda: f"nobody has named {stuck()}")

@@ -4,8 +4,10 @@ Each fault gets the schedd's leader and standby, and removes itself. Two judges 
 """
 
 import contextlib
+import json
 import re
 import time
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -22,22 +24,28 @@ fault = FAULTS.fault
 
 
 class Dags:
-    """Alice's DAGs. Each must succeed, unless a head node has failed while it ran."""
+    """Alice's DAGs. Each must succeed. After a loss, she may have to submit one again."""
 
     def __init__(self, schedd: Schedd) -> None:
-        self._schedd, self.succeeded = schedd, 0
+        self._schedd, self.succeeded, self._aborted = schedd, 0, Counter[str]()
         self._running: dict[str, int] = {}
+        self._may_abort: set[str] = set()
 
     def submit(self) -> None:
         name = f"dag{next(self._schedd.numbers)}"
-        command = submit_dag(name, {f"{name}-{node}": "sleep 2" for node in "ab"})
+        self._begin(name, submit_dag(name, {f"{name}-{node}": "sleep 2" for node in "ab"}))
+
+    def _begin(self, name: str, command: str) -> None:
         self._running[name] = int(self._schedd.login.sh(self._schedd.alice(command)).split()[-1])
         self._schedd.given_ids.append(self._running[name])
 
-    def give_up(self) -> None:
-        if self._running:
-            self._schedd.cancel(list(self._running.values()))
-        self._running = {}
+    def after_loss(self) -> None:
+        """A DAG whose own id is void is gone. The others may abort."""
+        told = self._schedd.login.sh(f"{SCHEDD} lost --format json 2>/dev/null")
+        for loss in json.loads(told)["losses"]:
+            void = range(loss["first_void_id"], loss["last_void_id"] + 1)
+            self._running = {name: one for name, one in self._running.items() if one not in void}
+        self._may_abort.update(self._running)
 
     def have_ended(self) -> bool:
         """Fail the story if a DAG has failed. DAGMan exits with 3 if it is to go on later."""
@@ -45,12 +53,30 @@ class Dags:
         for name in list(self._running):
             log = home / f"{name}.dag.dagman.out"
             text = log.read_text() if log.exists() else ""
-            if codes := re.findall(r"EXITING WITH STATUS ([012])", text):
-                assert codes == ["0"], text[-4000:]
-                assert (home / f"{name}-b.out").read_text() == "data\n"
-                del self._running[name]
-                self.succeeded += 1
+            codes = re.findall(r"EXITING WITH STATUS ([012])", text)[self._aborted[name] :]
+            if not codes:
+                continue
+            if codes != ["0"] and name in self._may_abort:
+                self._may_abort.remove(name)
+                self._aborted[name] += len(codes)
+                self._begin(name, again(name))
+                continue
+            assert set(codes) == {"0"}, text[-4000:]
+            assert (home / f"{name}-b.out").read_text() == "data\n"
+            del self._running[name]
+            self.succeeded += 1
         return not self._running
+
+    def finish(self) -> None:
+        schedd = self._schedd
+        until(self.have_ended, 180, lambda: schedd.login.sh(schedd.alice("condor_q -dag -nobatch")))
+        print(f"{self.succeeded} DAGs have succeeded; {self._aborted.total()} were submitted again")
+
+
+def again(dag: str) -> str:
+    """Return the manual's command for a DAG that has aborted. It prints the new id."""
+    command = manual.typed("schedd.md", "condor_submit_dag my.dag").replace("my.", f"{dag}.")
+    return f"{command} | grep -oP 'to cluster \\K\\d+'"
 
 
 class Judges(Judge):
@@ -68,7 +94,9 @@ class Judges(Judge):
         self.dags.submit()
         with self.matches.fault(waits, may_lose=False), super().fault(outages, may_lose=may_lose):
             yield
-        self.dags.give_up() if may_lose else self.dags.have_ended()
+        if may_lose:
+            self.dags.after_loss()
+        self.dags.have_ended()
         self.without_match = waits[0].unserved
         print(f"         {self.without_match:.1f} s between two matched jobs")
 
@@ -87,11 +115,14 @@ def judged_pool(home: Path, root: Path, package: Path) -> Iterator[Judges]:
         manual.install(site.machines, package)
         negotiator.add_central_manager()
         schedd.set_up(REPLICATED)
+        # With HTCondor's default, a schedd keeps claims between its jobs.
+        schedd.login.sh(f"sed -i /^CLAIM_WORKLIFE/d {CONFIG}/20-*; condor_reconfig")
         judge = Judges(schedd, negotiator)
         with judge.watching(), judge.matches.watching():
             judge.serves()
             judge.matches.serves(2)
             yield judge
+            judge.dags.finish()
 
 
 def is_replaced(machine: Machine, program: str, signal: str) -> None:

@@ -36,7 +36,8 @@ SIMPLE_ADVICE = re.compile(
 )
 # These must be typed on the head node that `status` names.
 ADVICE_ON_A_HEAD = re.compile(
-    rf"^degraded: (?:on )?([\w-]+)[\w.]*:\d+\b.*`((?:{HADELECT} state forget|xargs) [^`]*)`",
+    rf"^degraded: (?:on )?([\w-]+)[\w.]*:\d+\b.*"
+    rf"`((?:{HADELECT} state forget|xargs|[^`]* condor_vacate(?:_job)?) [^`]*)`",
     re.MULTILINE,
 )
 

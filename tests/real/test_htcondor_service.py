@@ -1,17 +1,20 @@
 """The negotiator and a schedd on the same two head nodes, from a pool as get_htcondor leaves it."""
 
 import json
+import re
+import time
 
 import pytest
 
-from tests.e2e.lab import until
-from tests.real import manual
 from tests.real.faults import is_degraded
-from tests.real.get_htcondor import CONFIG, SCHEDD, VACATE, as_user, submit
-from tests.real.htcondor_faults import FAULTS, judged_pool
+from tests.real.get_htcondor import CONFIG, SCHEDD, as_user, description, submit, submit_dag
+from tests.real.htcondor_faults import FAULTS, again, judged_pool
 from tests.real.machines import DOMAIN
 
 USERS = f"alice@{DOMAIN}\nbob@{DOMAIN}"
+STATUS = f"{SCHEDD} status"
+CUT_OFF = """table inet cut { chain input { type filter hook input priority -1;
+    ip saddr 10.0.0.100 tcp dport 9618 reject with tcp reset; }; }"""
 NEW_KEY = """
 cd /etc/condor; cp -a passwords.d tokens.d /root/; rm passwords.d/* tokens.d/*
 echo -n 'another password' | condor_store_cred add -c -i -
@@ -103,21 +106,72 @@ def test_users_are_served_again(judge, cluster, fault):
     assert judge.without_match <= max(60, fault.within)
 
 
-def test_the_dags_have_succeeded(judge, cluster):
-    """HTCondor 25 lets a DAG pause for five minutes after a stop of its schedd."""
-    judge.dags.submit()
-    until(judge.dags.have_ended, 480, lambda: cluster.login.sh(cluster.alice("condor_q -dag")))
-    print(f"{judge.dags.succeeded} DAGs have succeeded")
+def test_a_dag_and_its_slots_work_again_within_a_minute_of_a_planned_move(judge, cluster):
+    """The move comes just after a node has ended, when DAGMan would still hold its slot."""
+    login, nodes = cluster.login, {f"moved-{node}": f"touch /shared/{node}" for node in "abc"}
+    login.sh(cluster.alice(submit_dag("moved", nodes)))
+    login.wait_for("grep 'Job terminated' /shared/alice/moved.dag.nodes.log")
+    with judge.fault([], may_lose=False):
+        cluster.controllers.leader().sh(f"{SCHEDD} handover")
+        moved_at = int(time.time())
+        login.wait_for("test -e /shared/c", 60)
+        print(f"the DAG has run its last node {time.time() - moved_at:.0f} s after the move")
+    is_idle = f'State == "Claimed" && Activity == "Idle" && EnteredCurrentActivity < {moved_at}'
+    assert not login.sh(f"condor_status -constraint '{is_idle}' -af Name")
 
 
-def test_root_makes_the_job_of_a_user_run_again(judge, cluster):
+def test_status_names_the_command_that_frees_a_blocked_slot(judge, cluster):
+    text = description("keeps", "true", "keep_claim_idle = 900", "log = keeps.log")
+    cluster.login.sh(cluster.alice(f"echo {text} | condor_submit -terse; condor_wait keeps.log"))
+    with judge.fault([], may_lose=False):
+        cluster.controllers.leader().sh(f"{SCHEDD} handover")
+        is_degraded(judge, "slots_blocked")
+    cluster.node_works()
+
+
+def test_status_names_the_command_for_a_job_that_does_not_reconnect(judge, cluster):
+    """The first run of the job is cut off from the schedd."""
+    login = cluster.login
     script = "if [ -e /shared/once ]; then exit 44; fi; touch /shared/once; sleep 600"
-    job = cluster.login.sh(cluster.alice(submit("again", script, is_held=False))).split()[-1]
-    cluster.login.wait_for("test -e /shared/once")
-    cluster.controllers.leader().sh(f"{manual.typed('trouble.md', VACATE)} {job}")
-    cluster.login.wait_for(
+    job = login.sh(cluster.alice(submit("again", script, is_held=False))).split()[-1]
+    login.wait_for("test -e /shared/once")
+    with judge.fault([], may_lose=False):
+        login.sh(f"nft -f - <<< '{CUT_OFF}'")
+        cluster.controllers.leader().sh(f"{SCHEDD} handover")
+        login.wait_for(f"{SCHEDD} status | grep '^degraded.* {job}[ )].*jobs_stuck'")
+        (command,) = re.findall(r"`(\S+ condor_vacate_job [^`]*)`", login.tried(STATUS).stdout)
+        cluster.controllers.leader().sh(command)
+        login.sh("nft delete table inet cut")
+    login.wait_for(
         cluster.alice(f"condor_history -name ha-schedd@ {job} -af ExitCode | grep -x 44")
     )
+    cluster.node_works()
+
+
+def test_lost_names_the_dag_of_a_lost_node(judge, cluster):
+    login, home = cluster.login, "/shared/alice"
+    leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
+    nodes = {"cut-a": "until [ -e /shared/go ]; do sleep 0.2; done", "cut-b": "sleep 5"}
+    login.sh(cluster.alice(submit_dag("cut", nodes)))
+    login.wait_for(f"grep 'Job executing' {home}/cut.dag.nodes.log")
+    judge.serves(4)
+    with judge.fault([], may_lose=True):
+        leader.sh("systemctl kill --signal=STOP hadelect-replication@schedd; touch /shared/go")
+        login.wait_for(f"grep -c 'Job submitted' {home}/cut.dag.nodes.log | grep -x 2")
+        leader.power_off()
+        standby.wait_for("pgrep -x condor_schedd")
+        leader.boot()
+        login.wait_for(f"{SCHEDD} lost | grep 'DAG {home}/cut.dag '", 60)
+    print(login.sh(f"{SCHEDD} lost | grep -B1 ' DAG /'"))
+    login.wait_for(f"grep 'EXITING WITH STATUS 1' {home}/cut.dag.dagman.out")
+    login.sh(cluster.alice(again("cut")))
+    login.wait_for(f"grep 'EXITING WITH STATUS 0' {home}/cut.dag.dagman.out")
+    cluster.node_works()
+
+
+def test_the_dags_have_succeeded(judge, cluster):
+    judge.dags.submit()
+    judge.dags.finish()
 
 
 def test_an_ordinary_schedd_on_a_head_node_is_not_ours(judge, cluster):

@@ -25,6 +25,7 @@ from hadelect.config.model import Config
 from hadelect.core.fault_names import FaultName
 from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.htcondor import job_log
+from hadelect.schedulers.htcondor.leftovers import Leftovers
 from hadelect.schedulers.htcondor.machines import host_of
 from hadelect.schedulers.htcondor.program import JOB_LOG, SCHEDD, port_in
 from hadelect.schedulers.htcondor.service import CondorService, room_obstacles
@@ -39,7 +40,7 @@ MARGIN = CLUSTERS_PER_SECOND * UNKNOWN_SECONDS
 HIGHEST_ID = 2**31 - 1
 # Lost jobs are searched in so many bytes at the end of a saved copy's job_queue.log.
 LAST_BYTES = 16 * 2**20
-OF_CLUSTER = re.compile(r'^103 0(\d+)\.-1 (Owner|Iwd|Cmd) "(.*)"$', re.MULTILINE)
+OF_CLUSTER = re.compile(r'^103 0(\d+)\.-1 (Owner|Iwd|Cmd|DAGManNodesLog) "(.*)"$', re.MULTILINE)
 NUMBERS = [f"SCHEDD_CLUSTER_{name}_VALUE" for name in ("INITIAL", "MAXIMUM", "INCREMENT")]
 NO_ADDRESS = "HAD_SCHEDULER = schedd needs HAD_SERVICE_ADDRESS, and `-p PORT` in SCHEDD_ARGS"
 NOT_ADVERTISED = (
@@ -77,6 +78,7 @@ class ScheddService(CondorService):
         self._read = (b"", 0, 0)
         # `_times_unknown` counts the checks in a row in which no collector knew this schedd.
         self._times_unknown = 0
+        self._leftovers = Leftovers(0)
 
     def environment(self) -> dict[str, str]:
         """Return the environment variables that bind the schedd to the service address and its own
@@ -92,6 +94,8 @@ class ScheddService(CondorService):
             "HAD_USE_PRIMARY": "True",
             "SCHEDD_LOG": f"$(LOG)/SchedLog.{self._config().pool}",
             "SCHEDD_INTERVAL": "30",
+            # DAGMan exits at each stop of the schedd, and HTCondor 25 would pause it for 300 s.
+            "SCHEDULER_UNIVERSE_COOL_DOWN_DURATION": "5",
         }
         if address:
             # The schedd's own connections come from the service address, too, so the next leader
@@ -156,19 +160,15 @@ class ScheddService(CondorService):
         return Answer(Outcome.DONE)
 
     def tend(self) -> None:
-        """Check whether any collector knows the schedd, and count the checks in a row that have
-        failed.
-
-        After three failures, the pool is degraded, because no job is matched unless a collector
-        knows its schedd.
-        """
+        """Check that a collector knows the schedd, and that no earlier schedd blocks a slot."""
         tools, own = self._tools, self._config().me.host
         named = values.entries(tools.settings("COLLECTOR_HOST")["COLLECTOR_HOST"])
         collectors = sorted(named, key=lambda one: short_name(host_of(one)) != short_name(own))
-        words = ("-schedd", "-af", "MyAddress")
+        words, endpoint = ("-schedd", "-af", "MyAddress"), self._endpoint()
         known = (tools.run("condor_status", "-pool", one, *words).output for one in collectors)
-        is_known = any(f"<{self._endpoint()}" in addresses for addresses in known)
+        is_known = any(f"<{endpoint}" in addresses for addresses in known)
         self._times_unknown = 0 if is_known else self._times_unknown + 1
+        self._leftovers.look(tools, collectors, endpoint, time.time())
 
     # --- Could this member serve? ---
 
@@ -204,6 +204,8 @@ class ScheddService(CondorService):
             found.append(
                 Obstacle(Severity.NOT_READY, NOT_ADVERTISED, FaultName.SCHEDD_NOT_ADVERTISED)
             )
+        if leads and self.pid:
+            found += self._leftovers.obstacles
         if self.is_in_daemon and not leads and not self.pid:
             found += self._port_obstacles()
         state = self._config().state_paths
@@ -289,6 +291,7 @@ class ScheddService(CondorService):
           CONDOR_FSYNC is off.
         """
         self._read, self._times_unknown = (b"", 0, 0), 0
+        self._leftovers = Leftovers(time.time())
         settings = self._read_settings()
         log, counter, ids = settings["JOB_QUEUE_LOG"], self.counter(), self._ids()
         is_synced = settings["CONDOR_FSYNC"].lower() in {"", *parser.TRUE}
@@ -317,7 +320,9 @@ class ScheddService(CondorService):
                     if ids.steps(void[0], int(number)) <= ids.steps(*void):
                         clusters[int(number)][name] = value
         for number, found in sorted(clusters.items()):
-            yield LostJob(number, *(found.get(name, "") for name in ("Owner", "Iwd", "Cmd")))
+            user, directory, program = (found.get(name, "") for name in ("Owner", "Iwd", "Cmd"))
+            dag = found.get("DAGManNodesLog", "").removesuffix(".nodes.log").replace("/./", "/")
+            yield LostJob(number, user, directory, program, dag=dag)
 
 
 def _unknown_format(log: Path | str) -> str:

@@ -1,0 +1,147 @@
+"""Finds the slots and the jobs that an earlier schedd has left stuck. It changes nothing.
+
+A schedd stores only the claims on which a job runs. An execute node keeps any other claim for 20
+minutes, and a job that the queue has lost for 40 minutes.
+"""
+
+import contextlib
+import json
+import shlex
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from hadelect.config.errors import printable
+from hadelect.core.fault_names import FaultName
+from hadelect.schedulers.htcondor.tools import TOOL_SECONDS, Tools
+from hadelect.schedulers.service import Obstacle, Severity
+
+WATCHED_SECONDS = 600  # A collector that has just started needs this long to learn of all slots.
+ATTEMPTS = 3  # A shadow has tried so often to reconnect after about half a minute.
+MOST_NAMED = 20
+MOST_COMPARED = 1_000  # The names must fit into one argument.
+# With this, root may change the job of a user.
+AS_ROOT = "_CONDOR_SEC_CLIENT_AUTHENTICATION_METHODS=FS"
+RUNNING = ("condor_q", "-allusers", "-constraint", "member(JobStatus, {2, 6, 7})")
+JOB_FIELDS = ("JobCurrentStartDate", "JobCurrentReconnectAttempt", "RemoteHost")
+
+
+@dataclass(frozen=True, slots=True)
+class Queue:
+    """The running jobs."""
+
+    slots: set[str]
+    attempts: dict[str, int]  # Of each job that an earlier schedd has started, to reconnect.
+
+
+class Leftovers:
+    """What the schedd that started at `started_at` has inherited, and cannot use."""
+
+    def __init__(self, started_at: float) -> None:
+        self._started_at = int(started_at)
+        self._slots: set[str] = set()
+        self._jobs: set[str] = set()
+        self.obstacles: list[Obstacle] = []
+
+    def look(self, tools: Tools, collectors: Sequence[str], endpoint: str, now: float) -> None:
+        """Update `obstacles` with what this look and the last one have both found.
+
+        One look is not enough, because the collectors and the schedd answer at different times.
+        """
+        is_watched = now - self._started_at < WATCHED_SECONDS
+        if not (is_watched or self._slots or self._jobs):
+            return
+        try:
+            name = tools.settings("SCHEDD_NAME")["SCHEDD_NAME"]
+            queue = self._queue(tools, endpoint)
+        except OSError:
+            self.obstacles = []
+            return
+        blocked = self._blocked(tools, collectors, name, queue)
+        slots = set[str]().union(*blocked.values())
+        jobs = {job for job, attempts in queue.attempts.items() if attempts >= ATTEMPTS}
+        lasting = {collector: found & self._slots for collector, found in blocked.items()}
+        self.obstacles = [
+            *_of_slots(lasting, self._started_at),
+            *_of_jobs(name, jobs & self._jobs, self._started_at),
+        ]
+        self._slots = slots if is_watched else slots & self._slots
+        self._jobs = jobs if is_watched else jobs & self._jobs
+
+    def _queue(self, tools: Tools, endpoint: str) -> Queue:
+        rows = _rows(tools, (*RUNNING, "-af:j", *JOB_FIELDS), 4, SCHEDD_HOST=endpoint)
+        old = [row for row in rows if _number(row[1]) <= self._started_at]
+        return Queue({slot for *_, slot in rows}, {row[0]: _number(row[2]) for row in old})
+
+    def _blocked(
+        self, tools: Tools, collectors: Sequence[str], name: str, queue: Queue
+    ) -> dict[str, set[str]]:
+        """Return the blocked slots that each collector knows, and that no other one contradicts.
+
+        After a fault of its head node, a collector may lack some slots, or have old ads of them.
+        """
+        is_old = (
+            f'State == "Claimed" && RemoteScheddName == {json.dumps(name)}'
+            f" && PartitionableSlot =!= true && EnteredCurrentActivity <= {self._started_at}"
+        )
+        found = {}
+        for collector in collectors:
+            with contextlib.suppress(OSError):
+                claims = _slots(tools, collector, is_old)
+                unknown = {slot for slot, job in claims if job not in queue.attempts}
+                # If an execute node's clock is behind, a new claim looks old.
+                found[collector] = unknown - queue.slots
+        names = sorted(set[str]().union(*found.values()))[:MOST_COMPARED]
+        is_other = f"member(Name, {{{json.dumps(names)[1:-1]}}}) && ({is_old}) =!= true"
+        agreed = set(names)
+        for collector in found if names else ():
+            with contextlib.suppress(OSError):
+                agreed -= {slot for slot, _ in _slots(tools, collector, is_other)}
+        return {collector: slots & agreed for collector, slots in found.items()}
+
+
+def _slots(tools: Tools, collector: str, constraint: str) -> list[list[str]]:
+    words = ("condor_status", "-pool", collector, "-constraint", constraint)
+    return _rows(tools, (*words, "-af", "Name", "JobId"), 2)
+
+
+def _rows(tools: Tools, words: Sequence[str], count: int, **settings: str) -> list[list[str]]:
+    ran = tools.run(*words, seconds=TOOL_SECONDS, given="", **settings)
+    if ran.code != 0:
+        raise OSError(ran.complaint)
+    return [row for row in map(str.split, ran.output.splitlines()) if len(row) == count]
+
+
+def _number(text: str) -> int:
+    return int(text) if text.isdecimal() else 0
+
+
+# Each command selects by the time, so that it spares a new job if it is typed late or twice.
+
+
+def _of_slots(known: Mapping[str, set[str]], started_at: int) -> Iterator[Obstacle]:
+    collector = max(known, key=lambda one: len(known[one]), default="")
+    if slots := known.get(collector):
+        pool = f"-pool {shlex.quote(collector)}"
+        command = (
+            f"condor_status {pool} {_first(slots)} -constraint 'EnteredCurrentActivity <="
+            f" {started_at}' -af Name | xargs -r condor_vacate {pool} -fast"
+        )
+        text = f"an earlier schedd has left slots blocked ({len(slots)}); `{command}` frees them"
+        yield Obstacle(Severity.NOT_READY, text, FaultName.SLOTS_BLOCKED)
+
+
+def _of_jobs(schedd: str, jobs: Collection[str], started_at: int) -> Iterator[Obstacle]:
+    if jobs:
+        command = (
+            f"{AS_ROOT} condor_vacate_job -name {shlex.quote(schedd)} -fast -constraint"
+            f" 'JobCurrentStartDate <= {started_at} && JobCurrentReconnectAttempt >= {ATTEMPTS}'"
+        )
+        text = (
+            f"the schedd cannot reconnect to running jobs ({len(jobs)}: {_first(jobs)}); if their"
+            f" execute nodes are up, `{command}` makes them run again from the beginning"
+        )
+        yield Obstacle(Severity.NOT_READY, text, FaultName.JOBS_STUCK)
+
+
+def _first(names: Collection[str]) -> str:
+    return printable(shlex.join(sorted(names)[:MOST_NAMED]))

@@ -1,0 +1,70 @@
+"""Which slots and jobs a new schedd reports as stuck. The stand-ins print what the tools print."""
+
+import re
+
+import pytest
+
+from hadelect.schedulers.htcondor.leftovers import WATCHED_SECONDS, Leftovers
+from hadelect.schedulers.htcondor.tools import Tools
+from tests.schedulers.condor_tools import install
+
+START = 1_800_000_000
+# The file POOL has the old claims at that collector, and POOL-newer the slots that have changed.
+STATUS = 'case $4 in member*) cat "$HOME/$2-newer";; *) cat "$HOME/$2";; esac'
+
+
+class Pool:
+    def __init__(self, home):
+        self.home, self.leftovers = home, Leftovers(START)
+        install(home, "condor_config_val", "echo ha@")
+        install(home, "condor_status", STATUS)
+        install(home, "condor_q", 'cat "$HOME/queue"')
+        self.has(queue="", cm1="", cm2="", cm1_newer="", cm2_newer="")
+
+    def has(self, **files):
+        for name, text in files.items():
+            (self.home / name.replace("_", "-")).write_text(text)
+
+    def look(self, age=1):
+        tools = Tools([f"{self.home}/condor_schedd"], {"HOME": str(self.home), "PATH": "/bin"})
+        self.leftovers.look(tools, ["cm1", "cm2"], "10.0.0.100:9615", START + age)
+        texts = [one.text for one in self.leftovers.obstacles]
+        assert all(f"<= {START}" in text for text in texts), "a command would hit newer jobs"
+        return [re.search(r"(?<=-pool ).*?(?= -constraint)|(?<=: ).*?(?=\))", t)[0] for t in texts]
+
+
+@pytest.fixture
+def pool(tmp_path):
+    return Pool(tmp_path)
+
+
+def test_an_idle_claim_and_the_run_of_a_lost_job_are_named_at_the_second_look(pool):
+    pool.has(
+        cm2="idle undefined\nlost 9.0\nagain 6.0\nknown 5.0\nnew 7.0\n",
+        queue=f"5.0 {START - 9} undefined t\n6.0 {START + 5} undefined s\n7.0 {START + 5} 0 new",
+    )
+    assert pool.look() == []
+    assert pool.look() == ["cm2 again idle lost"]
+    pool.has(cm2="")
+    assert pool.look() == []
+
+
+def test_a_slot_is_not_named_if_another_collector_knows_better(pool):
+    pool.has(cm1="stale 9.0\n", cm2_newer="stale 77.0\n")
+    assert pool.look() == pool.look() == []
+
+
+def test_a_dead_collector_hides_nothing_and_a_silent_schedd_proves_nothing(pool):
+    pool.has(cm2="lost 9.0\n")
+    (pool.home / "cm1").unlink()
+    assert [pool.look(), pool.look()][1] == ["cm2 lost"]
+    (pool.home / "queue").unlink()
+    assert pool.look() == []
+
+
+def test_only_a_job_that_fails_to_reconnect_soon_after_the_start_is_ours(pool):
+    pool.has(queue=f"5.0 {START - 9} 3 a\n6.0 {START - 9} 1 b\n7.0 {START + 9} 4 c\n")
+    pool.look()
+    pool.has(queue=f"5.0 {START - 9} 9 a\n6.0 {START - 9} 9 b\n")
+    for _ in range(2):
+        assert pool.look(WATCHED_SECONDS + 1) == ["5.0"]
