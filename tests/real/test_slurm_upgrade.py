@@ -1,0 +1,96 @@
+"""Slurm is upgraded by three releases under a stream of jobs, by the manual and carelessly."""
+
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+
+from tests.real import manual, packages, slurm_site
+from tests.real.faults import is_degraded
+from tests.real.judge import Judge
+from tests.real.machines import on_all
+
+pytestmark = pytest.mark.skipif(not os.environ.get("HADELECT_NEWEST"), reason="it needs NEWEST=1")
+NAMES = ("slurmctld", "slurmd", "slurm-client")
+INSTALL = "DEBIAN_FRONTEND=noninteractive apt-get install -qq -o Dpkg::Options::=--force-unsafe-io"
+UPGRADE = f"cd /shared/newer; {INSTALL} $(ls ./*.deb | grep -v -e slurmdbd -e mysql-plugin); sync"
+
+
+@pytest.fixture
+def cluster(stable_root, package, tmp_path):
+    with slurm_site.running(tmp_path, stable_root, package) as cluster:
+        newest = Path(f"{stable_root}-newest")
+        debs = packages.downloaded(stable_root, *NAMES, "slurmdbd", sources_of=newest)
+        shutil.copytree(debs, cluster.db.site.shared / "newer")
+        # Newer commands cannot talk to an older slurmctld, so users avoid the witness.
+        cluster.login = cluster.node
+        yield cluster
+
+
+@pytest.fixture
+def judge(cluster):
+    """Slurmdbd is upgraded first. In the end, no job is lost, and slurmdbd knows each one."""
+    judge, outages = Judge(cluster, runs_jobs=True), []
+    with judge.watching():
+        judge.serves(20)
+        with judge.fault(outages, may_lose=False):
+            cluster.db.sh(f"cd /shared/newer; {INSTALL} ./*.deb; systemctl restart slurmdbd")
+            cluster.db.wait_for("sacctmgr show cluster")
+            yield judge
+    print(f"{outages[0]}, of {len(judge.jobs)} jobs")
+    assert "no loss" in cluster.desk.sh("hadelect lost")
+    old, new = (one.sh("squeue --version") for one in (cluster.node, cluster.controllers.leader()))
+    assert old != new
+    cluster.node_works()
+    ids = ",".join(str(job.id) for job in judge.jobs)
+    known = f"sacct -a -X -nP -o JobID -j {ids} | cut -d_ -f1 | sort -u | wc -l"
+    cluster.db.wait_for(f"[ $({known}) = {len(judge.jobs)} ]")
+
+
+def moves_forward_only(judge, old, new):
+    is_degraded(judge, f"{new}.*cannot be undone.*hadelect handover")
+    assert judge.cluster.controllers.leader() is old
+    old.sh(manual.typed("slurm.md", "hadelect handover"))
+    judge.is_served_again()
+    assert judge.cluster.controllers.leader() is new
+    cannot_move_back(judge, old, new)
+
+
+def cannot_move_back(judge, old, new):
+    is_degraded(judge, f"{old}.*cannot read the state")
+    assert "cannot read the state" in new.sh("hadelect handover", code=1)
+
+
+def upgrade_by_the_manual(standby):
+    standby.sh(f"{manual.typed('slurm.md', 'hadelect drain cm2')[:-3]}{standby}")
+    standby.sh(UPGRADE)
+    standby.sh(f"{manual.typed('slurm.md', 'hadelect undrain cm2')[:-3]}{standby}")
+
+
+def test_by_the_manual(judge, cluster):
+    leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
+    upgrade_by_the_manual(standby)
+    moves_forward_only(judge, leader, standby)
+    upgrade_by_the_manual(leader)
+    manual.all_ok(leader)
+    leader.sh("hadelect handover")
+    cluster.desk.sh(UPGRADE)
+
+
+def test_the_standby_and_the_witness_get_it_without_a_drain(judge, cluster):
+    leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
+    on_all([standby, cluster.desk], UPGRADE)
+    judge.serves(200)  # Longer than hadelect waits before it blames a leader.
+    moves_forward_only(judge, leader, standby)
+    leader.sh(UPGRADE)
+
+
+def test_the_leader_gets_it_first_and_is_reconfigured(judge, cluster):
+    leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
+    leader.sh(UPGRADE)
+    judge.serves(20)
+    cluster.node.sh("scontrol reconfigure")
+    judge.is_served_again()
+    cannot_move_back(judge, standby, leader)
+    standby.sh(UPGRADE)
