@@ -54,7 +54,7 @@ from hadelect.setup.conf import replication_list
 from hadelect.setup.files import File, content_of, finish_writing, write_all
 from hadelect.setup.installation import own_entry_among
 from hadelect.setup.layout import Layout, identity_files
-from hadelect.setup.pool import entry_of
+from hadelect.setup.pool import entry_of, with_value
 from hadelect.setup.steps import carry
 
 days_option = click.option(
@@ -336,18 +336,18 @@ def issue(  # noqa: PLR0913 - One parameter per option.
 
 
 def _with_newcomer(site: Site, entry: Address, *, is_witness: bool) -> str:
-    """Return the text of this machine's hadelect.conf, with added lines that make `entry` a
-    member.
-    """
+    """Return the text of this machine's hadelect.conf, with `entry` as a further member."""
     pool = site.pool
     name, listed = (
         ("HAD_WITNESS_LIST", pool.witnesses) if is_witness else ("HAD_LIST", pool.members)
     )
-    lines = [f"{name} = {', '.join(one.name for one in (*listed, entry))}"]
+    text = with_value(
+        site.conf, site.layout.conf, name, ", ".join(one.name for one in (*listed, entry))
+    )
     if pool.replication and not is_witness:
-        daemons = ", ".join(one.name for one in pool.replication)
-        lines.append(f"REPLICATION_LIST = {daemons}, {replication_list([entry])}")
-    return "\n".join([site.conf.rstrip(), "", f"# With {entry.host}.", *lines, ""])
+        daemons = [*(one.name for one in pool.replication), replication_list([entry])]
+        text = with_value(text, site.layout.conf, "REPLICATION_LIST", ", ".join(daemons))
+    return text
 
 
 @certs.command()

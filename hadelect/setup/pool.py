@@ -1,6 +1,7 @@
 """Parses a hadelect.conf that is not written yet, and the members that `init` gets as options."""
 
 import contextlib
+import re
 from pathlib import Path
 
 from hadelect.config import values
@@ -30,6 +31,19 @@ def settings_with_config_d(text: str, path: Path) -> Settings:
         with contextlib.suppress(OSError, ValueError):  # `check config` reports such a file.
             language.read(file)
     return Settings(language)
+
+
+def with_value(text: str, path: Path, name: str, value: str) -> str:
+    """Return `text`, the content of the file `path`, with one line that gives `name` this value.
+
+    The line takes the place of the old ones. If it would not win there, it is appended.
+    """
+    line = f"{name} = {value}\n"
+    old = rf"^[ \t]*{name}[ \t]*=(?:.*\\[ \t\r]*\n)*.*\n?"
+    first, *rest = re.split(old, text, flags=re.MULTILINE | re.IGNORECASE)
+    edited = "".join([first, line, *rest])
+    found = settings_in(edited, path).macros.find(name) if rest else None
+    return edited if found and found.text == value else f"{text.rstrip()}\n\n{line}"
 
 
 def _language_of(text: str, path: Path) -> Language:

@@ -15,7 +15,7 @@ from hadelect.runtime.net.tls import read_and_try
 from hadelect.schedulers.recipe import Pool
 from hadelect.setup.carried_file import CarriedFile, Purpose, read_carried_file
 from hadelect.setup.certificates import Authority, Identity, certificates_in, is_of_client, names_of
-from hadelect.setup.pool import settings_in
+from hadelect.setup.pool import settings_in, with_value
 from tests.setup.conftest import (
     MEMBERS,
     PROGRAM,
@@ -55,6 +55,21 @@ def test_a_newcomers_file_names_it(first: Machine, options, sizes):
     pool = Pool.of(settings)
     assert (len(pool.members), len(pool.witnesses)) == sizes
     assert len(settings.members("REPLICATION_LIST")) == sizes[0]
+    conf = read_carried_file(first.etc / "carry/fd77__4.json").conf
+    assert len(conf.splitlines()) == len(first.conf.read_text().splitlines())
+
+
+@pytest.mark.parametrize(
+    ("text", "edited"),
+    [
+        ("had_list=a, \\\n b\nX = 1", "HAD_LIST = new\nX = 1"),
+        ("HAD_LIST = a\nX = 1\nHAD_LIST = a, b\n", "HAD_LIST = new\nX = 1\n"),
+        ("# HAD_LIST = a\n", "# HAD_LIST = a\n\nHAD_LIST = new\n"),
+        ("HAD_LIST = a\nHAD_LIST += b\n", "HAD_LIST = a\nHAD_LIST += b\n\nHAD_LIST = new\n"),
+    ],
+)
+def test_a_list_is_replaced_where_the_new_line_wins(tmp_path: Path, text: str, edited: str):
+    assert with_value(text, tmp_path / "hadelect.conf", "HAD_LIST", "new") == edited
 
 
 def test_a_client_gets_no_members_name(first: Machine):
