@@ -90,6 +90,21 @@ def test_purging_deletes_every_record_that_the_manual_lists(tmp_path: Path) -> N
     assert list((tmp_path / "var/lib").rglob("*")) == []
 
 
+def test_purging_prints_the_commands_that_remove_the_rest(tmp_path: Path) -> None:
+    """The second copy of a state that is gone may be the last one."""
+    state = tmp_path / "it's"
+    write(tmp_path, "etc/hadelect/hadelect.conf", f"STATE_FILE = {state}/jobs, {state}/gone\n")
+    write(tmp_path, "etc/hadelect/pools/q/hadelect.conf", f"STATE_FILE = {state}/q\n")
+    stay = {"it's/jobs", "it's/q", "it's/.gone.hadelect", "etc/systemd/system/site.service"}
+    ours = ("etc/systemd/system/hadelect-had.service.d/a.conf", "etc/sysctl.d/hadelect.conf")
+    for name in (*stay, *ours, "it's/.jobs.hadelect/1", "it's/.q.hadelect"):
+        write(tmp_path, name)
+    commands = re.findall("^    (.*)", ran(tmp_path, "postrm", "purge"), re.MULTILINE)
+    subprocess.run(["sh", "-ec", "\n".join(commands)], check=True)
+    left = (path for path in tmp_path.rglob("*") if path.is_file())
+    assert {str(path.relative_to(tmp_path)) for path in left} == stay
+
+
 def checked(home: Path, release: str, any_release: str = "") -> subprocess.CompletedProcess[str]:
     name, _, number = release.partition(" ")
     version = f'VERSION_ID="{number}"' if number else ""

@@ -201,6 +201,10 @@ def test_purging_keeps_every_copy_and_none_of_the_records(site: Site) -> None:
     assert f"{STATE_DIR}/drill.tar" in printed
     machine.sh(f"{DAEMONS} || {SCHEDULER}", code=1)
     machine.sh("test -s /var/lib/queue/jobs -a ! -e /etc/needrestart/conf.d/hadelect.conf")
+    machine.sh("systemctl start firewalld")
+    machine.sh("\n".join(re.findall("^    ((?:rm|sed) .*)", printed, re.MULTILINE)))
+    machine.sh("firewall-cmd --check-config; systemctl stop firewalld")
+    assert not machine.sh("find /etc /var/lib/.queue* -name '*hadelect*' 2>/dev/null", code=None)
 
 
 def test_removing_stops_a_pool_with_a_name_and_leaves_one_from_git(
