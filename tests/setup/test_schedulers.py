@@ -275,7 +275,8 @@ def test_a_directory_of_other_programs_is_not_replicated(machine: Machine, home:
     (home / "link").symlink_to("server_priv")
     (home / "more.conf").write_text(f"SlurmctldHost=127.0.0.1,10.77.0.2\n{lines.format(home=home)}")
     refusal = machine.init("--scheduler", "slurm", *ADDRESS, "--state-is", "local", code=1).stderr
-    assert f"name that directory in StateSaveLocation of {home}/slurm.conf" in refusal
+    file = "more.conf" if lines else "slurm.conf"
+    assert f"name that directory in StateSaveLocation of {home}/{file}" in refusal
     assert not machine.root.exists()
 
 

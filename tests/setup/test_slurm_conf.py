@@ -333,6 +333,34 @@ def test_a_new_head_node_lacks_something(slurm: Slurm, line: str, words: str):
     assert words in step.text
 
 
+def test_each_line_goes_into_the_file_that_sets_it(slurm: Slurm):
+    hosts, times = slurm.conf.with_name("hosts.conf"), slurm.conf.with_name("times.conf")
+    hosts.write_text("SlurmctldHost=cm1\n")
+    times.write_text("MessageTimeout=10\n")
+    slurm.write("Include hosts.conf\nInclude times.conf")
+    slurm.init()
+    steps = slurm.ask("hindrances")
+    files = {re.findall(r"into (\S+)[.,]", step.text)[0]: step.commands for step in steps}
+    assert files == {
+        str(hosts): (MOVING,),
+        str(times): ("MessageTimeout=30",),
+        str(slurm.conf): ("UnkillableStepTimeout=150",),
+    }
+    assert f"MessageTimeout=30 into {times}" in next(advice_on(load(slurm.machine.conf)))
+    assert f"{hosts} and {times} and slurm.conf on" in slurm.ask("clients")[0].text
+    hosts.write_text(f"{MOVING}\n")
+    assert slurm.ask("hindrances_without_pool")[0].text.startswith(f"In {hosts}, ")
+
+
+@pytest.mark.parametrize("question", ["clients", "clients_without_pool"])
+def test_configless_machines_skip_the_step_about_slurm_conf(slurm: Slurm, question: str):
+    slurm.write(f"{READY}\nSlurmctldParameters=enable_configless")
+    slurm.init()
+    fetch, edit, *_ = slurm.ask(question)
+    assert "--conf-server" in fetch.text
+    assert edit.text.startswith("Skip this step on configless machines.")
+
+
 def test_an_ipv6_address_must_be_enabled(slurm: Slurm):
     slurm.write("CommunicationParameters=block_null_hash")
     steps = list(conflicts.required_edits(SlurmConf(slurm.conf), ip_address("fd00::100")))

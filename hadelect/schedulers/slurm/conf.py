@@ -138,6 +138,10 @@ class SlurmConf:
         """Return the lines that begin with one of these settings. Give the names in lower case."""
         return [line for name in names for line in self._lines.get(name, ())]
 
+    def file_of(self, *names: str) -> Path:
+        """Return the file with the last line that sets one of `names`, or else slurm.conf."""
+        return next((line.file for line in self.lines(*names)[-1:]), self.path)
+
     def has_word(self, name: str, word: str) -> bool:
         """Return whether the value of the setting `name` contains `word`, in upper or lower case.
 

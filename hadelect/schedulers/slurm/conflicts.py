@@ -9,12 +9,12 @@ controllers.
 import contextlib
 import os
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from hadelect.schedulers.machine import account_of, find_tool, run_tool
 from hadelect.schedulers.recipe import Step, short_name
-from hadelect.schedulers.slurm.conf import DEFAULT_STATE, Line, SlurmConf, number_in
+from hadelect.schedulers.slurm.conf import DEFAULT_STATE, HOST_SETTINGS, Line, SlurmConf, number_in
 from hadelect.schedulers.slurm.controllers import Ip, controllers_in, in_place_of, ips_of
 
 MESSAGE_TIMEOUT = 30  # Slurm's commands should wait this many seconds for a slurmctld that moves.
@@ -108,7 +108,7 @@ def parse_errors(
     asked = (tool, "show", "hostnames", "any")  # This command needs no running slurmctld.
     ran = run_tool(asked, ANSWER_SECONDS, {**environ, "SLURM_CONF": str(conf.path)}, user=user)
     if ran.code and (lines := re.findall(r"error: (.*Pars(?:e|ing) error.*)", ran.errors)):
-        yield Step(f"Correct {conf.path}, because Slurm cannot read it: {'; '.join(lines[:2])}")
+        yield Step(f"Correct the line that Slurm cannot read: {'; '.join(lines[:2])}")
 
 
 def _has_own_auth(conf: SlurmConf) -> bool:
@@ -131,6 +131,19 @@ def timeout_lines(conf: SlurmConf) -> list[str]:
     ]
 
 
+def names_replaced_by(line: str) -> tuple[str, ...]:
+    name = line.partition("=")[0].lower()
+    return HOST_SETTINGS if name in HOST_SETTINGS else (name,)
+
+
+def by_file(conf: SlurmConf, lines: Iterable[str]) -> dict[Path, list[str]]:
+    """Return these new lines by the file that has the lines which they replace."""
+    files: dict[Path, list[str]] = {}
+    for line in lines:
+        files.setdefault(conf.file_of(*names_replaced_by(line)), []).append(line)
+    return files
+
+
 def is_configless(conf: SlurmConf) -> bool:
     return conf.has_word("slurmctldparameters", "enable_configless")
 
@@ -148,9 +161,10 @@ def configless_advice(conf: SlurmConf, server: str) -> str:
 def advice_on(conf: SlurmConf) -> Iterator[str]:
     """Yield all advice about this slurm.conf that `hadelect check config` prints."""
     if lines := timeout_lines(conf):
+        edits = (f"{' and '.join(some)} into {file}" for file, some in by_file(conf, lines).items())
         yield (
-            f"write {' and '.join(lines)} into slurm.conf: commands then wait for a slurmctld that"
-            " moves, and Slurm drains no node for that wait"
+            f"write {', and '.join(edits)}: commands then wait for a slurmctld that moves, and"
+            " Slurm drains no node for that wait"
         )
     if is_configless(conf):
         yield configless_advice(conf, "the address in SlurmctldHost")

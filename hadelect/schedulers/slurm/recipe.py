@@ -59,7 +59,7 @@ class SlurmRecipe(Recipe):
         names = [name for one in present for name in one.names]
         self.members = names if len(names) > 1 else []
         self.state = (state_directory.state_of(conf),)
-        self.state_option = f"StateSaveLocation of {conf.path}"
+        self.state_option = f"StateSaveLocation of {conf.file_of('statesavelocation')}"
         self.neighbours = state_directory.files_of_others(conf)
         if len(present) > 1:
             self.shared_because = f"{conf.path} has a backup controller"
@@ -172,14 +172,10 @@ SLURMCTLD_START_GRACE  = 120
             moving = controllers.moving_controller(conf, pool.members, ip)
             lines = [str(moving), *conflicts.timeout_lines(conf)]
         text = (
-            f"After the cut-over, make the same changes to slurm.conf on {self._other_machines},"
-            " also on a witness, and restart slurmd. It then has these lines:"
+            f"After the cut-over, make the same changes to {_files_with(conf, lines)} on every"
+            " other machine, also on a witness, and restart slurmd. It then has these lines:"
         )
-        return [*self._configless(str(ip)), Step(text, tuple(lines)), WAIT_FOR_SESSIONS]
-
-    @property
-    def _other_machines(self) -> str:
-        return "every other machine" + " that has this file" * conflicts.is_configless(self._conf)
+        return [*self._on_clients(str(ip), text, lines), WAIT_FOR_SESSIONS]
 
     def sessions(self, pool: Pool) -> list[str]:
         here = controllers.own_controller(pool.members)
@@ -203,25 +199,22 @@ SLURMCTLD_START_GRACE  = 120
         return None
 
     def _edit(self, controller: Controller | None) -> list[Step]:
-        """Return the step that tells the administrator which lines to put into slurm.conf.
+        """Return one step for each file of Slurm's configuration that needs new lines.
 
         The lines are the SlurmctldHost line `controller`, unless that is None, and a longer value
         for each timeout that is too short for a failover. Return [] if there is no such line.
         """
         conf = self._conf
         lines = [*([str(controller)] if controller else []), *conflicts.timeout_lines(conf)]
-        names = [line.partition("=")[0].lower() for line in lines[bool(controller) :]]
-        replaced = in_place_of(conf, *(HOST_SETTINGS if controller else ()), *names)
-        text = f"On every head node, put this into {conf.path}{replaced}."
-        if controller:
-            is_unknown = controllers.UNKNOWN_NAME in str(controller)
-            hosts = f"Write the `hostname -s` of that machine for each {controllers.UNKNOWN_NAME}…"
-            text += f" {hosts if is_unknown else 'Each host must be as in its `hostname -s`'}."
-            text += (
-                " The slurmctld that runs does not notice it, but commands that read this file fail"
-                " until the cut-over."
-            )
-        return [Step(text, tuple(lines))] if lines else []
+        steps = []
+        for file, some in conflicts.by_file(conf, lines).items():
+            names = (name for line in some for name in conflicts.names_replaced_by(line))
+            text = f"On every head node, put this into {file}{in_place_of(conf, *names)}."
+            if controller and str(controller) in some:
+                text += f" {_about_the_names(controller)}. The slurmctld that runs does not notice"
+                text += " it, but commands that read this file fail until the cut-over."
+            steps.append(Step(text, tuple(some)))
+        return steps
 
     def _without_address(self, pool: Pool) -> list[Step]:
         """Return the step that makes this machine the primary controller, or [] if it is already.
@@ -279,9 +272,12 @@ SLURMCTLD_START_GRACE  = 120
                 " that to SLURMCTLD_ENVIRONMENT in hadelect.conf"
             )
 
-    def _configless(self, server: str) -> list[Step]:
-        text = f"From now on, {conflicts.configless_advice(self._conf, server)}. Restart them."
-        return [Step(text)] if conflicts.is_configless(self._conf) else []
+    def _on_clients(self, server: str, text: str, lines: list[str]) -> list[Step]:
+        """Return the step `text` for machines with a slurm.conf, and one for configless ones."""
+        if not conflicts.is_configless(self._conf):
+            return [Step(text, tuple(lines))]
+        fetch = f"From now on, {conflicts.configless_advice(self._conf, server)}. Restart them."
+        return [Step(fetch), Step(f"Skip this step on configless machines. {text}", tuple(lines))]
 
     # --- Steps for `deactivate` ---
 
@@ -308,10 +304,12 @@ SLURMCTLD_START_GRACE  = 120
             because = "commands go there, and not to this machine"
             steps.append(conflicts.removal_step(conf.lines("slurmctldaddr"), because))
         if state_directory.state_of(conf) != self.state[0]:
-            text = f"In {conf.path}, write this line{in_place_of(conf, 'statesavelocation')}:"
+            name = "statesavelocation"
+            text = f"In {conf.file_of(name)}, write this line{in_place_of(conf, name)}:"
             steps.append(Step(text, (f"StateSaveLocation={self.state[0]}",)))
         if not self._names_this_machine(conf, pool):
-            text = f"In {conf.path}, write this line{in_place_of(conf, *HOST_SETTINGS)}."
+            file = conf.file_of(*HOST_SETTINGS)
+            text = f"In {file}, write this line{in_place_of(conf, *HOST_SETTINGS)}."
             if not pool.replicates:
                 text += " Lines for Slurm's own backup controllers may follow it."
             text += " Machines that share this file follow this head node from then on."
@@ -339,11 +337,23 @@ SLURMCTLD_START_GRACE  = 120
         present = controllers_in(conf)
         if not self._names_this_machine(conf, pool) or present[0].names == ("localhost",):
             present = [controllers.own_controller(pool.members)]
+        lines = list(map(str, present))
         text = (
-            f"Make the same changes to slurm.conf on {self._other_machines}, and restart slurmd."
-            " It then names no controller but this:"
+            f"Make the same changes to {_files_with(conf, lines)} on every other machine, and"
+            " restart slurmd. It then names no controller but this:"
         )
-        return [*self._configless(present[0].address), Step(text, tuple(map(str, present)))]
+        return self._on_clients(present[0].address, text, lines)
+
+
+def _files_with(conf: SlurmConf, lines: list[str]) -> str:
+    files = conflicts.by_file(conf, lines)
+    return " and ".join(file.name if file == conf.path else str(file) for file in files)
+
+
+def _about_the_names(controller: Controller) -> str:
+    if controllers.UNKNOWN_NAME in str(controller):
+        return f"Write the `hostname -s` of that machine for each {controllers.UNKNOWN_NAME}…"
+    return "Each host must be as in its `hostname -s`"
 
 
 def _program_of(spec: ControlleeSpec | None) -> str:
