@@ -1,5 +1,5 @@
 ---
-# An example. Each name must resolve on all machines, because it becomes the member's name.
+# An example.
 all:
   children:
     hadelect_heads:  # Highest priority first. The scheduler runs on the first one today.

@@ -1,8 +1,17 @@
 ---
+# A member that is down ends the run: the restart of a second one could cost the majority.
 - name: Install the package everywhere, which restarts nothing
   hosts: hadelect_heads:hadelect_witnesses
   any_errors_fatal: true
   tasks:
+    - name: Look at the members
+      ansible.builtin.import_role:
+        name: hadelect
+        tasks_from: look
+    - name: Stop, because there is nothing to upgrade
+      ansible.builtin.fail:
+        msg: hadelect is not set up on this machine. Run setup.yml first.
+      when: not hadelect_me.is_set_up
     - name: Install the package
       ansible.builtin.import_role:
         name: hadelect

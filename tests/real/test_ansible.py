@@ -1,36 +1,75 @@
 """The role in deploy/ansible, run over ssh from the login node of a cluster with one controller."""
 
+import contextlib
 import re
 import shutil
 
 import pytest
 
-from tests.real import manual
+from tests.real import manual, packages
 from tests.real.judge import judged
 from tests.real.machines import Site, on_all
 from tests.real.packages import CHECKOUT
-from tests.real.slurm import NAMES, ONE_CONTROLLER, Cluster
+from tests.real.reinstall import allow_ssh, reinstall
+from tests.real.slurm import NAMES, ONE_CONTROLLER, POOL_CONF, Cluster
 from tests.real.watch import LOOK_SECONDS, repeated
 
-SSH = """
-ssh-keygen -q -N '' -f /root/.ssh/id_ed25519; cp /root/.ssh/id_ed25519.pub /shared/
-ssh-keyscan cm1 cm2 login > /root/.ssh/known_hosts 2>/dev/null
+# Only `login` is a name that resolves.
+INVENTORY = """---
+all:
+  children:
+    hadelect_heads:
+      hosts:
+        old_head: {ansible_host: 10.0.0.1}
+        new_head: {ansible_host: 10.0.0.2, hadelect_member_name: cm2.example.org}
+    hadelect_witnesses: {hosts: {login: {}}}
+    hadelect_clients: {hosts: {login: {}, worker: {ansible_host: 10.0.0.4}}}
+  vars:
+    ansible_user: admin
+    ansible_pipelining: true
+    hadelect_scheduler: slurm
+    hadelect_address: 10.0.0.100/24
 """
-EDIT = "-e hadelect_edit_slurm_conf=true"
+ADMIN = """
+dpkg -i /shared/sudo/*.deb; useradd -m admin; cp -r /root/.ssh ~admin; chown -R admin ~admin
+echo 'admin ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/admin
+"""
+EDIT = "--become -e hadelect_edit_slurm_conf=true"
+LINE = "SlurmctldHost=cm1,cm2(10.0.0.100)"
+KEY = "/etc/hadelect/tls/ca-key.pem"
+SNAPSHOT = """
+find /etc /var/cache/*.deb /var/lib/dpkg/status -printf '%p %m %s %T@\\n' 2>&1 | sort
+systemctl show -P InvocationID slurmctld slurmd hadelect-had hadelect-replication
+pgrep -ox slurmctld || true
+"""
+UNREACHABLE = 4  # Ansible's exit code.
+
+
+@contextlib.contextmanager
+def running(root, home, others=()):
+    site = Site(home, root, (*NAMES, *others))
+    cluster = Cluster(site, len(others))
+    with site.running():
+        cluster.start(ONE_CONTROLLER, controllers=1)
+        shutil.copytree(CHECKOUT / "deploy/ansible", site.shared / "ansible")
+        allow_ssh(site.machines)
+        with repeated(cluster.controllers.look, LOOK_SECONDS * 5):
+            yield cluster
 
 
 @pytest.fixture(scope="module")
 def cluster(root, tmp_path_factory):
-    site = Site(tmp_path_factory.mktemp("ansible"), root, NAMES)
-    cluster = Cluster(site)
-    with site.running():
-        cluster.start(ONE_CONTROLLER, controllers=1)
-        shutil.copytree(CHECKOUT / "deploy/ansible", site.shared / "ansible")
-        on_all(site.machines, "mkdir -p -m 700 /root/.ssh; systemctl enable --now ssh")
-        cluster.login.sh(SSH)
-        on_all(site.machines, "cp /shared/id_ed25519.pub /root/.ssh/authorized_keys")
-        with repeated(cluster.controllers.look, LOOK_SECONDS * 5):
-            yield cluster
+    """Ansible logs in as an ordinary user. The last machine is a second compute node."""
+    with running(root, tmp_path_factory.mktemp("ansible"), ["node"]) as cluster:
+        shared = cluster.login.site.shared
+        shutil.copytree(packages.downloaded(root, "sudo"), shared / "sudo")
+        (shared / "ansible/inventory.yml").write_text(INVENTORY)
+        on_all(cluster.machines, ADMIN)
+        for machine in cluster.machines:
+            machine.write("/etc/slurm/pool.conf", POOL_CONF.replace("=login", "=login,node"))
+        cluster.heads[0].sh("systemctl restart slurmctld")
+        cluster.machines[-1].sh("systemctl enable --now munge slurmd")
+        yield cluster
 
 
 def play(cluster, playbook, package, options="", code=0):
@@ -40,6 +79,7 @@ def play(cluster, playbook, package, options="", code=0):
     given = f"-e hadelect_package=/shared/{package.name} {options}"
     log = "/shared/ansible.log"
     script = f"cd /shared/ansible; {command} {given} -vvv --diff > {log} 2>&1; echo $? > {log}.code"
+    cluster.login.sh("rm -rf /root/.ansible/cp")  # No connection of an earlier run is used.
     cluster.login.sh(f"rm -f {log}*; systemd-run --quiet --uid=root sh -c '{script}'")
     cluster.login.wait_for(f"test -s {log}.code", 900)
     printed = cluster.login.sh(f"cat {log}")
@@ -50,20 +90,60 @@ def play(cluster, playbook, package, options="", code=0):
     )
 
 
+@contextlib.contextmanager
+def unchanged(machines):
+    before = on_all(machines, SNAPSHOT)
+    yield
+    assert on_all(machines, SNAPSHOT) == before
+
+
+def assert_no_key_in(printed, members):
+    journals = on_all(members, "journalctl --no-pager")
+    for key in on_all(members, "sed -sn 2p /etc/hadelect/tls/*key.pem"):
+        for line in key.split():
+            assert not [text for text in (printed, *journals) if line[-20:] in text]
+    on_all(members, "! ls -d /etc/hadelect/carry/* /run/hadelect-carried* | grep .")
+
+
 def test_it_passes_ansible_lint(cluster):
     cluster.login.sh("cd /shared/ansible; ansible-lint --offline --profile production")
 
 
+def test_check_changes_nothing_on_a_fresh_site(cluster, package):
+    with unchanged(cluster.machines):
+        printed, changed = play(cluster, "setup.yml", package, f"{EDIT} --check")
+        assert changed > 0
+        assert LINE in printed
+        printed, _ = play(cluster, "upgrade.yml", package, "--become --check", code=2)
+        assert "Run setup.yml first" in printed
+
+
+def test_a_new_pool_needs_root_and_all_its_members(cluster, package):
+    with unchanged(cluster.machines):
+        assert "add --become" in play(cluster, "setup.yml", package, code=2)[0]
+        printed, _ = play(cluster, "setup.yml", package, f"{EDIT} --limit old_head,worker", code=2)
+        assert "down or outside --limit" in printed
+
+
 def test_without_the_variable_it_only_shows_the_lines(cluster, package):
     pids = cluster.heads[0].pids_of("slurmctld")
-    printed, _ = play(cluster, "setup.yml", package, code=2)
-    assert "SlurmctldHost=cm1,cm2(10.0.0.100)" in printed
-    assert on_all(cluster.machines, "cat /etc/slurm/slurm.conf") == [ONE_CONTROLLER] * 3
+    printed, _ = play(cluster, "setup.yml", package, "--become", code=2)
+    assert LINE in printed
+    assert on_all(cluster.machines, "cat /etc/slurm/slurm.conf") == [ONE_CONTROLLER] * 4
     assert cluster.heads[0].pids_of("slurmctld") == pids
-    journals = on_all(cluster.machines, "journalctl --no-pager")
-    for key in on_all(cluster.machines, "sed -n 2p /etc/hadelect/tls/key.pem"):
-        assert not [text for text in (printed, *journals) if key.strip()[-20:] in text]
-    on_all(cluster.machines, "! ls -d /etc/hadelect/carry/* /run/hadelect-carried* | grep .")
+    assert_no_key_in(printed, cluster.machines[:3])
+    cluster.login.sh("grep 'HAD_LIST *= cm1:51450, cm2.example.org:51450' /etc/hadelect/*.conf")
+
+
+def test_it_edits_nothing_if_an_included_file_names_the_controller(cluster, package):
+    second = cluster.heads[1]
+    second.write("/etc/slurm/hosts-pool.conf", "SlurmctldHost=cm1\n")
+    included = ONE_CONTROLLER.replace("SlurmctldHost=cm1", "include hosts-%c.conf")
+    second.write("/etc/slurm/slurm.conf", included)
+    with unchanged(cluster.machines):
+        printed, _ = play(cluster, "setup.yml", package, EDIT, code=2)
+    assert "hosts-pool.conf:SlurmctldHost=cm1" in printed.partition("Move these lines")[2]
+    second.write("/etc/slurm/slurm.conf", ONE_CONTROLLER)
 
 
 def test_it_stops_for_a_unit_that_requires_the_scheduler_before_it_edits(cluster, package):
@@ -78,13 +158,17 @@ def test_it_stops_for_a_unit_that_requires_the_scheduler_before_it_edits(cluster
 
 
 def test_a_session_keeps_it_from_the_drill(cluster, package):
-    first, second, login = cluster.machines
+    """A compute node is down from here on."""
+    first, second, login, node = cluster.machines
     first.sh("chown slurm /etc/slurm/slurm.conf; chmod 640 /etc/slurm/slurm.conf")
     second.sh("echo UnkillableStepTimeout=90 >> /etc/slurm/slurm.conf")
-    login.sh("systemd-run salloc -J session sh -c 'until [ -e /shared/end ]; do sleep 1; done'")
+    session = "salloc -w login -J session sh -c 'until [ -e /shared/end ]; do sleep 1; done'"
+    login.sh(f"systemd-run {session}")
     login.wait_for("squeue -h -n session | grep .")
-    shown = play(cluster, "setup.yml", package, EDIT)[0].partition("The drill was left out")[2]
-    assert "srun or salloc of root on login" in shown
+    node.sh("sync")
+    node.power_off()
+    printed, _ = play(cluster, "setup.yml", package, EDIT, code=UNREACHABLE)
+    assert "srun or salloc of root on login" in printed.partition("The drill was left out")[2]
     assert "passed `hadelect drill`: never" in login.sh("hadelect status")
     first.sh("systemctl is-active portal")
     assert first.sh("stat -c '%U %a' /etc/slurm/slurm.conf") == "slurm 640\n"
@@ -94,22 +178,102 @@ def test_a_session_keeps_it_from_the_drill(cluster, package):
     login.wait_for("! squeue -h -n session | grep .")
 
 
-def test_one_run_finishes_the_pool_and_a_second_changes_nothing(cluster, package):
+def test_one_run_finishes_the_pool_while_a_compute_node_is_down(cluster, package):
     cluster.submit(10)
     before = cluster.queue()
-    play(cluster, "setup.yml", package, EDIT)
-    assert "passed `hadelect drill`" in cluster.login.sh("hadelect status")
+    printed, _ = play(cluster, "setup.yml", package, EDIT, code=UNREACHABLE)
+    assert "are down or have failed: worker." in printed
+    assert "passed `hadelect drill`: 2" in cluster.login.sh("hadelect status")
     assert cluster.queue() == before
+
+
+def test_limit_catches_the_compute_node_up(cluster, package):
+    *members, node = cluster.machines
+    node.boot()
+    cluster.login.sh("hadelect handover --to cm2.example.org")
+    with unchanged(members):
+        play(cluster, "setup.yml", package, f"{EDIT} --limit worker")
+    node.sh(f"grep -Fx '{LINE}' /etc/slurm/slurm.conf; timeout 60 srun -w node true")
     cluster.runs("job3")
-    assert play(cluster, "setup.yml", package, EDIT)[1] == 0
+
+
+def test_a_finished_site_stays_as_it_is(cluster, package):
+    with unchanged(cluster.machines):
+        assert play(cluster, "setup.yml", package, f"{EDIT} --check")[1] == 0
+        assert play(cluster, "setup.yml", package, EDIT)[1] == 0
+
+
+def test_a_reinstalled_first_head_never_founds_a_second_pool(cluster, package):
+    """`init` cannot notice members that it does not reach."""
+    first, second, login, _ = cluster.machines
+    first.sh(f"cp {KEY} /shared/")
+    reinstall(cluster, first)
+    first.sh(ADMIN)
+    with unchanged([first]):
+        printed, _ = play(cluster, "setup.yml", package, f"{EDIT} --limit old_head", code=2)
+        assert "has the key of the pool's authority" in printed
+        on_all([second, login], "systemctl stop ssh")
+        printed, _ = play(cluster, "setup.yml", package, f"{EDIT} --limit old_head", code=2)
+        assert "down or outside --limit" in printed
+    on_all([second, login], "systemctl start ssh")
+
+
+def test_limit_sets_up_a_reinstalled_head_node(cluster, package):
+    first, second, login, _ = cluster.machines
+    before, pids = cluster.queue(), second.pids_of("slurmctld")
+    second.sh(f"install -m 600 /shared/ca-key.pem {KEY}")
+    printed, _ = play(cluster, "setup.yml", package, f"{EDIT} --limit old_head")
+    assert_no_key_in(printed, [first, second])
+    first.sh(f"test ! -e {KEY}")
+    assert len(set(on_all([first, second, login], "cat /etc/hadelect/tls/ca.pem"))) == 1
+    assert second.pids_of("slurmctld") == pids
+    login.sh("hadelect handover --to cm1")
+    assert cluster.queue() == before
+
+
+def test_a_member_that_is_down_stops_the_upgrade_but_not_a_new_node(cluster, later_package):
+    first, second, login, node = cluster.machines
+    node.write("/etc/slurm/slurm.conf", ONE_CONTROLLER)
+    node.sh("echo MessageTimeout=20 >> /etc/slurm/pool.conf")
+    second.cut()
+    with unchanged([first, second, login]):
+        play(cluster, "upgrade.yml", later_package, "--become", code=UNREACHABLE)
+        play(cluster, "setup.yml", later_package, f"{EDIT} -e hadelect_package=", code=UNREACHABLE)
+    second.mend()
+    node.sh("grep -Fx 'SlurmctldHost=cm1(10.0.0.100)' /etc/slurm/slurm.conf")
+    node.sh("timeout 60 srun -w node true; ! grep MessageTimeout /etc/slurm/slurm.conf")
+    manual.all_ok(login)
+
+
+def test_check_shows_the_restarts_of_an_upgrade(cluster, later_package):
+    with unchanged(cluster.machines):
+        printed, _ = play(cluster, "upgrade.yml", later_package, "--become --check")
+    assert stopped_in(printed) == ["new_head", "login", "old_head"]
+
+
+def stopped_in(printed):
+    return re.findall(r"^changed: \[(\w+)\] => \(item=\['stop'", printed, re.MULTILINE)
 
 
 def test_the_upgrade_moves_the_scheduler_once(cluster, later_package):
-    leader = cluster.controllers.leader()
     with judged(cluster, "upgrade by Ansible"):
-        printed, _ = play(cluster, "upgrade.yml", later_package)
-    stopped = re.findall(r"^changed: \[(\w+)\] => \(item=\['stop'", printed, re.MULTILINE)
-    assert (sorted(stopped), stopped[-1]) == (sorted(NAMES), leader.name)
+        printed, _ = play(cluster, "upgrade.yml", later_package, "--become")
+    assert stopped_in(printed) == ["new_head", "login", "old_head"]
     version = cluster.login.sh("hadelect --version").strip()
     assert f"all members run {version}" in cluster.login.sh("hadelect status")
-    assert play(cluster, "upgrade.yml", later_package)[1] == 0
+    assert play(cluster, "upgrade.yml", later_package, "--become")[1] == 0
+
+
+def test_one_run_is_enough_with_the_sites_own_tasks(root, tmp_path, package):
+    """With the inventory of the example, and as root."""
+    ours = ONE_CONTROLLER.replace("SlurmctldHost=cm1", f"{LINE}\nMessageTimeout=30")
+    ours += "UnkillableStepTimeout=150\n"
+    with running(root, tmp_path) as cluster:
+        for name, text in {**manual.files("ansible.md"), "/srv/slurm.conf.j2": ours}.items():
+            cluster.login.write(name, text)
+        option = manual.typed("ansible.md", "-e hadelect_slurm_conf_tasks=/srv/slurm-conf.yml")
+        printed, _ = play(cluster, "setup.yml", package, option)
+        assert_no_key_in(printed, cluster.machines)
+        assert on_all(cluster.machines, "cat /etc/slurm/slurm.conf") == [ours] * 3
+        assert "passed `hadelect drill`: 2" in cluster.login.sh("hadelect status")
+        cluster.login.sh("hadelect handover --to cm2; timeout 60 srun true")

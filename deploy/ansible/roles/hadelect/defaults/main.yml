@@ -8,7 +8,11 @@ hadelect_address: ""
 hadelect_pool_name: ""
 hadelect_init_options: []
 
-# The head node where the scheduler runs today. It also keeps the key of the pool's authority.
+# Set this for a single host: its name in HAD_LIST, which must resolve on all members.
+# If this is empty, the role takes the inventory name. If that does not resolve, it takes `hostname -s`.
+hadelect_member_name: ""
+
+# The inventory name of the head node where the scheduler runs today. It gets the key of the pool's authority.
 hadelect_first_head: "{{ groups.hadelect_heads[0] }}"
 # Begin with the state of that head node, even if another one has a state too, or none has one.
 hadelect_begin_on_first_head: false
@@ -18,6 +22,8 @@ hadelect_stop_other_schedulers: false
 # If this is false, the role stops where slurm.conf must change, and shows the lines.
 hadelect_edit_slurm_conf: false
 hadelect_slurm_conf: /etc/slurm/slurm.conf
+# A file with your own tasks that write slurm.conf. The role runs them instead of editing the file.
+hadelect_slurm_conf_tasks: ""
 
 # How many seconds the pool may take to become healthy after a step.
 hadelect_wait_seconds: 180

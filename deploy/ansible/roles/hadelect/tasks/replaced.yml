@@ -4,7 +4,9 @@
   ansible.builtin.command:
     argv: "{{ hadelect_command + ['activate', '--dry-run', '--format', 'json'] }}"
   register: hadelect_tried
-  changed_when: false
+  check_mode: false
+  # With --check, this task stands for the activation itself.
+  changed_when: hadelect_is_check and (hadelect_tried.rc != 0 or (hadelect_tried.stdout | from_json).changed)
   failed_when: not hadelect_tried.stdout
 
 - name: Show the warnings

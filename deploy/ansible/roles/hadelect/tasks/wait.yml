@@ -6,4 +6,5 @@
   until: hadelect_status.rc == 0
   retries: "{{ hadelect_wait_seconds | int // 3 }}"
   delay: 3
+  check_mode: false
   changed_when: false

@@ -1,0 +1,29 @@
+---
+- name: Stop, because a pool without a leader needs all its members
+  vars:
+    hadelect_absent: "{{ hadelect_voters | reject('in', ansible_play_batch) | list }}"
+  ansible.builtin.fail:
+    msg:
+      - No member reports a leader, and these members are down or outside --limit. Nothing was changed.
+      - "{{ hadelect_absent }}"
+      - Run this playbook again with all members. Without them, it could set up a second pool.
+  when: not hadelect_has_leader and hadelect_absent | length > 0
+
+- name: Stop, because no member can sign a certificate
+  ansible.builtin.fail:
+    msg:
+      - This machine needs a certificate, but no member that is set up and answers has the key of the pool's authority.
+      - Start the head node that has the key. If it is lost, copy your backup to {{ hadelect_etc }}/tls/ca-key.pem on one of these machines.
+      - "{{ hadelect_set_up | map(attribute='host') | list }}"
+      - Without a backup, follow "Replacing the authority" in docs/admin/install.md. Then run this playbook again.
+  when: hadelect_is_voter and not hadelect_me.is_set_up and hadelect_issuers | length == 0
+
+- name: Stop, because a variable is missing
+  vars:
+    hadelect_missing: >-
+      {{ (['hadelect_package'] if hadelect_is_voter and not hadelect_me.is_installed and not hadelect_package else [])
+         + (['hadelect_scheduler'] if not hadelect_set_up and not hadelect_scheduler else [])
+         + (['hadelect_address'] if hadelect_changes_slurm and not hadelect_address else []) }}
+  ansible.builtin.fail:
+    msg: Set {{ hadelect_missing | join(' and ') }}, and run this playbook again.
+  when: hadelect_missing | length > 0
