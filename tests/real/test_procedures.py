@@ -1,0 +1,181 @@
+"""Rare procedures of the manual, typed as written on a Slurm cluster."""
+
+import re
+
+import pytest
+
+from tests.real import manual
+from tests.real.machines import Site, on_all
+from tests.real.reinstall import allow_ssh, reinstall
+from tests.real.slurm import NAMES, OLD_CONF, ONE_CONTROLLER, Cluster
+from tests.real.watch import LOOK_SECONDS, Schedulers, repeated
+
+INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
+TLS = "/etc/hadelect/tls"
+NEW_AUTHORITY = (
+    "openssl req -x509 -newkey rsa:3072 -nodes -days 10950 -subj /CN=hadelect-new"
+    " -keyout new-ca-key.pem -out new-ca.pem"
+)
+
+
+def printed_commands(text):
+    print(text)
+    return re.findall("^ {7}(.*)", text, re.MULTILINE)
+
+
+def edit_slurm_conf(machines, printed):
+    """Put the lines that `init` has printed in the place of the old ones."""
+    lines = dict(line.split("=") for line in printed if re.fullmatch(r"\w+=\S+", line))
+    added = " ".join(f"'{name}={value}'" for name, value in lines.items())
+    script = f"sed -Ei '/^({'|'.join(lines)})=/d' slurm.conf; printf '%s\\n' {added} >> slurm.conf"
+    on_all(machines, f"cd /etc/slurm; {script}")
+
+
+def init(cluster, package, options=""):
+    first, *others = members = cluster.machines[:3]
+    manual.install(members, package)
+    return manual.init(first, {one.name: one for one in others}, INIT + options)[first]
+
+
+@pytest.fixture(scope="module")
+def cluster(root, package, tmp_path_factory):
+    """The last machine is a spare."""
+    site = Site(tmp_path_factory.mktemp("procedures"), root, (*NAMES, "cm3"))
+    cluster = Cluster(site, others=1)
+    cluster.controllers = Schedulers(site.machines, "slurmctld")
+    with site.running(), repeated(cluster.controllers.look, LOOK_SECONDS * 5):
+        cluster.start(ONE_CONTROLLER, controllers=1)
+        allow_ssh(site.machines)
+        cluster.submit(3)
+        edit_slurm_conf(site.machines[:3], init(cluster, package))
+        manual.activate(site.machines[:3])
+        cluster.login.sh("systemctl restart slurmd")
+        manual.all_ok(cluster.login)
+        yield cluster
+
+
+def reload(members):
+    for machine in members:
+        machine.sh(manual.typed("install.md", "hadelect reload"))
+        if "active" in machine.sh("systemctl is-active hadelect-replication", code=None).split():
+            machine.sh(manual.typed("install.md", "systemctl reload hadelect-replication"))
+
+
+def replace_authority(signer, members):
+    signer.sh(f"cd; {manual.typed('install.md', NEW_AUTHORITY)}; cp new-ca.pem /shared")
+    append = manual.typed("install.md", f"cat new-ca.pem >>{TLS}/ca.pem")
+    on_all(members, f"cd /shared; {append}")
+    reload(members)
+    signer.sh("cd; " + manual.typed("install.md", f"mv new-ca-key.pem {TLS}/ca-key.pem"))
+    enter, *commands = printed_commands(signer.sh("hadelect certs renew"))
+    for machine in set(members) - {signer}:
+        signer.sh(f"{enter}; {manual.among(commands, f'scp {machine}.json')}")
+    print(signer.sh("hadelect certs"))
+    on_all(members, "cd /shared; " + manual.typed("install.md", f"cp new-ca.pem {TLS}/ca.pem"))
+    reload(members)
+
+
+def bring_in(signer, new, options=""):
+    """Issue a certificate, and do the steps of `init` up to `activate`."""
+    enter, command = printed_commands(signer.sh(f"hadelect certs issue {new}"))
+    command = command.replace("init --from", f"init {options} --from")
+    edit_slurm_conf([signer, new], printed_commands(signer.sh(f"{enter}; {command}")))
+    print(new.sh("hadelect activate"))
+
+
+def change_members(cluster, desk, command):
+    """Also write the printed lines on the members that the command names."""
+    print(printed := desk.sh(command))
+    names = re.findall(r"(\w+):51450", re.findall("write this on (.*), then", printed)[0])
+    lines = re.findall(r"^  ((\w+) =.*)", printed, re.MULTILINE)
+    edits = " ".join(f"-e 's/^{name} *=.*/{line}/'" for line, name in lines)
+    named = [one for one in cluster.machines if one.name in names]
+    on_all(named, f"sed -i {edits} /etc/hadelect/hadelect.conf; hadelect reload")
+    return names
+
+
+def serves_on(cluster, machine):
+    cluster.submit(1)
+    before = cluster.queue()
+    manual.all_ok(machine)
+    machine.sh(f"hadelect member list; hadelect handover --to {machine}")
+    assert cluster.controllers.leader() is machine
+    assert cluster.queue() == before
+    assert "job0" in before
+    manual.all_ok(machine)
+    cluster.controllers.never_two()
+
+
+def test_the_authority_is_replaced_while_the_scheduler_runs(cluster):
+    first, second, login, _ = cluster.machines
+    pids = first.pids_of("slurmctld")
+    login.sh(f"cp -r {TLS} /root/old")
+    replace_authority(first, [first, second, login])
+    assert first.pids_of("slurmctld") == pids
+    ask = "hadelect explain cm1 --set HAD_TLS_CERT={0}/cert.pem --set HAD_TLS_KEY={0}/key.pem"
+    assert "cm1:51450 leads" in login.sh(ask.format(TLS))
+    assert "cm1:51450 did not answer" in login.sh(ask.format("/root/old"), code=None)
+    second.sh(manual.restart())
+    serves_on(cluster, second)
+
+
+def test_the_head_node_with_the_key_is_replaced(cluster, package):
+    first, second, *_ = cluster.machines
+    first.sh(f"cp {TLS}/ca-key.pem /shared")
+    reinstall(cluster, first)
+    manual.install([first], package)
+    second.sh(f"install -m 600 /shared/ca-key.pem {TLS}/ca-key.pem")
+    print(second.sh("hadelect member list", code=None))
+    bring_in(second, first)
+    serves_on(cluster, first)
+
+
+def test_without_a_backup_of_the_key_another_machine_takes_its_place(cluster, package):
+    first, second, login, third = cluster.machines
+    second.power_off()
+    manual.install([third], package)
+    third.sh("systemctl enable --now munge")
+    replace_authority(first, [first, login])
+    bring_in(first, third)
+    replace = manual.typed("operate.md", "hadelect member replace cm2:51450 cm3:51450")
+    assert "cm3" in change_members(cluster, first, replace)
+    serves_on(cluster, third)
+
+
+def test_the_witness_becomes_a_head_node(cluster):
+    first, _, login, _ = cluster.machines
+    change_members(cluster, first, "hadelect member remove login:51450")
+    login.sh(manual.typed("operate.md", "systemctl disable --now hadelect-had"))
+    bring_in(first, login, "--force")
+    change_members(cluster, first, "hadelect member add login:51450")
+    manual.all_ok(first)
+    first.sh("hadelect drill --yes")
+    serves_on(cluster, login)
+
+
+def test_the_set_up_is_cancelled_and_the_backup_controller_works_again(root, package, tmp_path):
+    site = Site(tmp_path, root, NAMES)
+    cluster = Cluster(site)
+    first, second, login = site.machines
+    with site.running():
+        cluster.start()
+        cluster.submit(3)
+        before, pids = cluster.queue(), first.pids_of("slurmctld")
+        edit_slurm_conf(cluster.heads, init(cluster, package, " --state-is shared"))
+        login.sh("hadelect activate")
+        second.sh("hadelect activate --standby")
+
+        for head in cluster.heads:
+            head.write("/etc/slurm/slurm.conf", OLD_CONF)
+        for member in (login, second):
+            print(member.sh(manual.typed("slurm.md", "hadelect deactivate")))
+        backup = "systemctl unmask slurmctld\nsystemctl enable --now slurmctld"
+        second.sh(manual.typed("slurm.md", backup))
+
+        assert first.pids_of("slurmctld") == pids
+        second.reboot()
+        on_all(site.machines, "! systemctl is-active hadelect-had hadelect-replication")
+        first.wait_for("test $(scontrol ping | grep -c 'is UP') = 2")
+        first.sh("scontrol takeover")
+        cluster.answers()
+        assert cluster.queue() == before
