@@ -32,12 +32,18 @@ from hadelect.config.places import conf_of
 from hadelect.core.texts import pool_name
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT, SUFFIX
 from hadelect.faults.health import judge_pool
-from hadelect.pb.control_pb2 import DrillRequest, SetActivationRequest, StatusReply, StatusRequest
+from hadelect.pb.control_pb2 import (
+    DrainRequest,
+    DrillRequest,
+    SetActivationRequest,
+    StatusReply,
+    StatusRequest,
+)
 from hadelect.runtime import activation, refused_start
 from hadelect.runtime.activation import Activation, Stage
 from hadelect.runtime.admin import unfinished_restore
 from hadelect.runtime.config_checks import INIT_CHECKS
-from hadelect.schedulers.recipe import SetupError, Step
+from hadelect.schedulers.recipe import Check, SetupError, Step
 from hadelect.schedulers.unit_files import UnitFiles
 from hadelect.setup import dependents, steps
 from hadelect.setup.cutover import (
@@ -361,10 +367,8 @@ class ThisMachine:
             self._run(own.takeover())
         else:
             self._run(own.disable())
-        if own.is_unknown:
-            _say(
-                "warning: the scheduler's own unit is not known; name it with --unit, or disable it"
-            )
+        for unit in own.unnamed_units():
+            _say(f"warning: {unit} starts the same program; if that is the scheduler, disable it")
         self._do("", lambda: activation.cancel_adoption(self._config.state_dir))
         wanted = Activation(
             stage, state_changed=own.state_changed() if stage is Stage.WAITING else 0
@@ -398,6 +402,7 @@ class ThisMachine:
                 self._take_over(survey, Stage.WAITING)
                 self._start_on_own_files()
                 self._set(self._me, Activation(Stage.CUTTING_OVER))
+            self._end_drain()
             self._do("wait until the scheduler serves", lambda: self._wait_until_served(wait))
         except (SetupError, Failure, KeyboardInterrupt) as error:
             because = str(error) or "it was interrupted"
@@ -436,6 +441,14 @@ class ThisMachine:
         reply = asyncio.run(adoption_at_start(self._source))
         if not reply.ok:
             raise SetupError(reply.text)
+
+    def _end_drain(self) -> None:
+        """End a drain from before `deactivate`, because only this head node may lead now."""
+        view = self._status()
+        rows = () if isinstance(view, NoAnswer) else view.members
+        if any(row.drained and row.member == self._me for row in rows):
+            request = DrainRequest(member=self._me, undrain=True, reason="the cut-over")
+            self._do(f"end the drain of {self._me}", lambda: self._send(request))
 
     def _wait_until_served(self, seconds: float) -> None:
         until = boottime() + seconds
@@ -520,7 +533,7 @@ class ThisMachine:
         self._start_own_scheduler()
         text = f"the scheduler runs without hadelect on {self._me}"
         if not (own.handback() or own.pid()):
-            text = f"the pool is stopped; start the scheduler only on {self._me}"
+            text = f"the pool is stopped, and no scheduler runs; {self._me} has the last state"
         self._end(Stage.DEACTIVATED, text)
         self.report.steps = [
             *rescue[:1],
@@ -606,11 +619,11 @@ class ThisMachine:
     def _run(self, commands: Iterable[str]) -> None:
         for command in commands:
             self.report.changed = True
-            if self.report.dry_run:
-                _say(f"would run: {command}")
-            else:
+            if not self.report.dry_run:
                 with _uninterrupted():
                     self._own.run([command])
+            elif not isinstance(command, Check):
+                _say(f"would run: {command}")
 
     def _do(self, what: str, act: Callable[[], None]) -> None:
         """Print `what` as progress unless it is empty, and call `act` unless this is a dry run."""
@@ -643,7 +656,9 @@ class ThisMachine:
         self._do(f"store on {member} that it is {stage}", lambda: self._order(member, wanted))
 
     def _order(self, member: str, wanted: Activation) -> None:
-        request = SetActivationRequest(member=member, activation=wanted.to_wire())
+        self._send(SetActivationRequest(member=member, activation=wanted.to_wire()))
+
+    def _send(self, request: SetActivationRequest | DrainRequest) -> None:
         try:
             reply = asyncio.run(send(self._pool, request))
         except Failure as failure:

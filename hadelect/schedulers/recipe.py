@@ -47,6 +47,12 @@ class Step:
     commands: tuple[str, ...] = ()
 
 
+class Check(str):
+    """A shell command that changes nothing. Only its output is shown, and only if it fails."""
+
+    __slots__ = ()
+
+
 @dataclass(frozen=True, slots=True)
 class Pool:
     """A Pool has the settings of hadelect.conf that the set-up commands need.
@@ -115,7 +121,7 @@ class Recipe:
 
         On the first machine, `init` makes a Recipe without `spec`, to write hadelect.conf. After
         that, `init`, `activate` and `deactivate` make one with `spec` on each head node. On a
-        witness, `activate` and `deactivate` use only `unit`, and ignore a SetupError.
+        witness, they use only `unit` and `preparations_everywhere`, and ignore a SetupError.
         """
         self.program = program
         # For the scheduler's commands. Without `user`, all shell commands below run with it.
@@ -134,6 +140,11 @@ class Recipe:
         # `shared_because` says why the scheduler's configuration suggests a shared state. If it is
         # set, `init` does not take a local disk as proof of the opposite, and asks for --state-is.
         self.shared_because = ""
+
+    @property
+    def may_be_new(self) -> bool:
+        """Return whether it is usual that the scheduler has never run before the set-up."""
+        return not self.example
 
     @property
     def former_unit(self) -> str:
@@ -176,6 +187,10 @@ SCHEDULER_ARGS = {self._arguments}
         which `activate` refuses. The default returns only those.
         """
         return self.hindrances(pool)
+
+    def preparations_everywhere(self, pool: Pool) -> list[Step]:
+        """Return those `preparations` that every machine needs. `init` prints them on a witness."""
+        return []
 
     def hindrances(self, pool: Pool) -> list[Step]:
         """Return what must change in the scheduler's files here before hadelect can run it.

@@ -30,7 +30,6 @@ from hadelect.setup.certificates import (
     is_of_client,
 )
 from hadelect.setup.conf import SHARED_FILE_SYSTEMS
-from hadelect.setup.dependents import Advice
 from hadelect.setup.files import SECRET, Change, File, content_of
 from hadelect.setup.layout import Layout, drop_ins, identity_files, unit_files, unit_warnings
 from hadelect.setup.other_pools import require_apart
@@ -226,8 +225,11 @@ def other_machine(carried: CarriedFile, layout: Layout, units: Path) -> Installa
     _require_free_address(in_force, me)
     files += unit_files(units)
     if me in pool.witnesses:
-        next_steps = steps.of_witness(me, carried.purpose)
-        advice = _advice_for_witness(pool)
+        installed = _recipe_if_installed(pool)
+        next_steps = steps.of_witness(me, carried.purpose, pool, installed)
+        # `activate` masks the scheduler's unit on a witness, too.
+        unit = installed.unit if installed else ""
+        advice = list(dependents.of_scheduler(unit, UnitFiles())) if unit else []
     else:
         _require_own_disk(pool)
         scheduler = recipe_for(pool.controllee)
@@ -245,13 +247,11 @@ def other_machine(carried: CarriedFile, layout: Layout, units: Path) -> Installa
     return Installation(files, next_steps, me, tls, running, unit_warnings())
 
 
-def _advice_for_witness(pool: Pool) -> list[Advice]:
-    """`activate` masks the scheduler's unit on a witness, too, if the scheduler is installed."""
+def _recipe_if_installed(pool: Pool) -> Recipe | None:
     try:
-        unit = recipe_for(pool.controllee).unit
+        return recipe_for(pool.controllee)
     except SetupError:
-        return []
-    return list(dependents.of_scheduler(unit, UnitFiles())) if unit else []
+        return None
 
 
 def _voters(settings: Settings) -> tuple[Address, ...]:

@@ -16,11 +16,13 @@ from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.texts.pool_name import HAD_UNIT, REPLICATION_UNIT
 from hadelect.runtime.foreign import find_foreign, scheduler_of
-from hadelect.schedulers.machine import listening_ports
-from hadelect.schedulers.recipe import SYSTEM_PATH, Pool, Recipe, SetupError
+from hadelect.schedulers.machine import listening_ports, run_tool
+from hadelect.schedulers.recipe import SYSTEM_PATH, Check, Pool, Recipe, SetupError
 from hadelect.schedulers.table import recipe_for
+from hadelect.schedulers.unit_files import UnitFiles, values_of
 
 POLL_SECONDS = 0.2
+ANSWER_SECONDS = 10.0
 END_SECONDS = 180.0  # A scheduler with a long queue needs minutes to save it.
 START_SECONDS = 150.0  # condor_had takes up to two minutes to start its negotiator.
 # This command makes sure that a disabled unit is still disabled after a power cut.
@@ -54,15 +56,10 @@ class OwnScheduler:
         self.recipe = self._recipe()
         self.recipe.unit = unit or self.recipe.unit
 
-    @property
-    def is_unknown(self) -> bool:
-        """Return whether hadelect cannot tell how this head node starts the scheduler without
-        hadelect.
-
-        That is so for any program other than slurmctld, pbs_server, condor_negotiator and
-        condor_schedd, unless the administrator has named its unit with --unit.
-        """
-        return not (self._config.witness or self.recipe.unit or self.recipe.example)
+    def unnamed_units(self) -> list[str]:
+        """Return the units that start a program of the site's own, unless --unit has named one."""
+        is_known = self._config.witness or self.recipe.unit or self.recipe.example
+        return [] if is_known else units_that_start(self.recipe.program, UnitFiles())
 
     def _recipe(self) -> Recipe:
         """Return the `Recipe` that has the commands to stop and start the scheduler's own service.
@@ -90,7 +87,7 @@ class OwnScheduler:
         """Return when a file of the state last changed, in seconds since 1970, or 0 for no
         state.
         """
-        return int(max(_times_in(self.pool.state), default=0))
+        return state_changed(self.pool)
 
     def require_means_to_stop(self) -> None:
         """Raise SetupError if hadelect cannot stop the scheduler that runs here without hadelect.
@@ -182,7 +179,8 @@ class OwnScheduler:
         if self._spec.user:  # That user may own the scheduler's programs and libraries.
             environ = {**os.environ, "PATH": f"{SYSTEM_PATH}:/sbin:/bin"}
         for command in commands:
-            self._say(f"+ {command}")
+            if not isinstance(command, Check):
+                self._say(f"+ {command}")
             done = subprocess.run(
                 ("/bin/sh", "-ec", command),
                 env=environ,
@@ -196,7 +194,8 @@ class OwnScheduler:
             )
             if done.returncode != 0:
                 said = done.stdout.strip()[-2000:] or f"exit code {done.returncode}"
-                raise SetupError(f"`{command}` has failed:\n{said}")
+                failed = "" if isinstance(command, Check) else f"`{command}` has failed:\n"
+                raise SetupError(failed + said)
 
     def wait_for_end(self) -> None:
         """Wait until the scheduler that ran without hadelect has exited. Raises SetupError after
@@ -222,6 +221,31 @@ class OwnScheduler:
         """Wait until the scheduler's own service has started it. Raises SetupError after 150 s."""
         if not _within(START_SECONDS, lambda: bool(self.pid())):
             raise SetupError("the scheduler's own service has not started it; see its log")
+
+
+def state_changed(pool: Pool) -> int:
+    """Return when a file of the state last changed here, or 0 if there is no state."""
+    return int(max(_times_in(pool.state), default=0))
+
+
+def units_that_start(program: str, files: UnitFiles) -> list[str]:
+    """Return the services with this program in ExecStart=."""
+    services = (unit for unit in files.units() if unit.endswith(".service"))
+    return [
+        unit
+        for unit in services
+        for command in values_of(files.settings_of(unit), "ExecStart")[-1:]
+        if command.lstrip("@-:+!").split()[:1] == [program]
+    ]
+
+
+def unit_of(pid: int, program: str) -> str:
+    """Return the service that has started `program` as its main process `pid`, or ""."""
+    for unit in units_that_start(program, UnitFiles()):
+        asked = ("systemctl", "show", "--property=MainPID", "--value", unit)
+        if run_tool(asked, ANSWER_SECONDS).output.strip() == str(pid):
+            return unit
+    return ""
 
 
 def _systemctl(verb: str, unit: str) -> bool:

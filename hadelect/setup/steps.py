@@ -12,6 +12,7 @@ from hadelect.runtime.foreign import find_foreign
 from hadelect.schedulers.recipe import Pool, Recipe, Step
 from hadelect.setup.carried_file import Purpose
 from hadelect.setup.layout import Layout
+from hadelect.setup.own_scheduler import state_changed, unit_of
 from hadelect.setup.running import Running
 from hadelect.setup.sessions import Sessions
 
@@ -130,12 +131,18 @@ def _start(pool: Pool) -> tuple[str, ...]:
     return (f"{START} {replication}{HAD_UNIT}",)
 
 
-def of_witness(me: Address, purpose: Purpose) -> list[Step]:
-    """Return what the administrator must do after `init` on a witness.
-
-    That is `hadelect activate`, and `hadelect member add` if the witness is new to a running pool.
-    """
-    return [_activation(purpose), *_joining(purpose, f"{shlex.quote(me.name)} --witness")]
+def of_witness(me: Address, purpose: Purpose, pool: Pool, scheduler: Recipe | None) -> list[Step]:
+    """Return the steps after `init` on a witness. `scheduler` is None if it is not installed."""
+    steps = [Step("On this machine:", (f"{HADELECT} activate",))]
+    if purpose is not Purpose.FOUNDER:
+        return [*steps, *_joining(purpose, f"{shlex.quote(me.name)} --witness")]
+    if scheduler and (everywhere := scheduler.preparations_everywhere(pool)):
+        return [*everywhere, *steps]
+    text = (
+        "If this machine runs jobs or has the scheduler's commands, it also needs the steps for"
+        " such machines that `init` has printed on the head nodes."
+    )
+    return steps if scheduler and not scheduler.example else [*steps, Step(text)]
 
 
 def of_member(
@@ -146,20 +153,44 @@ def of_member(
     The steps prepare the scheduler, activate hadelect, add a new head node to a running pool,
     change the cluster's other machines, and end with a drill.
     """
-    steps = [*_mounts(pool), *scheduler.preparations(pool), _activation(purpose)]
     return [
-        *steps,
+        *_mounts(pool),
+        *scheduler.preparations(pool),
+        *_activation(me, purpose, pool, scheduler),
         *_joining(purpose, shlex.quote(me.name)),
         *scheduler.clients(pool),
         drill(sessions),
     ]
 
 
-def _activation(purpose: Purpose) -> Step:
-    where = "Run this on every member, last where the scheduler runs. Running jobs go on:"
-    return Step(
-        where if purpose is Purpose.FOUNDER else "On this machine:", (f"{HADELECT} activate",)
-    )
+def _activation(me: Address, purpose: Purpose, pool: Pool, scheduler: Recipe) -> list[Step]:
+    activate = (f"{HADELECT} activate",)
+    if purpose is not Purpose.FOUNDER:
+        return [Step("On this machine:", activate)]
+    if scheduler.may_be_new:
+        return _activation_without_known_unit(me, pool, scheduler)
+    text = "Run this on every member, last where the scheduler runs. Running jobs go on:"
+    return [Step(text, activate)]
+
+
+def _activation_without_known_unit(me: Address, pool: Pool, scheduler: Recipe) -> list[Step]:
+    """Return the commands with the options that a new scheduler, or a site's program, needs."""
+    pid, has_state = find_foreign(pool.controllee, pool.state, supervisor=0)[1], state_changed(pool)
+    unit = unit_of(pid, scheduler.program) if pid else ""
+    host = me.host if pid or has_state else pool.members[0].host
+    activate, others = f"{HADELECT} activate", f"Run this on every member but {host}"
+    if not scheduler.example:
+        others += ". On a head node with a systemd unit for the program, add `--unit NAME`"
+    steps = [Step(f"{others}:", (activate,))]
+    if unit:
+        return [*steps, Step(f"Then on {host}:", (f"{activate} --unit {shlex.quote(unit)}",))]
+    if pid:
+        steps.append(Step(f"On {host}, stop the program (pid {pid}) so that it stays stopped."))
+    if has_state and pool.replicates:
+        return [*steps, Step(f"Then on {host}:", (activate,))]
+    text = f"Then on {host}. The option confirms that this scheduler runs on no other machine"
+    text += ", and begins without jobs" * bool(pool.state and not has_state)
+    return [*steps, Step(f"{text}:", (f"{activate} --here",))]
 
 
 def for_lost(names: list[str], danger: str) -> list[Step]:

@@ -14,7 +14,20 @@ except OSError:
 if "-summary" in sys.argv:
     print(text)
     sys.exit()
-known |= dict(re.findall(r"(?m)^(\\w+) = (.*)$", text))
+files, at = [os.environ["CONDOR_CONFIG"]], {{}}
+for file in files:
+    for name, value in re.findall(r"(?m)^([\\w.]+) = ?(.*)$", open(file).read()):
+        known[name], at[name] = value, file + ", line 1"
+        files += [value] * (name == "LOCAL_CONFIG_FILE")
+if "-verbose" in sys.argv:
+    daemon, name = sys.argv[2], sys.argv[-1]
+    name = daemon + "." + name if daemon + "." + name in known else name
+    print(name + " = " + known[name] if known.get(name) else "")
+    print(" # at:", at.get(name, "<Default>"))
+    sys.exit()
+if "-config" in sys.argv:
+    print("Configuration source:\\n\\t" + files[0])
+    sys.exit()
 known |= {{name[8:]: value for name, value in os.environ.items() if name.startswith("_CONDOR_")}}
 for name in sys.argv[3:]:
     if name in known:

@@ -84,7 +84,7 @@ def test_the_leader_wants_a_negotiator_that_runs(head):
     [
         ('[ "$2" = cm2:9619 ] && echo cm2', ""),
         ("true", "knows no negotiator"),
-        ("exit 1", "the collector on cm1 does not answer"),
+        ("exit 1", "the collector on cm1 does not answer; after `condor_off`, run `condor_on`"),
     ],
 )
 def test_a_standby_asks_every_collector_at_its_port(head, script, because):
@@ -94,10 +94,16 @@ def test_a_standby_asks_every_collector_at_its_port(head, script, because):
     assert because in answer.because
 
 
-def test_a_negotiator_of_the_master_is_an_obstacle(head):
+@pytest.mark.parametrize("name", ["DAEMON_LIST", "MASTER_HA_LIST"])
+def test_a_negotiator_of_the_master_is_an_obstacle_until_the_advice_is_followed(head, name):
+    local = head.home / "local"
+    local.write_text(f"{name} = SCHEDD, Negotiator\n")
+    head.configure(f"LOCAL_CONFIG_FILE = {local}")
+    (obstacle,) = head.service.obstacles(leads=True, in_doubt=True)
+    assert obstacle.severity is Severity.NOT_READY
+    assert f"`{name} = SCHEDD` at the end of {local}," in obstacle.text
+    local.write_text(f"{local.read_text()}{name} = SCHEDD\n")
     assert head.severities() == []
-    head.configure("DAEMON_LIST = MASTER, Negotiator")
-    assert head.severities() == [Severity.NOT_READY]
 
 
 def test_a_silent_collector_moves_the_negotiator_only_if_its_port_is_closed(head):

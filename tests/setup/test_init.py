@@ -11,8 +11,10 @@ from types import SimpleNamespace
 import pytest
 
 from hadelect.config.load import load
+from hadelect.schedulers.unit_files import UnitFiles
 from hadelect.setup import conf, installation, layout
 from hadelect.setup.carried_file import read_carried_file
+from hadelect.setup.own_scheduler import units_that_start
 from hadelect.supervisor import netlink
 from tests.setup.conftest import MEMBERS, PROGRAM, WITNESS, Machine, expired
 
@@ -151,6 +153,27 @@ def test_a_mistake_writes_nothing(machine: Machine, options, said):
 
 def commands(report: dict) -> list[str]:
     return [command for step in report["steps"] for command in step["commands"]]
+
+
+@pytest.mark.parametrize(
+    ("content", "state_is", "last"),
+    [("", "local", " --here"), ("jobs", "local", ""), ("jobs", "shared", " --here")],
+)
+def test_the_last_activate_has_the_consent_that_it_needs(
+    machine, tmp_path, content, state_is, last
+):
+    (tmp_path / "state").write_text(content)
+    state = ("--state", tmp_path / "state", "--state-is", state_is)
+    printed = commands(machine.report(*PROGRAM, *MEMBERS, *state, "--dry-run"))
+    assert printed[-3:-1] == ["hadelect activate", f"hadelect activate{last}"]
+
+
+def test_the_unit_of_a_sites_program_is_found(tmp_path: Path):
+    units = tmp_path / "etc/systemd/system"
+    units.mkdir(parents=True)
+    for name, command in (("queue", "-/bin/queued -f"), ("other", "/bin/echo /bin/queued")):
+        (units / f"{name}.service").write_text(f"[Service]\nExecStart={command}\n")
+    assert units_that_start("/bin/queued", UnitFiles(tmp_path)) == ["queue.service"]
 
 
 def test_after_an_error_of_the_check_no_step_starts_anything(machine: Machine, tmp_path: Path):

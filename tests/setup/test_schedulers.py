@@ -213,9 +213,9 @@ def test_htcondors_port_and_configuration_are_kept(machine: Machine, home: Path)
     assert "COLLECTOR_HOST = 127.0.0.1:9619, 10.77.0.2:9619" in printed
     recipe, pool = recipe_of(machine)
     assert recipe.takeover(pool)[0].endswith(f" {home}/my.d/99-hadelect.config")
-    assert [step.commands for step in recipe.hindrances(pool)] == [
-        ("COLLECTOR_HOST = 127.0.0.1:9619, 10.77.0.2:9619",)
-    ]
+    assert recipe.hindrances(pool)[0].commands == (
+        "COLLECTOR_HOST = 127.0.0.1:9619, 10.77.0.2:9619",
+    )
     given = load(machine.conf).controllee.environment
     assert given == (("CONDOR_CONFIG", f"{home}/condor_config"),)
 

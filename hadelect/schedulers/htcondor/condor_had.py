@@ -6,6 +6,7 @@ import struct
 RUNS = (
     "condor_had runs there and may start a second scheduler;"
     " take HAD out of its DAEMON_LIST and run condor_reconfig there"
+    " (`condor_config_val -verbose DAEMON_LIST` names the file)"
 )
 # HTCondor's DC_QUERY_INSTANCE, which each of its daemons answers to everybody. A packet begins with
 # one byte (1 = the last packet of a message) and the length of the rest.

@@ -8,7 +8,7 @@ import contextlib
 import os
 import re
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import ClassVar
 
@@ -21,14 +21,15 @@ from hadelect.schedulers.htcondor.program import NEGOTIATOR
 from hadelect.schedulers.htcondor.refusals import Refusals
 from hadelect.schedulers.htcondor.service import CondorService, room_obstacles
 from hadelect.schedulers.htcondor.startds import Startds
-from hadelect.schedulers.htcondor.tools import Tools, collector_entry
+from hadelect.schedulers.htcondor.tools import Definition, Tools, collector_entry
 from hadelect.schedulers.machine import ToolResult, listening_ports
 from hadelect.schedulers.service import Answer, Obstacle, Severity
 
 # condor_master must not start these daemons, because hadelect runs or replaces them.
 NOT_FOR_THE_MASTER = ("NEGOTIATOR", "HAD", "REPLICATION")
+MASTERS_LISTS = ("DAEMON_LIST", "MASTER_HA_LIST")  # condor_master starts the daemons of both.
 SETTINGS = (
-    *("DAEMON_LIST", "ACCOUNTANT_DATABASE_FILE"),
+    *(*MASTERS_LISTS, "ACCOUNTANT_DATABASE_FILE"),
     *("COLLECTOR_HOST", "COLLECTOR_PORT", "COLLECTOR_LOG", "COLLECTOR_ADDRESS_FILE"),
 )
 COLLECTOR, COLLECTOR_PORT = "condor_collector", 9618
@@ -154,7 +155,7 @@ class NegotiatorService(CondorService):
             ]
         host = config.me.host
         own = collector_entry(host, list(values.entries(settings["COLLECTOR_HOST"])))
-        found = list(_daemons_of_the_master(settings["DAEMON_LIST"]))
+        found = list(_daemons_of_the_master(tools, settings))
         if (log := Path(settings["ACCOUNTANT_DATABASE_FILE"])).is_absolute():
             found += room_obstacles(log)
         if (in_doubt or not leads) and (ran := _negotiators(tools, own)).code != 0:
@@ -197,18 +198,25 @@ def _silent(host: str, ran: ToolResult) -> str:
     not be started.
     """
     because = f" ({ran.complaint})" if ran.code == 127 else ""
-    return f"the collector on {host} does not answer{because}; see `systemctl status condor` there"
+    return (
+        f"the collector on {host} does not answer{because}; after `condor_off`, run `condor_on` on"
+        " each machine that it has reached; otherwise see `systemctl status condor` there"
+    )
 
 
-def _daemons_of_the_master(daemon_list: str) -> Iterator[Obstacle]:
-    named = [name for name in values.entries(daemon_list.upper()) if name in NOT_FOR_THE_MASTER]
-    if named:
-        yield Obstacle(
-            Severity.NOT_READY,
-            f"DAEMON_LIST contains {', '.join(named)}, so condor_master may start a second"
-            " negotiator; take that out, and run `condor_reconfig`",
-            FaultName.OWN_SERVICE_ENABLED,
-        )
+def _daemons_of_the_master(tools: Tools, settings: Mapping[str, str]) -> Iterator[Obstacle]:
+    for name in MASTERS_LISTS:
+        if not Definition(name, settings[name]).among(*NOT_FOR_THE_MASTER):
+            continue
+        line = tools.definition(name, "MASTER")
+        if named := line.among(*NOT_FOR_THE_MASTER):
+            yield Obstacle(
+                Severity.NOT_READY,
+                f"{name} contains {', '.join(named)}, so condor_master may start a second"
+                f" negotiator; write `{line.without(*named)}` {line.where}, and run"
+                " `condor_reconfig`",
+                FaultName.OWN_SERVICE_ENABLED,
+            )
 
 
 def _usage_of(pid: int) -> str:

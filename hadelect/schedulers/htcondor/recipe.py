@@ -5,17 +5,19 @@ HTCondor's configuration is read with condor_config_val.
 
 import shlex
 from collections.abc import Iterable
+from ipaddress import ip_address
 from pathlib import Path
 
-from hadelect.config import parser, values
+from hadelect.config import own_entry, parser, values
 from hadelect.config.model import ControlleeSpec
 from hadelect.core.texts import pool_name
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.schedulers.htcondor.machines import host_of
 from hadelect.schedulers.htcondor.negotiator import NOT_FOR_THE_MASTER
 from hadelect.schedulers.htcondor.program import JOB_LOG, NEGOTIATOR, SCHEDD, port_in
-from hadelect.schedulers.htcondor.tools import Tools, collector_entry
+from hadelect.schedulers.htcondor.tools import Definition, Tools, collector_entry
 from hadelect.schedulers.recipe import (
+    Check,
     Pool,
     Recipe,
     SetupError,
@@ -25,22 +27,22 @@ from hadelect.schedulers.recipe import (
     guard_lines,
     host_in,
     installed,
+    short_name,
 )
+from hadelect.schedulers.unit_files import text_of
 
 SETTINGS = (
     *("NEGOTIATOR", "SCHEDD", "SPOOL", "ACCOUNTANT_DATABASE_FILE", "LOCAL_CONFIG_DIR"),
-    *("DAEMON_LIST", "COLLECTOR_HOST", "SHARED_PORT_PORT", "HAD_LIST", "HAD_USE_PRIMARY"),
+    *("LOCAL_CONFIG_FILE", "COLLECTOR_HOST", "SHARED_PORT_PORT", "HAD_LIST", "HAD_USE_PRIMARY"),
     *("IN_LOWPORT", "IN_HIGHPORT", "LOWPORT", "HIGHPORT"),
 )
 # These lines shorten a schedd's wait for a dead collector. The example
 # deploy/htcondor/50-central-managers.config has the same lines, and explains each.
-FOR_A_DEAD_COLLECTOR = (
-    "SCHEDD.QUERY_TIMEOUT = 5",
-    "SCHEDD_INTERVAL = 30",
-    "DEAD_COLLECTOR_MAX_AVOIDANCE_TIME = 30",
-)
-
-
+FOR_A_DEAD_COLLECTOR = {
+    "SCHEDD.QUERY_TIMEOUT": "5",
+    "SCHEDD_INTERVAL": "30",
+    "DEAD_COLLECTOR_MAX_AVOIDANCE_TIME": "30",
+}
 FOR_THE_MASTER = "99-hadelect.config"
 
 
@@ -66,9 +68,9 @@ class CondorRecipe(Recipe):
             for name, value in environ_of(spec).items()
             if not (name in ours and name.upper().startswith("_CONDOR_"))
         }
+        self._tools = Tools([program], environ, spec.user if spec else "")
         try:
-            tools = Tools([program], environ, spec.user if spec else "")
-            self._settings = tools.settings(*SETTINGS)
+            self._settings = self._tools.settings(*SETTINGS)
         except OSError as error:
             remedy = "correct it, or set CONDOR_CONFIG"
             raise SetupError(
@@ -81,6 +83,12 @@ class CondorRecipe(Recipe):
 
     def _list(self, name: str) -> list[str]:
         return list(values.entries(self._settings[name]))
+
+    def _definition(self, name: str, daemon: str = "") -> Definition:
+        try:
+            return self._tools.definition(name, daemon)
+        except OSError as error:
+            raise SetupError(f"HTCondor's {name} cannot be read ({error}); try again") from None
 
     def _environment(self, *more: str) -> str:
         """Return the value for <X>_ENVIRONMENT: the variables `more`, and CONDOR_CONFIG if it is
@@ -105,14 +113,23 @@ class CondorRecipe(Recipe):
             shlex.quote(str(one)) for one in (deploy() / "htcondor" / name, self._place_of(name))
         )
         added = "".join(f" echo {shlex.quote(line)};" for line in more)
-        return f"{{ cat {ours};{added} }} > {place}" if more else f"cp {ours} {place}"
+        home = self._place_of(name).parent
+        make = "" if home.is_dir() else f"mkdir -p {shlex.quote(str(home))}; "
+        return make + (f"{{ cat {ours};{added} }} > {place}" if more else f"cp {ours} {place}")
+
+    def _overrides(self, line: Definition, name: str) -> bool:
+        """Return whether HTCondor is known to read `line` after hadelect's file `name`."""
+        ours, source = self._place_of(name), Path(line.source)
+        is_later = source.parent == ours.parent and source.name > name
+        return is_later or source in map(Path, self._list("LOCAL_CONFIG_FILE"))
 
     def hindrances(self, pool: Pool) -> list[Step]:
         if self._list("LOCAL_CONFIG_DIR"):
             return []
+        source = self._definition("LOCAL_CONFIG_DIR").source or self._tools.first_file()
         text = (
-            "hadelect installs one file of its own. On every head node, make a directory for it,"
-            " and name that in HTCondor's configuration:"
+            "hadelect installs one file of its own, and needs a directory for it. On every head"
+            f" node, write this line at the end of {source or 'condor_config'}:"
         )
         return [Step(text, ("LOCAL_CONFIG_DIR = /etc/condor/config.d",))]
 
@@ -150,23 +167,60 @@ NEGOTIATOR_ARGS = -f
 {"HAD_USE_PRIMARY = true" * has_primary}
 {guard_lines(guard)}"""
 
-    def _collector_line(self, pool: Pool) -> list[str]:
-        """Return a COLLECTOR_HOST line with all head nodes, or [] if the present one lists them
-        all.
-        """
+    def _collector_line(self, pool: Pool) -> list[tuple[Definition, str]]:
+        """Return COLLECTOR_HOST and its value with all head nodes, or [] if it lacks none."""
         known = self._list("COLLECTOR_HOST")
-        wanted = dict.fromkeys(
-            [*known, *(collector_entry(one.host, known) for one in pool.members)]
+        hosts = [one.host for one in pool.members if not _is_listed(one.host, known)]
+        wanted = ", ".join([*known, *(collector_entry(host, known) for host in hosts)])
+        return [(self._definition("COLLECTOR_HOST"), wanted)] if hosts else []
+
+    def _on_every_machine(self, changes: Iterable[tuple[Definition, str]]) -> list[Step]:
+        """Return the steps that give these settings these values, with one step for each file."""
+        *packaged, usual = map(Path, self._list("LOCAL_CONFIG_DIR") or ["config.d"])
+        lines: dict[str, list[str]] = {}
+        for line, value in changes:
+            is_free = not line.source or Path(line.source).parent in packaged or line.value == value
+            where = f"into a file in {usual}" if is_free else line.where
+            lines.setdefault(where, []).append(f"{line.name} = {value}")
+        steps = [
+            Step(f"On every machine of HTCondor's pool, write this {where}:", tuple(some))
+            for where, some in lines.items()
+        ]
+        names = " ".join(line.partition(" ")[0] for step in steps for line in step.commands)
+        text = (
+            "Leave CONDOR_HOST as it is. On every machine but the head nodes, type the following."
+            " If it shows an old value, write the new line at the end of the file that it names:"
         )
-        return [f"COLLECTOR_HOST = {', '.join(wanted)}"] * (list(wanted) != known)
+        check = (f"condor_config_val -verbose {names}", "condor_reconfig")
+        return [*steps, Step(text, check)] if steps else []
 
     def hindrances(self, pool: Pool) -> list[Step]:
+        collectors = self._on_every_machine(self._collector_line(pool))
+        return [*self._central_manager(pool), *self._own_failover(), *collectors]
+
+    def _own_failover(self) -> list[Step]:
+        line = self._definition("MASTER_HA_LIST", "MASTER")
         text = (
-            "On every machine of HTCondor's pool, write this line into a file in config.d."
-            " Leave CONDOR_HOST as it is. Run condor_reconfig on all but the head nodes:"
+            "With MASTER_HA_LIST, condor_master would start a second negotiator. On every head"
+            f" node, write this {line.where}. Do not run condor_reconfig, because `activate` does:"
         )
-        collectors = [Step(text, (line,)) for line in self._collector_line(pool)]
-        return [*self._central_manager(pool), *collectors]
+        named = line.among(*NOT_FOR_THE_MASTER)
+        return [Step(text, (line.without(*named),))] if named else []
+
+    @property
+    def _include(self) -> str:
+        """Return the line that makes HTCondor read hadelect's file again, if that file exists."""
+        return f"include ifexist : {self._place_of(FOR_THE_MASTER)}"
+
+    def _read_ours_last(self, line: Definition) -> list[Step]:
+        """Return the step that lets hadelect's file win over `line`, unless that is done."""
+        text = (
+            f"HTCondor reads the DAEMON_LIST of {line.source} after hadelect's file. On every head"
+            f" node that has this line, write this {line.where}:"
+        )
+        is_done = self._include in text_of(Path(line.source)).splitlines()
+        is_needed = self._overrides(line, FOR_THE_MASTER) and not is_done
+        return [Step(text, (self._include,))] if is_needed else []
 
     def _central_manager(self, pool: Pool) -> list[Step]:
         """Return the steps that this machine still needs to become a central manager of HTCondor.
@@ -178,10 +232,11 @@ NEGOTIATOR_ARGS = -f
             return super().hindrances(pool)
         text = (
             "HTCondor has never run on this machine. It needs the pool's CONDOR_HOST, key and"
-            " token: copy /etc/condor from the present central manager. Then start it without a"
-            " negotiator:"
+            " token: copy /etc/condor from the present central manager. Then type the following,"
+            " but start HTCondor only if the DAEMON_LIST that is shown has no NEGOTIATOR:"
         )
-        start = (self._install_command(FOR_THE_MASTER), "systemctl enable --now condor")
+        show = "condor_config_val -verbose DAEMON_LIST"
+        start = (self._install_command(FOR_THE_MASTER), show, "systemctl enable --now condor")
         return [*super().hindrances(pool), Step(text, start)]
 
     def clients(self, pool: Pool) -> list[Step]:
@@ -189,20 +244,31 @@ NEGOTIATOR_ARGS = -f
         return [Step(text, (f"{HADELECT} check pool",))]
 
     def preparations(self, pool: Pool) -> list[Step]:
-        write = (
-            "On every machine of HTCondor's pool, write these lines into a file in config.d."
-            " Leave CONDOR_HOST as it is. Run condor_reconfig on all but the head nodes:"
-        )
+        return [
+            *self._read_ours_last(self._definition("DAEMON_LIST", "MASTER")),
+            *self._central_manager(pool),
+            *self._own_failover(),
+            *self.preparations_everywhere(pool),
+        ]
+
+    def preparations_everywhere(self, pool: Pool) -> list[Step]:
         restart = (
             "Restart every schedd, now or later. Running jobs go on, but DAGMan, jobs of the local"
             " universe and jobs without a lease are restarted. Until its restart, a schedd may"
             " ignore a central manager that has rebooted, for some minutes:"
         )
+        timeouts = (
+            (self._definition(name, "SCHEDD"), value)
+            for name, value in FOR_A_DEAD_COLLECTOR.items()
+        )
         return [
-            *self._central_manager(pool),
-            Step(write, (*self._collector_line(pool), *FOR_A_DEAD_COLLECTOR)),
+            *self._on_every_machine([*self._collector_line(pool), *timeouts]),
             Step(restart, ("condor_restart -schedd",)),
         ]
+
+    def hindrances_without_pool(self, pool: Pool) -> list[Step]:
+        line = self._definition("DAEMON_LIST", "MASTER")
+        return [] if line.among("NEGOTIATOR") else self._read_ours_last(line)
 
     def stop(self, pool: Pool) -> list[str]:
         """Return the commands that take the negotiator out of DAEMON_LIST, so that it is stopped.
@@ -233,7 +299,8 @@ NEGOTIATOR_ARGS = -f
         They install 99-hadelect.config into HTCondor's configuration. Return [] if that file exists
         and has that effect, because the administrator may have edited it.
         """
-        named = dict.fromkeys(map(str.upper, ("MASTER", "COLLECTOR", *self._list("DAEMON_LIST"))))
+        listed = values.entries(self._definition("DAEMON_LIST", "MASTER").value.upper())
+        named = dict.fromkeys(("MASTER", "COLLECTOR", *listed))
         stay = [name for name in named if name not in NOT_FOR_THE_MASTER]
         if stay == list(named) and self._place_of(FOR_THE_MASTER).exists():
             return []
@@ -245,12 +312,28 @@ NEGOTIATOR_ARGS = -f
 
         That can happen, because a file that HTCondor reads after ours may set DAEMON_LIST again.
         """
-        ask = self._as_user("condor_config_val")
-        return (
-            f"if {ask} DAEMON_LIST | grep -qiwE '{'|'.join(NOT_FOR_THE_MASTER)}'; then"
-            f" echo Take {', '.join(NOT_FOR_THE_MASTER)} out of this line:;"
-            f" {ask} -verbose DAEMON_LIST; exit 1; fi"
+        ask = self._as_user("condor_config_val -subsystem MASTER")
+        advice = (
+            f"This line overrides the file of hadelect. Write `{self._include}` at the end of its"
+            f" file, or take {', '.join(NOT_FOR_THE_MASTER)} out of the line:"
         )
+        return Check(
+            f"if {ask} DAEMON_LIST | grep -qiwE '{'|'.join(NOT_FOR_THE_MASTER)}'; then"
+            f" echo {shlex.quote(advice)}; {ask} -verbose DAEMON_LIST; exit 1; fi"
+        )
+
+
+def _is_listed(host: str, collectors: list[str]) -> bool:
+    """Return whether an entry of COLLECTOR_HOST is this host, by a name or by an address."""
+    hosts = list(map(host_of, collectors))
+    if short_name(host) in map(short_name, hosts):
+        return True
+    found = own_entry.resolve_within_limit([host, *hosts])
+    # Debian resolves a machine's own name to 127.0.1.1.
+    for name, ips in found.items():
+        if any(ip_address(ip).is_loopback for ip in ips):
+            found[name] = ips | own_entry.own_addresses()
+    return any(found.get(host, frozenset()) & found.get(one, frozenset()) for one in hosts)
 
 
 class ScheddRecipe(CondorRecipe):
@@ -280,6 +363,10 @@ class ScheddRecipe(CondorRecipe):
         self._ad = f"/etc/condor/{own}.ad"
         self.state = (Path("/var/lib/condor/ha-spool"),)
         self.neighbours = {Path(self._settings["SPOOL"]): "the SPOOL of HTCondor's other daemons"}
+
+    @property
+    def may_be_new(self) -> bool:
+        return True
 
     def lines(self, guard: str) -> str:
         own = (
@@ -320,7 +407,41 @@ SCHEDD_STOP_TIMEOUT = 120
             f" and UDP. Also let the execute nodes reach {shadows}, because each running job"
             " transfers its files through one of them."
         )
-        return [*super().preparations(pool), Step(text)]
+        others = self.hindrances(pool) or self._beside_own_failover()
+        return [*others, *self._access_of_users(), Step(text)]
+
+    def hindrances(self, pool: Pool) -> list[Step]:
+        """Refuse the queue and the name of a schedd that condor_master fails over."""
+        steps, line = super().hindrances(pool), self._definition("MASTER_HA_LIST", "MASTER")
+        if not line.among("SCHEDD"):
+            return steps
+        is_same_queue = Path(self._settings["SPOOL"]).resolve() in map(Path.resolve, pool.state)
+        if is_same_queue or self._definition("SCHEDD_NAME").value == self._name:
+            text = (
+                "With MASTER_HA_LIST, condor_master would run a second schedd with the same"
+                f" {'spool directory' if is_same_queue else 'name'}. On every machine that has that"
+                f" setting, write this {line.where}, and restart HTCondor:"
+            )
+            steps.append(Step(text, (line.without("SCHEDD"),)))
+        return steps
+
+    def _beside_own_failover(self) -> list[Step]:
+        line = self._definition("MASTER_HA_LIST", "MASTER")
+        text = (
+            f"Advice: with the MASTER_HA_LIST of {line.source}, HTCondor fails over a schedd of its"
+            " own. That schedd goes on, and keeps its jobs. hadelect makes another schedd, with an"
+            " empty queue."
+        )
+        return [Step(text)] if line.among("SCHEDD") else []
+
+    def _access_of_users(self) -> list[Step]:
+        line = self._definition("ALLOW_WRITE_SCHEDD")
+        text = (
+            f"The {line.name} of {line.source} overrides hadelect's file. Unless it admits the"
+            f" users of the new schedd, write this {line.where} on every head node:"
+        )
+        admit = f"{line.name} = $({line.name}) *@$(UID_DOMAIN)"
+        return [Step(text, (admit,))] if self._overrides(line, self.FOR_USERS) else []
 
     def takeover(self, pool: Pool) -> list[str]:
         spool = f"install -d -o condor -g condor {shlex.quote(str(pool.state[0]))}"

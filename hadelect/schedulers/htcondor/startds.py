@@ -101,7 +101,8 @@ def _missing(slots: dict[str, list[int]], nodes_before: int, file: Path) -> Obst
     """
     remedy = f"to fill it now, run `xargs condor_reconfig < {shlex.quote(str(file))}` there twice"
     if not slots:
-        text = "its collector has known no slots since its start, so no job starts"
+        text = "its collector has known no slots since its start, so no job is matched there"
+        remedy += ", or `condor_on` on each execute node after `condor_off`"
         return Obstacle(Severity.NOT_READY, f"{text}; {remedy}", FaultName.COLLECTOR_INCOMPLETE)
     # A busy slot reports by itself, long before the idle slots of its node. Dynamic slots come and
     # go, so an older ad may have too high a total: the lowest one counts.

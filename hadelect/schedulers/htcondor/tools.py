@@ -3,6 +3,7 @@
 import os
 import re
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from itertools import pairwise
 from pathlib import Path
 
@@ -13,6 +14,32 @@ from hadelect.schedulers.recipe import short_name
 from hadelect.supervisor.spec import NOT_FOR_CONTROLLEES
 
 TOOL_SECONDS = 10.0
+DEFAULT = "<Default>"
+
+
+@dataclass(frozen=True, slots=True)
+class Definition:
+    """The line of HTCondor's configuration that gives a setting its value."""
+
+    name: str  # With the prefix that the line has, as in SCHEDD.QUERY_TIMEOUT.
+    value: str
+    source: str = ""  # A file, a command or the environment. Empty if nothing sets the value.
+
+    @property
+    def where(self) -> str:
+        """Return where a new line must stand to replace this one."""
+        if Path(self.source).is_file():
+            return f"at the end of {self.source}"
+        return f"in place of the value from {self.source}" if self.source else "in config.d"
+
+    def without(self, *entries: str) -> str:
+        """Return the line that gives this list the same value, but for `entries`."""
+        kept = (one for one in values.entries(self.value) if one.upper() not in entries)
+        return f"{self.name} = {', '.join(kept)}".rstrip()
+
+    def among(self, *entries: str) -> list[str]:
+        """Return those of `entries` that this list has."""
+        return [one for one in values.entries(self.value.upper()) if one in entries]
 
 
 class Tools:
@@ -56,6 +83,27 @@ class Tools:
         if len(lines) != len(defined) or (ran.code != 0 and not undefined):
             raise OSError(f"condor_config_val: {ran.complaint or 'its answer is not understood'}")
         return dict.fromkeys(names, "") | dict(zip(defined, map(str.strip, lines), strict=True))
+
+    def definition(self, name: str, daemon: str = "") -> Definition:
+        """Return the line that sets `name` for the scheduler, or for `daemon`. Raises OSError."""
+        reader = ("-subsystem", daemon) if daemon else self._reader
+        ran = self.run("condor_config_val", *reader, "-verbose", name)
+        is_undefined = ran.complaint.endswith(f": {name}")
+        if ran.code != 0 and not is_undefined:
+            raise OSError(f"condor_config_val: {ran.complaint}")
+        line = re.match(r"([\w.]+) = ?(.*)", ran.output)
+        at = re.search(r"^ # at: (.*?)(?:, line \d+.*)?$", ran.output, re.MULTILINE)
+        source = at[1] if at and at[1] != DEFAULT else ""
+        return (
+            Definition(line[1], line[2].strip(), source) if line else Definition(name, "", source)
+        )
+
+    def first_file(self) -> str:
+        """Return the file with which HTCondor's configuration begins, or "" if it is not known."""
+        found = re.search(
+            r"^\t(/.*)", self.run("condor_config_val", "-config").output, re.MULTILINE
+        )
+        return found[1] if found else ""
 
     def changed_settings(self) -> list[tuple[str, str]]:
         """Return the settings that differ from HTCondor's defaults, unexpanded. Raises OSError."""
