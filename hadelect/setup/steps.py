@@ -232,5 +232,6 @@ def _joining(purpose: Purpose, arguments: str) -> list[Step]:
 
     Otherwise return [].
     """
-    add = Step("On a member of the pool:", (f"{HADELECT} member add {arguments}",))
+    text = "On a member of the pool (if this machine replaces another, use `member replace`):"
+    add = Step(text, (f"{HADELECT} member add {arguments}",))
     return [add] if purpose is Purpose.NEWCOMER else []

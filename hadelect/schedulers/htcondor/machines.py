@@ -215,6 +215,8 @@ def judge_machines(hosts: list[str], machines: Iterable[Machine], known: Address
                 " while that head node leads"
             )
     asked = f"HTCondor: {len(answered)} of {len(machines)} machines answered condor_config_val"
+    if critical or warnings:
+        asked += "; on a machine, `condor_config_val -verbose NAME` names the file that sets NAME"
     return Findings(tuple(critical), tuple(warnings), (asked,))
 
 

@@ -78,7 +78,10 @@ class CondorDaemon(Program):
         daemon = self.started.removeprefix("condor_").upper()
         if daemon == "MASTER":
             return super().remedy_if_foreign
-        return f"take {daemon} out of DAEMON_LIST there, and run `condor_reconfig`; or stop it"
+        return (
+            f"take {daemon} out of DAEMON_LIST there (`condor_config_val -verbose DAEMON_LIST`"
+            " names the file), and run `condor_reconfig`; or stop it"
+        )
 
     def own_users(self) -> list[str]:
         return ["condor", self.environ.get("CONDOR_IDS", "").partition(".")[0]]

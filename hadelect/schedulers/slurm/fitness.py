@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from hadelect.schedulers.machine import account_of, closed_directory
-from hadelect.schedulers.slurm.conf import SlurmConf
+from hadelect.schedulers.slurm.conf import HOST_SETTINGS, SlurmConf
 from hadelect.schedulers.slurm.controllers import controllers_in, is_primary_here, own_name
 
 PROGRAMS = ("prologslurmctld", "epilogslurmctld", "resumeprogram", "suspendprogram")
@@ -49,7 +49,7 @@ def not_primary_here(conf: SlurmConf) -> Iterator[str]:
     if controllers and not is_primary_here(controllers):
         yield (
             f"slurmctld would not be the primary controller on {short}; write one SlurmctldHost"
-            f" line into {conf.path}, and name this host in it"
+            f" line into {conf.file_of(*HOST_SETTINGS)}, and name this host in it"
         )
 
 

@@ -78,7 +78,7 @@ def how_to_move(conf: SlurmConf) -> list[str]:
             f"    find {shlex.quote(f'{old}/')} -mindepth 1 -maxdepth 1 \\( {names} \\)"
             f" ! -name '{OF_SLURMD}' -exec cp -a -t {new} {{}} +"
         ),
-        "Put this line into slurm.conf on every machine, in place of the old one:",
+        f"On every machine, replace the old line in {conf.file_of('statesavelocation')} by this:",
         f"    StateSaveLocation={new}",
         "Start slurmctld again, and check that its jobs are there:",
         "    systemctl start slurmctld; squeue",
