@@ -60,7 +60,7 @@ TASKS: dict[str, CommandTable] = {
         "state": (
             "hadelect.cli.replication",
             "state",
-            "List or restore versions and saved copies of the state.",
+            "List, back up or restore the state.",
         ),
         "replay": (
             "hadelect.cli.replay",

@@ -10,10 +10,12 @@ import json
 import signal
 import sys
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
 from typing import Any
 
 import click
+import grpc.aio
 from google.protobuf.json_format import MessageToDict
 from rich.console import Group, RenderableType
 from rich.progress import (
@@ -25,6 +27,7 @@ from rich.progress import (
     TransferSpeedColumn,
 )
 
+from hadelect.cli import backup_file
 from hadelect.cli.admin import if_interrupted, may_still_be_done, operator, order, send
 from hadelect.cli.client import call, channel_here, entry_of, warn_of_hold
 from hadelect.cli.options import (
@@ -37,7 +40,13 @@ from hadelect.cli.options import (
 from hadelect.cli.output import Exit, Failure, age, print_line
 from hadelect.cli.status import Text, console
 from hadelect.cli.tables import Row, Table
-from hadelect.cli.targets import check_socket, pool_of, pool_to_change, require_same_pool
+from hadelect.cli.targets import (
+    check_socket,
+    own_entry_of,
+    pool_of,
+    pool_to_change,
+    require_same_pool,
+)
 from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
 from hadelect.core.queries import lag_in_words
@@ -46,6 +55,7 @@ from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.control_pb2 import CommandReply, RestoreStateRequest
 from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.runtime.admin.restore import is_unknown_call
+from hadelect.runtime.admin.restored_ids import NEW_POOL, OPTION
 
 ANSWER_SECONDS = 5.0
 COMMAND_SECONDS = 600.0  # A restore copies a whole state.
@@ -54,8 +64,7 @@ RESTORE_SECONDS = 3600.0  # The leader limits each of its steps.
 
 @click.group(cls=ListByDefault)
 def state() -> None:
-    """List or restore the versions and the saved copies of the state. The default command is
-    `list`.
+    """List, back up or restore the state. The default command is `list`.
 
     The exit code is 0 if the command is done, 1 if it was refused, and 3 if no replication daemon
     runs on this machine.
@@ -106,6 +115,46 @@ def show(source: ConfigSource, version: str, form: str) -> None:
 
 
 @state.command()
+@click.argument("file", type=click.Path(path_type=Path, readable=False))
+@format_option
+@config_options
+def backup(source: ConfigSource, file: Path, form: str) -> None:
+    """Write the newest version of the state to FILE, while the scheduler goes on running.
+
+    You can run the command on any head node. FILE is a tar archive that only root can read, and
+    that `hadelect state restore` accepts. It replaces an older FILE only when it is complete.
+
+    The command prints nothing if all is well. The exit code is 0 if FILE is written, 1 if this head
+    node's copy is stale or missing, 3 if no replication daemon runs on this machine, and 74 if FILE
+    cannot be written.
+    """
+    result = asyncio.run(_back_up(source, file))
+    for text in result.warnings:
+        print_line(f"hadelect: warning: {text}", err=True)
+    if form == "json":
+        told = {"ok": True, "text": f"{file} is written", "version": result.version}
+        click.echo(json.dumps(told | {"lag_seconds": result.lag_ms / 1000}, indent=2))
+
+
+async def _back_up(source: ConfigSource, file: Path) -> pb.BackupResult:
+    _require_copy(pool_of(source))
+    async with daemon_of(source) as daemon:
+        return await backup_file.write(daemon, file)
+
+
+def _require_copy(pool: PoolView) -> None:
+    """Raise Failure (1) if this machine is not meant to have a replication daemon."""
+    if not check_socket(pool.state_dir / SOCKET):
+        return
+    if own_entry_of(pool) in {witness.name for witness in pool.witnesses}:
+        why = "this member is a witness, which has no copy of the state: type this on a head node"
+        raise Failure(f"refused: {why}", Exit.REFUSED)
+    if not pool.replication:
+        why = "this pool does not replicate its state, so hadelect has no copy of it"
+        raise Failure(f"refused: {why}; see docs/admin/restore.md", Exit.REFUSED)
+
+
+@state.command()
 @click.argument("name", default="")
 @click.option(
     "--from",
@@ -114,17 +163,30 @@ def show(source: ConfigSource, version: str, form: str) -> None:
     default="",
     help="Restore the copy that this head node has.",
 )
+@click.option(
+    OPTION,
+    type=click.IntRange(2, (1 << 31) - 1),
+    metavar="ID",
+    help="Give new jobs no id below ID. A pool that was set up anew since the backup needs this.",
+)
 @click.option("--yes", is_flag=True, help="Do not ask before the scheduler is stopped.")
 @click.option("--cancel", is_flag=True, help="Cancel a restore that is not finished.")
 @reason_option(required=True)
 @order
 async def restore(  # noqa: PLR0913, PLR0917 - One parameter per option.
-    source: ConfigSource, name: str, member: str, yes: bool, cancel: bool, reason: str
+    source: ConfigSource,
+    name: str,
+    member: str,
+    next_job_id: int | None,
+    yes: bool,
+    cancel: bool,
+    reason: str,
 ) -> CommandReply | pb.OrderReply:
-    """Make a saved copy or an older version the state again.
+    """Make a saved copy, an older version or a backup the state again.
 
     NAME is a saved copy or a version from `hadelect state list`. You can run the command on any
-    member.
+    member. If NAME has a / or ends in .tar, it is a file from `hadelect state backup`. Then run the
+    command on a head node that can read the file.
 
     The leader fetches and verifies the copy, stops the scheduler, replaces the state, and starts
     the scheduler again. The files that are replaced become a saved copy. In a pause, the scheduler
@@ -132,22 +194,74 @@ async def restore(  # noqa: PLR0913, PLR0917 - One parameter per option.
     you repeat or cancel the restore.
     """
     if bool(name) == cancel:
-        raise click.UsageError("name a saved copy or a version, or say --cancel without a name")
+        raise click.UsageError("name a copy or a backup, or say --cancel without a name")
+    if member and backup_file.is_backup(name):
+        raise click.UsageError("a backup is read on this machine, so --from does not apply")
+    if cancel and next_job_id:
+        raise click.UsageError(f"{OPTION} does not apply to --cancel")
     if not reason.strip():
         return pb.OrderReply(ok=False, text="say --reason why")
     pool = pool_to_change(source)
     member = await entry_of(pool, member)
     request = RestoreStateRequest(
-        name=name, member=member, may_stop=yes, cancel=cancel, reason=reason
+        name=name,
+        member=member,
+        may_stop=yes,
+        cancel=cancel,
+        reason=reason,
+        next_job_id=next_job_id,
     )
+    if backup_file.is_backup(name):
+        return await _restore_backup(source, pool, request)
+    return await _restore(source, pool, request)
+
+
+async def _restore_backup(
+    source: ConfigSource, pool: PoolView, request: RestoreStateRequest
+) -> CommandReply | pb.OrderReply:
+    """Turn the file into a saved copy on this head node, and restore that like any other.
+
+    The saved copy stays only if the restore may still need it.
+    """
+    _require_copy(pool)
+    async with daemon_of(source) as daemon:
+        loaded = await backup_file.load(daemon, Path(request.name))
+        print_line(f"{request.name} is intact: {loaded.text}.", err=True)
+        if loaded.warning:
+            print_line(f"hadelect: warning: {request.name}: {loaded.warning}", err=True)
+        request.name, request.member, request.is_backup = loaded.name, loaded.member, True
+        try:
+            reply = await _restore(source, pool, request)
+        except Declined:
+            await _forget_loaded(daemon, loaded.name)
+            raise
+        if not (isinstance(reply, CommandReply) and reply.late):
+            await _forget_loaded(daemon, loaded.name)
+    return reply
+
+
+async def _forget_loaded(daemon: StateStub, name: str) -> None:
+    request = pb.ForgetRequest(aside=name, reason="it was read from a file", operator=operator())
+    with suppress(grpc.aio.AioRpcError):  # A copy that is left has no alarm.
+        await call(daemon, request, COMMAND_SECONDS)
+
+
+async def _restore(
+    source: ConfigSource, pool: PoolView, request: RestoreStateRequest
+) -> CommandReply | pb.OrderReply:
     reply = await _ask_leader(pool, request)
     if reply.needs_consent:
         _confirm(reply.text)
         request.may_stop = True
         return await _ask_leader(pool, request)
-    if reply.HasField("needs_consent") or reply.late or cancel:
+    if reply.HasField("needs_consent") or reply.late or request.cancel:
         return reply
-    return await _restore_here(source, request)
+    if request.next_job_id:
+        return pb.OrderReply(ok=False, text=f"{OPTION} needs a leader: {reply.text}")
+    done = await _restore_here(source, request)
+    if done.ok and request.is_backup:
+        done.text += f"; {NEW_POOL}; that option needs a leader"
+    return done
 
 
 async def _ask_leader(pool: PoolView, request: RestoreStateRequest) -> CommandReply:
@@ -168,13 +282,17 @@ async def _ask_leader(pool: PoolView, request: RestoreStateRequest) -> CommandRe
         return CommandReply(text=failure.message)
 
 
+class Declined(Failure):
+    """The user has not agreed, so nothing was done."""
+
+
 def _confirm(what: str) -> None:
     """Print `what`, a description of what the command is about to do, and ask the user "Go on?".
 
-    Raises Failure if the user says no, or if there is no terminal.
+    Raises Declined if the user says no, or if there is no terminal.
     """
     if sys.stdin is None or not sys.stdin.isatty():
-        raise Failure(f"refused: {what}; without a terminal, add --yes", Exit.REFUSED)
+        raise Declined(f"refused: {what}; without a terminal, add --yes", Exit.REFUSED)
     print_line(f"{what}.", err=True)
     # asyncio's own handler would delay Ctrl-C until the question is answered.
     handler = signal.signal(signal.SIGINT, signal.default_int_handler)
@@ -185,7 +303,7 @@ def _confirm(what: str) -> None:
     finally:
         signal.signal(signal.SIGINT, handler)
     if not agrees:
-        raise Failure("nothing was done", Exit.REFUSED)
+        raise Declined("nothing was done", Exit.REFUSED)
 
 
 async def _restore_here(source: ConfigSource, request: RestoreStateRequest) -> pb.OrderReply:

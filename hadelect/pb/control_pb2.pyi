@@ -374,20 +374,24 @@ class RestartRequest(_message.Message):
     def __init__(self, member: _Optional[str] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ..., wait_seconds: _Optional[float] = ...) -> None: ...
 
 class RestoreStateRequest(_message.Message):
-    __slots__ = ("name", "member", "may_stop", "cancel", "reason", "operator")
+    __slots__ = ("name", "member", "may_stop", "cancel", "reason", "operator", "is_backup", "next_job_id")
     NAME_FIELD_NUMBER: _ClassVar[int]
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     MAY_STOP_FIELD_NUMBER: _ClassVar[int]
     CANCEL_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     OPERATOR_FIELD_NUMBER: _ClassVar[int]
+    IS_BACKUP_FIELD_NUMBER: _ClassVar[int]
+    NEXT_JOB_ID_FIELD_NUMBER: _ClassVar[int]
     name: str
     member: str
     may_stop: bool
     cancel: bool
     reason: str
     operator: str
-    def __init__(self, name: _Optional[str] = ..., member: _Optional[str] = ..., may_stop: _Optional[bool] = ..., cancel: _Optional[bool] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ...) -> None: ...
+    is_backup: bool
+    next_job_id: int
+    def __init__(self, name: _Optional[str] = ..., member: _Optional[str] = ..., may_stop: _Optional[bool] = ..., cancel: _Optional[bool] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ..., is_backup: _Optional[bool] = ..., next_job_id: _Optional[int] = ...) -> None: ...
 
 class DrillRequest(_message.Message):
     __slots__ = ("id", "member", "step", "seconds", "home", "proved", "operator", "failed")

@@ -485,6 +485,58 @@ class OrderReply(_message.Message):
     text: str
     def __init__(self, ok: _Optional[bool] = ..., text: _Optional[str] = ...) -> None: ...
 
+class BackupRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class BackupReply(_message.Message):
+    __slots__ = ("content", "result")
+    CONTENT_FIELD_NUMBER: _ClassVar[int]
+    RESULT_FIELD_NUMBER: _ClassVar[int]
+    content: bytes
+    result: BackupResult
+    def __init__(self, content: _Optional[bytes] = ..., result: _Optional[_Union[BackupResult, _Mapping]] = ...) -> None: ...
+
+class BackupResult(_message.Message):
+    __slots__ = ("ok", "text", "version", "lag_ms", "warnings")
+    OK_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    LAG_MS_FIELD_NUMBER: _ClassVar[int]
+    WARNINGS_FIELD_NUMBER: _ClassVar[int]
+    ok: bool
+    text: str
+    version: str
+    lag_ms: int
+    warnings: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, ok: _Optional[bool] = ..., text: _Optional[str] = ..., version: _Optional[str] = ..., lag_ms: _Optional[int] = ..., warnings: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class LoadBackupRequest(_message.Message):
+    __slots__ = ("content",)
+    CONTENT_FIELD_NUMBER: _ClassVar[int]
+    content: bytes
+    def __init__(self, content: _Optional[bytes] = ...) -> None: ...
+
+class LoadBackupReply(_message.Message):
+    __slots__ = ("result",)
+    RESULT_FIELD_NUMBER: _ClassVar[int]
+    result: LoadedBackup
+    def __init__(self, result: _Optional[_Union[LoadedBackup, _Mapping]] = ...) -> None: ...
+
+class LoadedBackup(_message.Message):
+    __slots__ = ("ok", "text", "name", "member", "warning")
+    OK_FIELD_NUMBER: _ClassVar[int]
+    TEXT_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    MEMBER_FIELD_NUMBER: _ClassVar[int]
+    WARNING_FIELD_NUMBER: _ClassVar[int]
+    ok: bool
+    text: str
+    name: str
+    member: str
+    warning: str
+    def __init__(self, ok: _Optional[bool] = ..., text: _Optional[str] = ..., name: _Optional[str] = ..., member: _Optional[str] = ..., warning: _Optional[str] = ...) -> None: ...
+
 class Word(_message.Message):
     __slots__ = ("pool", "sender", "protocol", "seal", "said")
     POOL_FIELD_NUMBER: _ClassVar[int]

@@ -165,6 +165,16 @@ class StateStub:
                 request_serializer=hadelect_dot_pb_dot_replication__pb2.FetchCopyRequest.SerializeToString,
                 response_deserializer=hadelect_dot_pb_dot_replication__pb2.FetchCopyReply.FromString,
                 _registered_method=True)
+        self.Backup = channel.unary_stream(
+                '/hadelect.v1.State/Backup',
+                request_serializer=hadelect_dot_pb_dot_replication__pb2.BackupRequest.SerializeToString,
+                response_deserializer=hadelect_dot_pb_dot_replication__pb2.BackupReply.FromString,
+                _registered_method=True)
+        self.LoadBackup = channel.stream_stream(
+                '/hadelect.v1.State/LoadBackup',
+                request_serializer=hadelect_dot_pb_dot_replication__pb2.LoadBackupRequest.SerializeToString,
+                response_deserializer=hadelect_dot_pb_dot_replication__pb2.LoadBackupReply.FromString,
+                _registered_method=True)
 
 
 class StateServicer:
@@ -238,6 +248,21 @@ class StateServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def Backup(self, request, context):
+        """Backup sends the newest version as the bytes of a backup file. It exists since 0.5.0.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def LoadBackup(self, request_iterator, context):
+        """LoadBackup checks such a file, and stores it as a saved copy for a restore. The caller sends one
+        request for each reply that has no result. It exists since 0.5.0.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_StateServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -290,6 +315,16 @@ def add_StateServicer_to_server(servicer, server):
                     servicer.FetchCopy,
                     request_deserializer=hadelect_dot_pb_dot_replication__pb2.FetchCopyRequest.FromString,
                     response_serializer=hadelect_dot_pb_dot_replication__pb2.FetchCopyReply.SerializeToString,
+            ),
+            'Backup': grpc.unary_stream_rpc_method_handler(
+                    servicer.Backup,
+                    request_deserializer=hadelect_dot_pb_dot_replication__pb2.BackupRequest.FromString,
+                    response_serializer=hadelect_dot_pb_dot_replication__pb2.BackupReply.SerializeToString,
+            ),
+            'LoadBackup': grpc.stream_stream_rpc_method_handler(
+                    servicer.LoadBackup,
+                    request_deserializer=hadelect_dot_pb_dot_replication__pb2.LoadBackupRequest.FromString,
+                    response_serializer=hadelect_dot_pb_dot_replication__pb2.LoadBackupReply.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -564,6 +599,60 @@ class State:
             '/hadelect.v1.State/FetchCopy',
             hadelect_dot_pb_dot_replication__pb2.FetchCopyRequest.SerializeToString,
             hadelect_dot_pb_dot_replication__pb2.FetchCopyReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def Backup(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/hadelect.v1.State/Backup',
+            hadelect_dot_pb_dot_replication__pb2.BackupRequest.SerializeToString,
+            hadelect_dot_pb_dot_replication__pb2.BackupReply.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def LoadBackup(request_iterator,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.stream_stream(
+            request_iterator,
+            target,
+            '/hadelect.v1.State/LoadBackup',
+            hadelect_dot_pb_dot_replication__pb2.LoadBackupRequest.SerializeToString,
+            hadelect_dot_pb_dot_replication__pb2.LoadBackupReply.FromString,
             options,
             channel_credentials,
             insecure,

@@ -9,7 +9,7 @@ from hadelect.core import record
 from hadelect.monitor import memory
 from hadelect.replication.files import catalog
 from hadelect.replication.network import wire as replication_wire
-from hadelect.replication.store import json_files, provenance_file, saved_copies
+from hadelect.replication.store import backup_file, json_files, provenance_file, saved_copies
 from hadelect.replication.watching import detached_files
 from hadelect.runtime import activation, lock_file, replication_client
 from hadelect.runtime import memory as member_memory
@@ -44,6 +44,7 @@ FORMATS = [
     ("`job-ids.json`", ledger.FORMAT, "job-ids.json"),
     ("`drill.json`", drill_results.FORMAT, "drill.json"),
     ("`/etc/hadelect/carry/*.json`", carried_file.FORMAT, "carry"),
+    ("`hadelect-backup.json`", backup_file.FORMAT, "backup"),
     ("`flight/`", record.FORMAT, "flight"),
     ("election", wire.PROTOCOL, "election-stream"),
     ("datagrams", death_notice.VERSION, "datagram"),

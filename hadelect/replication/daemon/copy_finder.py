@@ -48,7 +48,7 @@ class CopyFinder:
         self.exchange = exchange
         self._deps = deps
         self._rules = rules
-        self._one_at_a_time = asyncio.Lock()
+        self.one_at_a_time = asyncio.Lock()  # All arriving copies use one directory.
         # `_pins` protects the version that is about to be restored from pruning.
         self._pins: list[int] = []
         # `_fetched` is the saved copy that was downloaded for the next restore, or "".
@@ -64,7 +64,7 @@ class CopyFinder:
         request is a dry run. A failure is returned in the reply, not raised.
         """
         try:
-            async with self._one_at_a_time:
+            async with self.one_at_a_time:
                 copies = await self._find(request)
                 name = "" if request.dry_run else await self._bring(request.name, copies)
         except (NoCopy, StoreError) as error:

@@ -36,6 +36,7 @@ from hadelect.core.vocabulary import Millis, Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import add_StateServicer_to_server
 from hadelect.replication.daemon.answered_alarms import AnsweredAlarms
+from hadelect.replication.daemon.backups import Backups
 from hadelect.replication.daemon.comparison_task import ComparisonDeps, ComparisonTask
 from hadelect.replication.daemon.copy_finder import CopyFinder
 from hadelect.replication.daemon.driver import (
@@ -348,6 +349,7 @@ class Daemon:
         )
         self.local.note, self.local.follow_members = self.note, self._follow
         self.local.compare = self._compare
+        self._backups = Backups(lambda: self.config, self.driver, self.local, self._finder, deps)
         self.view = ViewWatch(self._view_deps())
         watched = Watched(
             self.spec.roots, self.store.watches, lambda: self.local.controllee_may_run
@@ -449,6 +451,7 @@ class Daemon:
             alarm=self._alarm,
             finder=self._finder,
             answered=self._answered,
+            backups=self._backups,
             state_dir=self.config.state_dir,
         )
         self.state_view = StateView(sources)

@@ -16,7 +16,7 @@ from typing import IO, Any, Protocol, TypeVar
 
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.replication import effects
+from hadelect.core.replication import effects, lag
 from hadelect.core.replication.effects import Decided, carry_out
 from hadelect.core.replication.events import (
     Accept,
@@ -143,6 +143,11 @@ class Driver:
         return replace(
             self._reported, lag_ms=self._core.lag_at(self.rules, self._state, boottime_ms())
         )
+
+    @property
+    def age_ms(self) -> Millis:
+        """Return how long ago the local copy was last known to have all writes of the pool."""
+        return lag.age_ms(replace(self._state, now=boottime_ms()))
 
     # --- Events ---
 

@@ -22,6 +22,7 @@ from hadelect.core.vocabulary import Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateServicer
 from hadelect.replication.daemon.answered_alarms import AnsweredAlarms
+from hadelect.replication.daemon.backups import Backups
 from hadelect.replication.daemon.copy_finder import CopyFinder, utc_text
 from hadelect.replication.daemon.driver import Driver
 from hadelect.replication.daemon.forget_in_pool import forget_in_pool
@@ -67,6 +68,7 @@ class StateSources:
     alarm: Callable[[Warned], None]  # Called whenever the warnings about the store change.
     finder: CopyFinder
     answered: AnsweredAlarms
+    backups: Backups
     state_dir: Path
 
 
@@ -313,6 +315,7 @@ class StateService(StateServicer):
         self._log = log
         self.finder = sources.finder
         self._answered = sources.answered
+        self._backups = sources.backups
         self.finder.exchange.forgotten = self._on_forgotten
 
     # --- Queries ---
@@ -354,7 +357,17 @@ class StateService(StateServicer):
             target=change.target,
         )
 
+    async def Backup(self, request: pb.BackupRequest, context: Any) -> None:  # noqa: N802
+        await _require_socket(context)
+        await self._backups.send(context)
+
     # --- Commands ---
+
+    async def LoadBackup(self, request_iterator: Any, context: Any) -> None:  # noqa: N802
+        await _require_socket(context)
+        result = await self._backups.load(context)
+        self._view.refresh()
+        await context.write(pb.LoadBackupReply(result=result))
 
     async def FetchCopy(  # noqa: N802
         self, request: pb.FetchCopyRequest, context: Any

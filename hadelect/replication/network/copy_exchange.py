@@ -140,7 +140,7 @@ class CopyExchange:
                 tally.add(item)
             return bool(batch)
 
-        async with self._opened(source) as items:
+        async with self.opened(source) as items:
             while await self._deps.upload_worker.do(lambda: read_some(items)):
                 pass
         return tally.content()
@@ -164,7 +164,7 @@ class CopyExchange:
         self.forgotten(copy.name, because)
 
     @contextlib.asynccontextmanager
-    async def _opened(self, source: Version | SavedCopy) -> AsyncIterator[Iterator[Item]]:
+    async def opened(self, source: Version | SavedCopy) -> AsyncIterator[Iterator[Item]]:
         """Give the `with` block an iterator over the entries (files, directories and links) of a
         version or saved copy, and over the files' content.
 
@@ -233,7 +233,7 @@ class CopyExchange:
     async def _send(self, request: pb.CopyRequest, context: Any) -> AsyncIterator[bytes]:
         async with (
             self._admitted(request, context),
-            self._opened(await self.source_named(request.name)) as items,
+            self.opened(await self.source_named(request.name)) as items,
             PartsAhead(self._deps, _put_parts(items)) as parts,
         ):
             async for part in parts:

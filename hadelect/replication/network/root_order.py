@@ -27,17 +27,24 @@ def _digest(text: str) -> int:
 
 
 def misplaced(roots: Sequence[Path], peer: Greeting) -> Path | None:
-    """Return one of our entries that the peer lists at another position, if there is one.
+    """Return one of our entries that the peer lists at another position, if there is one."""
+    return misplaced_among(roots, peer.root_paths, peer.root_names)
+
+
+def misplaced_among(
+    roots: Sequence[Path], their_paths: Sequence[int], their_names: Sequence[int]
+) -> Path | None:
+    """Do as `misplaced`, given the digests of the other side's paths and of their last names.
 
     One equal name in other directories may be chance. So names are compared only if the peer has
     all of ours, and only at positions where the paths differ.
     """
     names = name_digests(roots)
-    has_our_names = sorted(names) == sorted(peer.root_names)
+    has_our_names = sorted(names) == sorted(their_names)
     for position, path in enumerate(path_digests(roots)):
-        if path in peer.root_paths:
-            if peer.root_paths.index(path) != position:
+        if path in their_paths:
+            if their_paths.index(path) != position:
                 return roots[position]
-        elif has_our_names and peer.root_names[position] != names[position]:
+        elif has_our_names and their_names[position] != names[position]:
             return roots[position]
     return None

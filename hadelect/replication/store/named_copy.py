@@ -103,7 +103,8 @@ def items_of(store: Store, source: Version | SavedCopy) -> Generator[Item, None,
     Raises StoreError.
     """
     if isinstance(source, Version):
-        yield from _items_of_version(store, source)
+        with store_errors(source):
+            yield from _items_of_version(store, source)
         return
     with store_errors(source.path), store.copies.trees_of(source.path) as trees:
         for entry, _ in files_in(trees, source.name).entries:
@@ -115,9 +116,7 @@ def items_of(store: Store, source: Version | SavedCopy) -> Generator[Item, None,
 
 def _items_of_version(store: Store, version: Version) -> Iterator[Item]:
     """Yield each entry of a stored version, and after each file its verified content in pieces."""
-    changes = store.read_only.changes(version, None)
-    entries = [replace(change, first=0, blocks=b"") for change in changes if not change.more]
-    for entry in sorted(entries, key=lambda entry: (entry.root, entry.path)):
+    for entry in store.read_only.entries(version):
         yield entry
         if count := blocks_of(entry.size):
             starts = range(0, count, RUN)
@@ -156,6 +155,7 @@ class Delivery:
     name: str  # `name` is the name that the saved copy gets on this member.
     because: str
     content: Content  # `content` is what the peer has announced in an authenticated message.
+    taken_at: float = 0.0  # As in Source.
 
 
 def receive(store: Store, roots: Sequence[Path], wanted: Delivery, items: Iterator[Item]) -> None:
@@ -173,7 +173,7 @@ def receive(store: Store, roots: Sequence[Path], wanted: Delivery, items: Iterat
             incoming.forget(left_over.name)
         _require_room(home, wanted.content)
         entries = _checked_entries(items, wanted.content, len(roots))
-        source = Source(wanted.name, wanted.content.size, entries)
+        source = Source(wanted.name, wanted.content.size, entries, taken_at=wanted.taken_at)
         try:
             copy = incoming.save(source, Save(wanted.because, Concern.KEPT))
         except OSError as error:

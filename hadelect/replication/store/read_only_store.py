@@ -124,6 +124,13 @@ class ReadOnlyStore:
         known = self._catalog.find(base)
         return changes(self._reader.rows, number, known.id if known else NOTHING)
 
+    def entries(self, version: Version) -> Iterator[EntryChange]:
+        """Return the entries without their blocks, each directory before its content.
+
+        Raises GoneError if `version` is not stored here.
+        """
+        return map(change_of, self._reader.rows.of(self._catalog.need(version).id))
+
     def read(self, version: Version, wanted: Iterable[BlockRef]) -> Iterator[bytes]:
         """Yield the verified content of each wanted range of blocks, at most 1 MiB at a time.
 

@@ -107,6 +107,7 @@ class Source:
     digest: str = ""
     count: int = 0  # `count` is the number of entries.
     position: Position = field(default_factory=Position)
+    taken_at: float = 0.0  # In seconds since 1970. With 0, the copy gets the time of its saving.
 
 
 def files_in(trees: list[Tree], name: str) -> Source:
@@ -350,7 +351,8 @@ class SavedCopies:
             for entry in reversed(directories):  # This comes last, because a mode may lock us out.
                 fd = trees[entry.root].directory(entry.path)
                 disk.set_mode(fd, entry.mode, entry.uid, entry.gid)
-            why = {"format": FORMAT, "because": how.because, "taken_at": time.time()}
+            taken_at = source.taken_at or time.time()
+            why = {"format": FORMAT, "because": how.because, "taken_at": taken_at}
             why |= {"concern": how.concern.value, "digest": source.digest}
             why |= {"bytes": source.size, "cause": cause.value if cause else ""}
             why |= {"position": msgspec.to_builtins(source.position)}

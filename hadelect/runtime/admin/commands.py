@@ -468,7 +468,8 @@ class Commands:
 
     async def _restore_state(self, request: RestoreStateRequest) -> CommandReply:
         because = _reason_for_history(request.reason, request.operator, "no reason given")
-        done = await self._deps.restorer.obey(request, because, self._hold_now)
+        ledger = self._deps.service.ledger if self._deps.service else None
+        done = await self._deps.restorer.obey(request, because, self._hold_now, ledger)
         reply = self._reply(done.ok, done.text, late=done.late)
         reply.needs_consent = done.needs_consent
         return reply

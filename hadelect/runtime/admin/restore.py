@@ -31,9 +31,11 @@ from hadelect.pb.control_pb2 import CommandReply, HoldRequest, RestoreStateReque
 from hadelect.pb.replication_pb2 import FetchCopyReply, FetchCopyRequest, RestoreRequest
 from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.runtime.admin import unfinished_restore
+from hadelect.runtime.admin.restored_ids import RestoredIds
 from hadelect.runtime.admin.unfinished_restore import LONGEST_NAME, UnfinishedRestore
 from hadelect.runtime.driver import Driver
 from hadelect.runtime.net.transport import reason
+from hadelect.runtime.service.ledger import Ledger
 from hadelect.runtime.threads import in_a_daemon_thread
 
 # This is the time limit of each call to the replication daemon, which may copy a whole state.
@@ -65,6 +67,7 @@ class Order:
     request: RestoreStateRequest
     because: str  # `because` is the reason and the operator's name, for the history.
     change_hold: ChangeHold
+    ids: RestoredIds
 
     @property
     def operator(self) -> str:
@@ -81,6 +84,10 @@ def is_unknown_call(error: BaseException | None) -> bool:
     """
     unknown = (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.CANCELLED)
     return isinstance(error, grpc.aio.AioRpcError) and error.code() in unknown
+
+
+def _joined(*sentences: str) -> str:
+    return "; ".join(filter(None, sentences))
 
 
 class Restorer:
@@ -121,7 +128,9 @@ class Restorer:
     def _scheduler(self) -> str:
         return self._driver.rules.identity.controllee
 
-    async def obey(self, request: RestoreStateRequest, because: str, hold: ChangeHold) -> Outcome:
+    async def obey(
+        self, request: RestoreStateRequest, because: str, hold: ChangeHold, ledger: Ledger | None
+    ) -> Outcome:
         """Restore the state, or cancel an unfinished restore, and return the result.
 
         `because` is the operator's reason, for the history. `hold` pauses or resumes the pool. The
@@ -135,7 +144,10 @@ class Restorer:
             return Outcome(False, f"another restore is under way; see `{HADELECT} status`")
         if len(request.name) > LONGEST_NAME or not request.reason.strip():
             return Outcome(False, f"name a copy of `{HADELECT} state list`, and say --reason why")
-        self._running = asyncio.create_task(self._carry_out(Order(request, because, hold)))
+        ids = RestoredIds(request, self._config, ledger)
+        if why := ids.refusal():
+            return Outcome(False, why)
+        self._running = asyncio.create_task(self._carry_out(Order(request, because, hold, ids)))
         self._running.add_done_callback(lambda _: self._unready(self.unfinished))
         return await asyncio.shield(self._running)
 
@@ -156,9 +168,10 @@ class Restorer:
                 f"this stops {self._scheduler} on {rules.me}, replaces its state by {copy.text},"
                 " and starts it again"
             )
-            return Outcome(False, text, needs_consent=True)
+            return Outcome(False, _joined(text, order.ids.before_start()), needs_consent=True)
         noted = await self._keep_others_out(order)
         await self._stop(order)
+        order.ids.record()
         wanted = RestoreRequest(
             version=copy.name, reason=request.reason, operator=request.operator, after_stop=True
         )
@@ -237,12 +250,14 @@ class Restorer:
         await self._note(None)
         rules = self._driver.rules
         if rules.paused and not noted.has_paused:
-            return Outcome(True, f"{done}; `{HADELECT} resume` starts {self._scheduler}")
+            resume = f"`{HADELECT} resume` starts {self._scheduler}"
+            return Outcome(True, _joined(done, order.ids.before_start(), resume))
         try:
             await self._start(order)
         except StepFailed as failed:
             return Outcome(False, f"{done}, but {failed}; see `{HADELECT} status`", late=True)
-        return Outcome(True, f"{done}; {self._scheduler} runs again on {rules.me}")
+        runs = f"{self._scheduler} runs again on {rules.me}"
+        return Outcome(True, _joined(done, runs, order.ids.after_start()))
 
     async def _start(self, order: Order) -> None:
         if self._driver.rules.paused:

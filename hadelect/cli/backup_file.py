@@ -1,0 +1,123 @@
+"""Carries the bytes of a backup between its file and the replication daemon on this machine."""
+
+import contextlib
+import errno
+import os
+import secrets
+import stat
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+from typing import BinaryIO
+
+import grpc.aio
+
+from hadelect.cli.client import reason_of
+from hadelect.cli.output import Exit, Failure
+from hadelect.core.texts.pool_name import REPLICATION_UNIT
+from hadelect.pb import replication_pb2 as pb
+from hadelect.pb.replication_pb2_grpc import StateStub
+from hadelect.runtime.admin.restore import is_unknown_call
+
+SECONDS = 3600.0  # A command that hangs must not keep a version on the daemon's disk for ever.
+REQUEST_BYTES = 120 << 10  # The daemon takes no message above 128 KiB.
+NOT_WRITTEN, NOT_RESTORED = "no backup was written", "nothing was restored"
+
+
+def is_backup(name: str) -> bool:
+    """Return whether the NAME of `state restore` means a file, and not a version or saved copy."""
+    is_saved_copy = Path(name).parent.parts[-2:] == ("replication", "aside")
+    return not is_saved_copy and ("/" in name.rstrip("/") or name.endswith(".tar"))
+
+
+@contextlib.contextmanager
+def _failures(path: Path, consequence: str, code: Exit) -> Iterator[None]:
+    """Turn an error of the file into a Failure with `code`, and one of the daemon into 1 or 3."""
+    try:
+        yield
+    except OSError as error:
+        raise Failure(f"{consequence}: {path}: {error.strerror}", code) from None
+    except grpc.aio.AioRpcError as error:
+        if is_unknown_call(error):
+            why = f"ends, or is of an older release; run `systemctl restart {REPLICATION_UNIT}`"
+        else:
+            why = f"has not finished ({reason_of(error)})"
+        is_gone = error.code() is grpc.StatusCode.UNAVAILABLE
+        text = f"{consequence}: the replication daemon {why}"
+        raise Failure(text, Exit.NO_ANSWER if is_gone else Exit.REFUSED) from None
+
+
+# --- Writing ---
+
+
+async def write(daemon: StateStub, path: Path) -> pb.BackupResult:
+    """Write a backup to `path`. After a Failure, whatever was at `path` is still there."""
+    with _failures(path, NOT_WRITTEN, Exit.CANNOT_WRITE):
+        own = await daemon.List(pb.StateRequest(), timeout=SECONDS)
+        _check_place(path, map(Path, own.roots))
+        with _replacing(path) as file:
+            last = pb.BackupReply()
+            async for last in daemon.Backup(pb.BackupRequest(), timeout=SECONDS):
+                file.write(last.content)
+            if not last.result.ok:
+                raise Failure(f"{NOT_WRITTEN}: {last.result.text}", Exit.REFUSED)
+    return last.result
+
+
+def _check_place(path: Path, roots: Iterable[Path]) -> None:
+    why = ""
+    with contextlib.suppress(FileNotFoundError):
+        if not stat.S_ISREG(path.lstat().st_mode):
+            why = "is a directory, a link or a device; name a plain file"
+    place = path.parent.resolve() / path.name
+    if any(place.is_relative_to(root.resolve()) for root in roots):
+        why = "is a part of the state; name a file outside STATE_FILE"
+    if why:
+        raise Failure(f"{NOT_WRITTEN}: {path} {why}", Exit.CANNOT_WRITE)
+
+
+@contextlib.contextmanager
+def _replacing(path: Path) -> Iterator[BinaryIO]:
+    """Give a new, private file, which takes the place of `path` once it is whole and on disk."""
+    partial = f".hadelect-{secrets.token_hex(8)}.partial"
+    directory = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        with open(_create(directory, partial), "wb") as file:
+            created = os.fstat(file.fileno())
+            if created.st_mode & 0o077:
+                raise OSError(errno.EPERM, "its file system would let other users read it")
+            yield file
+            file.flush()
+            os.fsync(file.fileno())
+            if not created.st_nlink:
+                os.link(f"/proc/self/fd/{file.fileno()}", partial, dst_dir_fd=directory)
+        os.replace(partial, path.name, src_dir_fd=directory, dst_dir_fd=directory)
+        os.fsync(directory)
+    finally:
+        with contextlib.suppress(OSError):
+            os.unlink(partial, dir_fd=directory)
+        os.close(directory)
+
+
+def _create(directory: int, name: str) -> int:
+    """Prefer a file without a name, so that a killed command leaves nothing behind."""
+    try:
+        return os.open(".", os.O_WRONLY | os.O_TMPFILE, 0o600, dir_fd=directory)
+    except OSError:  # NFS has no such files.
+        return os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=directory)
+
+
+# --- Reading ---
+
+
+async def load(daemon: StateStub, path: Path) -> pb.LoadedBackup:
+    """Let the daemon check the whole file, and store it as a saved copy. Raises Failure."""
+    with _failures(path, NOT_RESTORED, Exit.NO_INPUT), path.open("rb") as file:
+        call = daemon.LoadBackup(timeout=SECONDS)
+        reply = await call.read()
+        while isinstance(reply, pb.LoadBackupReply) and not reply.HasField("result"):
+            await call.write(pb.LoadBackupRequest(content=file.read(REQUEST_BYTES)))
+            reply = await call.read()
+    result: pb.LoadedBackup = reply.result
+    if not result.ok:
+        raise Failure(f"{NOT_RESTORED}: {path}: {result.text}", Exit.REFUSED)
+    return result

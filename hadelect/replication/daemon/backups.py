@@ -1,0 +1,189 @@
+"""Streams the newest version to `hadelect state backup`, and a backup back into a saved copy.
+
+The command itself writes and reads the file. So this daemon needs no access to the file, which a
+sandbox or a file server may deny, and never waits for that disk.
+"""
+
+import asyncio
+import secrets
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import grpc.aio
+
+from hadelect import __version__
+from hadelect.config.errors import printable
+from hadelect.config.model import Config
+from hadelect.core.frozen import frozen_struct
+from hadelect.core.replication.events import UNKNOWN_MS
+from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.vocabulary import Millis, Name
+from hadelect.pb import replication_pb2 as pb
+from hadelect.replication.daemon.copy_finder import CopyFinder, utc_text
+from hadelect.replication.daemon.driver import Driver
+from hadelect.replication.daemon.local_had import LocalHad
+from hadelect.replication.files.disk import StoreError
+from hadelect.replication.files.manifest import Refused
+from hadelect.replication.network import root_order
+from hadelect.replication.network.accounts import account_faults, own_accounts
+from hadelect.replication.network.transfer import OPEN_COST, TransferDeps, next_batch
+from hadelect.replication.network.wire import PART_BYTES, Account
+from hadelect.replication.store import named_copy
+from hadelect.replication.store.backup_file import Backup, Manifest, archive
+from hadelect.replication.store.named_copy import Delivery
+from hadelect.replication.store.version_store import KeptVersion
+from hadelect.runtime.threads import in_a_daemon_thread
+
+IDLE_SECONDS = 120.0  # A command that sends nothing for so long no longer blocks other restores.
+
+
+class NoBackup(Exception):
+    """This head node has no version that is fit for a backup. The message says why."""
+
+
+@frozen_struct
+class Backups:
+    config: Callable[[], Config]
+    driver: Driver
+    local: LocalHad
+    finder: CopyFinder
+    deps: TransferDeps
+
+    # --- Making a backup ---
+
+    async def send(self, context: Any) -> None:
+        """Answer the call Backup with the bytes of the file, and then with the result."""
+        try:
+            lag_ms = self._require_fresh_copy()
+            result = await self._send(await self._newest(), context)
+            result.lag_ms = lag_ms
+        except (NoBackup, StoreError) as error:
+            result = pb.BackupResult(ok=False, text=str(error))
+        await context.write(pb.BackupReply(result=result))
+
+    def _require_fresh_copy(self) -> Millis:
+        """Return how much of the scheduler's writes the newest version may lack."""
+        replica, leads = self.driver.replica, self.local.update.leads
+        if replica.problem:
+            raise NoBackup(replica.problem)
+        if leads and replica.hindrance in replica.warnings:  # The scheduler uses other files.
+            raise NoBackup(replica.hindrance)
+        if replica.version is None:
+            raise NoBackup(f"{self.driver.rules.me} has no copy of the state yet")
+        # The lag is 0 on a leader that can take no version, and stands still on a standby that is
+        # cut off. The age grows in both cases, but also in a pool that is merely stopped.
+        lag_ms = replica.lag_ms
+        if (leads and self.local.update.started) or replica.unreachable:
+            lag_ms = max(lag_ms, self.driver.age_ms)
+        if lag_ms > self.driver.rules.max_lag_ms:
+            behind = "an unknown time" if lag_ms >= UNKNOWN_MS else f"{lag_ms / 1000:.0f} s"
+            raise NoBackup(
+                f"the copy of {self.driver.rules.me} is stale: it may lack the changes of {behind},"
+                f" and REPLICATION_MAX_LAG allows {self.driver.rules.max_lag_ms / 1000:g} s; see"
+                f" `{HADELECT} status`, or make the backup on another head node"
+            )
+        return lag_ms
+
+    async def _newest(self) -> KeptVersion:
+        versions = await self.deps.worker.do(self.deps.store.versions)
+        newest = next((kept for kept in versions if kept.live), None)
+        if newest is None or not newest.size:
+            raise NoBackup("the state is empty")
+        return newest
+
+    async def _send(self, kept: KeptVersion, context: Any) -> pb.BackupResult:
+        version = kept.lineage.version
+        async with self.finder.exchange.opened(version) as items:
+            manifest = await in_a_daemon_thread("backup", lambda: self._manifest_of(kept))
+            pieces = archive(manifest, items)
+            # The standbys are served by the same thread, between two parts.
+            while part := await self.deps.upload_worker.do(lambda: _next_part(pieces)):
+                await context.write(pb.BackupReply(content=part))
+        warnings = self.driver.replica.warnings
+        return pb.BackupResult(ok=True, version=str(version), warnings=warnings)
+
+    def _manifest_of(self, kept: KeptVersion) -> Manifest:
+        config, version = self.config(), kept.lineage.version
+        accounts = own_accounts(config.controllee.user, config.state_paths)
+        return Manifest(
+            release=__version__,
+            pool=config.pool,
+            scheduler=config.controllee.name,
+            member=config.me.name,
+            made_at=int(time.time()),
+            version=str(version),
+            state_file=tuple(map(str, config.state_paths)),
+            users={one.name: one.number for one in accounts if not one.is_group},
+            groups={one.name: one.number for one in accounts if one.is_group},
+            digest=version.digest,
+            entries=kept.entries,
+            bytes=kept.size,
+        )
+
+    # --- Loading a backup for a restore ---
+
+    async def load(self, context: Any) -> pb.LoadedBackup:
+        """Ask the caller of LoadBackup for the file, and store its content as a saved copy."""
+        loop = asyncio.get_running_loop()
+
+        def more() -> bytes:
+            return asyncio.run_coroutine_threadsafe(_ask_for_more(context), loop).result()
+
+        async with self.finder.one_at_a_time:
+            loading = in_a_daemon_thread("backup", lambda: self._load(more))
+            try:
+                return await asyncio.shield(loading)
+            except (Refused, StoreError) as error:
+                return pb.LoadedBackup(ok=False, text=printable(str(error)))
+            finally:  # The thread must have cleaned up before the next copy arrives.
+                await asyncio.gather(loading, return_exceptions=True)
+
+    def _load(self, more: Callable[[], bytes]) -> pb.LoadedBackup:
+        config, backup = self.config(), Backup(more)
+        manifest = backup.manifest
+        if why := next(_misfits(manifest, config), ""):
+            raise Refused(why)
+        # Another command may be restoring the same file, so each gets a copy of its own.
+        name = f"backup-{manifest.version}-{secrets.token_hex(2)}"
+        because = "it was read from a backup for a restore"
+        wanted = Delivery(name, because, manifest.content, manifest.made_at)
+        named_copy.receive(self.deps.store, config.state_paths, wanted, backup.items())
+        text = f"version {manifest.version} of {manifest.member}, {utc_text(manifest.made_at)}"
+        loaded = pb.LoadedBackup(ok=True, text=printable(text), name=name, member=config.me.name)
+        if manifest.pool != config.pool:  # A pool that was set up anew may have a new name.
+            loaded.warning = printable(f"it is of the pool {manifest.pool}, not of {config.pool}")
+        return loaded
+
+
+def _next_part(pieces: Iterator[bytes]) -> bytes:
+    return b"".join(next_batch(pieces, PART_BYTES, lambda piece: len(piece) + OPEN_COST))
+
+
+async def _ask_for_more(context: Any) -> bytes:
+    """Return the next bytes of the file, or b"" if the file ends or the caller is gone."""
+    try:
+        async with asyncio.timeout(IDLE_SECONDS):
+            await context.write(pb.LoadBackupReply())
+            request = await context.read()
+    except (TimeoutError, grpc.aio.BaseError, asyncio.CancelledError):
+        return b""
+    return request.content if isinstance(request, pb.LoadBackupRequest) else b""
+
+
+def _misfits(manifest: Manifest, config: Config) -> Iterator[str]:
+    """Yield each reason why this pool's scheduler could not use the files of the backup."""
+    scheduler, ours = config.controllee.name, config.state_paths
+    if manifest.scheduler.upper() != scheduler.upper():
+        yield f"it is a backup of {manifest.scheduler}, but this pool runs {scheduler}"
+    theirs = [Path(root) for root in manifest.state_file]
+    digests = root_order.path_digests(theirs), root_order.name_digests(theirs)
+    if len(theirs) != len(ours) or root_order.misplaced_among(ours, *digests):
+        yield (
+            f"it was made with STATE_FILE = {', '.join(manifest.state_file)}; this pool's"
+            " STATE_FILE must list as many paths, in the same order"
+        )
+    accounts = [Account(*user, is_group=False) for user in manifest.users.items()]
+    accounts += [Account(*group, is_group=True) for group in manifest.groups.items()]
+    yield from account_faults(Name("the machine that made the backup"), accounts)

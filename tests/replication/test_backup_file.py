@@ -1,0 +1,112 @@
+"""The format of a backup: tar opens it, and a reader notices every change."""
+
+import io
+import os
+import subprocess
+import tarfile
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
+
+import pytest
+from blake3 import blake3
+
+from hadelect.core.frozen import replace
+from hadelect.replication.files.disk import StoreError
+from hadelect.replication.files.manifest import EntryChange, Kind, Refused
+from hadelect.replication.store.backup_file import CHECKSUM, Backup, Manifest, archive
+from hadelect.replication.store.named_copy import Item, Tally
+
+SAMPLE = Path(__file__).parents[1] / "formats/backup-1.tar"
+SECOND = 1_798_503_611 * 10**9
+ITEMS: list[Item] = [
+    EntryChange(0, b"", Kind.DIRECTORY, 0o700, 64030, 64030),
+    EntryChange(0, b"job", Kind.FILE, 0o4750, 3_000_000, 7, size=3, mtime_ns=SECOND),
+    b"abc",
+    EntryChange(0, b"odd\n\xff", Kind.SYMLINK, target=b"../" * 40),
+    EntryChange(1, b"", Kind.FILE, 0o600, mtime_ns=-SECOND),
+]
+
+
+def backup_of(items: Iterable[Item], **changes: Any) -> bytes:
+    tally = Tally()
+    for item in items:
+        tally.add(item)
+    content = tally.content()
+    fields = {
+        "release": "0.5.0",
+        "pool": "slurm",
+        "scheduler": "X",
+        "member": "cm1:51450",
+        "made_at": 1_798_503_700,
+        "version": "64.42",
+        "state_file": ("/var/lib/slurm/slurmctld", "/var/lib/journal"),
+        "users": {"hadelect-sample": 64030},
+        "groups": {},
+        "digest": content.digest,
+        "entries": content.entries,
+        "bytes": content.size,
+    }
+    return b"".join(archive(Manifest(**fields | changes), items))
+
+
+def read(data: bytes) -> list[Item]:
+    file = io.BytesIO(data)
+    return list(Backup(lambda: file.read(3000)).items())
+
+
+def without_times(items: list[Item]) -> list[Item]:
+    """Only a file has a time."""
+    return [
+        item if isinstance(item, bytes) or item.kind is Kind.FILE else replace(item, mtime_ns=0)
+        for item in items
+    ]
+
+
+def test_the_stored_sample_opens_whole() -> None:
+    assert without_times(read(SAMPLE.read_bytes())) == ITEMS
+    assert without_times(read(backup_of(ITEMS))) == ITEMS
+
+
+def test_tar_unpacks_it(tmp_path: Path) -> None:
+    command = ["tar", "-x", "--warning=no-timestamp", "--warning=no-unknown-keyword"]
+    subprocess.run(command, input=backup_of(ITEMS), cwd=tmp_path, check=True)
+    assert (tmp_path / "0.slurmctld/job").read_bytes() == b"abc"
+    assert (tmp_path / "0.slurmctld" / os.fsdecode(b"odd\n\xff")).is_symlink()
+    assert (tmp_path / "1.journal").is_file()
+    assert '"format": 1' in (tmp_path / "hadelect-backup.json").read_text()
+
+
+@pytest.mark.parametrize("step", [61, pytest.param(1, marks=pytest.mark.full)])
+def test_every_changed_byte_and_every_cut_is_refused(step: int) -> None:
+    data = backup_of(ITEMS)
+    unused = data.index(CHECKSUM.encode()) + 155  # The blank after the last header's own sum.
+    for at in set(range(0, len(data), step)) - {unused}:
+        for damaged in (data[:at], data[:at] + bytes([data[at] ^ 0x11]) + data[at + 1 :]):
+            with pytest.raises(Refused):
+                read(damaged)
+    with pytest.raises(Refused):
+        read(data + b"\0")
+
+
+def test_a_later_format_is_named() -> None:
+    with pytest.raises(Refused, match=r"newer hadelect \(format 2\)"):
+        read(backup_of(ITEMS, format=2))
+
+
+@pytest.mark.parametrize("name", ["/etc/passwd", "../job", "2.other/job"])
+def test_a_member_outside_the_state_is_refused(name: str) -> None:
+    """Even with the right checksum."""
+    data = backup_of(ITEMS)
+    with tarfile.open(fileobj=io.BytesIO(data)) as tar:
+        job, last = tar.getmember("0.slurmctld/job"), tar.getmember(CHECKSUM)
+    job.name = name
+    body = data[: job.offset] + job.tobuf() + data[job.offset_data : last.offset]
+    end = last.tobuf() + blake3(body).hexdigest().encode() + data[last.offset_data + 64 :]
+    with pytest.raises(Refused, match="no file, directory or link of the state"):
+        read(body + end)
+
+
+def test_a_version_that_does_not_match_its_digest_gives_no_backup() -> None:
+    with pytest.raises(StoreError, match="does not match its digest"):
+        backup_of(ITEMS, digest="0" * 64)
