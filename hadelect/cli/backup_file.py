@@ -1,5 +1,6 @@
 """Carries the bytes of a backup between its file and the replication daemon on this machine."""
 
+import asyncio
 import contextlib
 import errno
 import os
@@ -115,7 +116,8 @@ async def load(daemon: StateStub, path: Path) -> pb.LoadedBackup:
         call = daemon.LoadBackup(timeout=SECONDS)
         reply = await call.read()
         while isinstance(reply, pb.LoadBackupReply) and not reply.HasField("result"):
-            await call.write(pb.LoadBackupRequest(content=file.read(REQUEST_BYTES)))
+            with contextlib.suppress(asyncio.InvalidStateError):  # The next read says why.
+                await call.write(pb.LoadBackupRequest(content=file.read(REQUEST_BYTES)))
             reply = await call.read()
     result: pb.LoadedBackup = reply.result
     if not result.ok:

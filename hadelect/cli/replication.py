@@ -119,10 +119,11 @@ def show(source: ConfigSource, version: str, form: str) -> None:
 @format_option
 @config_options
 def backup(source: ConfigSource, file: Path, form: str) -> None:
-    """Write the newest version of the state to FILE, while the scheduler goes on running.
+    """Write the newest version of the state to FILE.
 
-    You can run the command on any head node. FILE is a tar archive that only root can read, and
-    that `hadelect state restore` accepts. It replaces an older FILE only when it is complete.
+    You can run the command on any head node, and the scheduler goes on running. FILE is a tar
+    archive that only root can read, and that `hadelect state restore` accepts. It replaces an older
+    FILE only when it is complete.
 
     The command prints nothing if all is well. The exit code is 0 if FILE is written, 1 if this head
     node's copy is stale or missing, 3 if no replication daemon runs on this machine, and 74 if FILE
@@ -182,7 +183,7 @@ async def restore(  # noqa: PLR0913, PLR0917 - One parameter per option.
     cancel: bool,
     reason: str,
 ) -> CommandReply | pb.OrderReply:
-    """Make a saved copy, an older version or a backup the state again.
+    """Make a saved copy, a version or a backup the state again.
 
     NAME is a saved copy or a version from `hadelect state list`. You can run the command on any
     member. If NAME has a / or ends in .tar, it is a file from `hadelect state backup`. Then run the

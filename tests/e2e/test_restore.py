@@ -91,6 +91,27 @@ def test_different_copies_of_one_name_are_listed(keyed: Replicated) -> None:
     assert not [copy for copy in pool.saved(leader) if "mine" in copy.name]
 
 
+def test_a_backup_is_made_and_restored_on_a_standby(keyed: Replicated) -> None:
+    """The leader fetches it. Nothing of it is left, whether the operator agrees or not."""
+    pool = keyed("majority")
+    leader = pool.running(scripts=SCRIPTS)
+    standby, before = pool.lab.peers(leader)[0], pool.lab.ran()
+    file = str(standby.home / "backup.tar")
+    assert typed(standby, "state", "backup", file) == ""
+    with pool.quiet():
+        delete_content(pool.state(leader))
+    pool.have_scripts(0)
+    restore = ("state", "restore", file, "--reason", "trial")
+    assert "add --yes" in typed(standby, *restore, code=1)
+    assert "needs a HAD_SCHEDULER" in typed(standby, *restore, "--yes", "--next-job-id=9", code=1)
+    assert pool.lab.ran().pid == before.pid
+    assert "skips no job ids" in typed(standby, *restore, "--yes")
+    pool.have_scripts(SCRIPTS)
+    pool.grown()
+    assert not [copy for copy in pool.saved() if "backup" in copy.name]
+    pool.lab.never_two()
+
+
 def failed_restore(pool: Replicas) -> tuple[Host, str]:
     """A copy without any file passes the check, but is refused once the scheduler has ended."""
     leader, restore = after_rm_rf(pool)

@@ -189,9 +189,19 @@ def test_a_machine_without_a_copy_says_why(file: Path, setting: str, code: int, 
     assert file.read_bytes() == OLDER
 
 
-async def test_a_pool_without_a_state_gives_no_backup(tmp_path: Path, file: Path) -> None:
+@pytest.mark.parametrize("has_nameless_files", [True, False])
+async def test_a_pool_without_a_state_gives_no_backup(
+    tmp_path: Path, file: Path, monkeypatch: pytest.MonkeyPatch, has_nameless_files: bool
+) -> None:
+    """Also on a file system such as NFS, where the new file has a name from the beginning."""
+    if not has_nameless_files:
+        monkeypatch.setattr(os, "O_TMPFILE", os.O_DIRECTORY)  # As a kernel that lacks the flag.
     async with running(alone(tmp_path), policy) as daemon:
         assert "no copy of the state" in await refused(daemon, file)
+        (daemon.root / "job").write_bytes(b"job")
+        await done(daemon, "adopt")
+        assert (await typed(daemon, "backup", str(file))).exit_code == 0
+    assert (list(file.parent.iterdir()), tarfile.is_tarfile(file)) == ([file], True)
 
 
 @pytest.mark.full
@@ -254,7 +264,7 @@ async def test_a_standby_is_stale_once_it_has_lost_the_leader(tmp_path: Path, fi
                     pass
         await its.say(told=pb.Told(term=64))
         await until(lambda: standby.daemon.driver.age_ms > 5000, 60)
-        assert "no backup was written" in await refused(standby, file)
+        assert "is stale" in await refused(standby, file)
 
 
 @pytest.mark.full

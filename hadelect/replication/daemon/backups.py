@@ -66,10 +66,6 @@ class Backups:
     def _require_fresh_copy(self) -> Millis:
         """Return how much of the scheduler's writes the newest version may lack."""
         replica, leads = self.driver.replica, self.local.update.leads
-        if replica.problem:
-            raise NoBackup(replica.problem)
-        if leads and replica.hindrance in replica.warnings:  # The scheduler uses other files.
-            raise NoBackup(replica.hindrance)
         if replica.version is None:
             raise NoBackup(f"{self.driver.rules.me} has no copy of the state yet")
         # The lag is 0 on a leader that can take no version, and stands still on a standby that is
@@ -84,6 +80,10 @@ class Backups:
                 f" and REPLICATION_MAX_LAG allows {self.driver.rules.max_lag_ms / 1000:g} s; see"
                 f" `{HADELECT} status`, or make the backup on another head node"
             )
+        if replica.problem:  # Asked second, because the advice for an old copy is about a start.
+            raise NoBackup(replica.problem)
+        if leads and replica.hindrance in replica.warnings:  # The scheduler uses other files.
+            raise NoBackup(replica.hindrance)
         return lag_ms
 
     async def _newest(self) -> KeptVersion:
