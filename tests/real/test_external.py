@@ -15,7 +15,7 @@ from tests.real.faults import takes_over
 from tests.real.judge import Job, Judge, Outage, judged
 from tests.real.machines import Machine, Site, on_all
 from tests.real.manual import DEPLOY, all_ok
-from tests.real.slurm import NAMES, STATE, Cluster
+from tests.real.slurm import NAMES, ONE_CONTROLLER, STATE, Cluster
 
 PAGE = "external.md"
 INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
@@ -38,22 +38,28 @@ def cluster(
 
 
 def set_up(cluster: Cluster, package: Path) -> None:
+    """The steps of the recipe, in their order. The jobs of the site's slurmctld survive them."""
     heads, login = cluster.heads, cluster.login
-    cluster.start()
+    cluster.start(ONE_CONTROLLER, controllers=1)
+    cluster.submit(5)
+    before = cluster.queue()
     manual.install(cluster.machines, package)
+    manual.init(heads[0], {"cm2": heads[1], "login": login}, typed(INIT))
     on_all(heads, typed("systemctl disable --now slurmctld"))
-    on_all(heads, f"install -d -o slurm -g slurm -m 700 {STATE}")
+    heads[1].sh(typed(f"install -d -o slurm -g slurm -m 700 {STATE}"))
     on_all(cluster.machines, f"sed 's/,cm3(/(/' {DEPLOY}/slurm/slurm.conf > /etc/slurm/slurm.conf")
-    manual.init(heads[0], {"cm2": heads[1], "login": login}, manual.typed("slurm.md", INIT))
+    login.sh("systemctl restart slurmd")
     for name, text in manual.files(PAGE).items():
         for head in heads:
             head.write(name, text)
     on_all(heads, typed("systemctl daemon-reload"))
     print(on_all(heads, "hadelect check config")[0])
-    on_all(heads, "systemctl enable --now hadelect-replication hadelect-had; sync")
-    login.sh("systemctl enable --now hadelect-had; systemctl restart slurmd")
+    on_all(heads, typed("systemctl enable --now hadelect-replication"))
+    print(heads[0].sh(typed("hadelect state adopt --reason migration")))
+    on_all(cluster.machines, f"{typed('systemctl enable --now hadelect-had')}; sync")
     cluster.answers()
     all_ok(login)
+    assert cluster.queue() == before
 
 
 class JudgeOfCrashes(Judge):
@@ -183,6 +189,22 @@ def test_all_processes_of_hadelect_are_killed(cluster: Cluster) -> None:
 
     with unplanned(cluster, "hadelect killed", blow) as (judge, _, _):
         judge.serves(20)
+
+
+def test_a_backup_is_restored_with_firstjobid(cluster: Cluster) -> None:
+    """Without HAD_SCHEDULER, the administrator must raise the next job id."""
+    leader = cluster.controllers.leader()
+    leader.sh("hadelect state backup /root/state.tar")
+    cluster.submit(3)
+    first = max(cluster.queue().values()) + 1000
+    leader.sh("hadelect pause --reason restore")
+    assert "skips no job ids" in leader.sh("hadelect state restore /root/state.tar --reason trial")
+    on_all(cluster.machines, f"echo FirstJobId={first} >> /etc/slurm/slurm.conf")
+    leader.sh("hadelect resume")
+    cluster.answers()
+    cluster.submit(1)
+    assert max(cluster.queue().values()) >= first
+    all_ok(cluster.login)
 
 
 def test_changing_over(cluster: Cluster) -> None:

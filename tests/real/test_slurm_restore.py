@@ -1,5 +1,6 @@
-"""Accidents with Slurm's state. Each story types what `status` advises, and counts the jobs."""
+"""Accidents and backups of Slurm's state. A story types what `status` or the manual advises."""
 
+import json
 import re
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,9 +11,16 @@ from tests.real import manual
 from tests.real.judge import Judge, judged
 from tests.real.machines import Machine, Site, on_all
 from tests.real.manual import DEPLOY, all_ok
-from tests.real.slurm import NAMES, POOL_CONF, STATE, Cluster
+from tests.real.slurm import NAMES, POOL_CONF, SHARED_STATE, STATE, Cluster
 
 INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
+BACKUP = "/backup/state.tar"
+HIDDEN = "/var/lib/slurm/.slurmctld.hadelect"
+JAIL = f"""
+mkdir -p /jail{STATE}
+cp -a /bin /lib /lib64 /sbin /jail/; cp -a /var/run /jail/var/
+for one in /usr /etc /run /dev /proc /sys /var/log; do mount --mkdir --bind $one /jail$one; done
+"""
 DELETE = f"rm -rf {STATE}/*"
 EMPTY = f"truncate -s 0 {STATE}/hash.*/job.*/script"
 # Without the advised --pool, so that the other head node keeps its copy.
@@ -25,22 +33,43 @@ def cluster(
 ) -> Iterator[Cluster]:
     site = Site(tmp_path_factory.mktemp("restore"), root, NAMES)
     cluster = Cluster(site)
-    heads, login = cluster.heads, cluster.login
     with site.running():
         manual.install(site.machines, package)
         for machine in site.machines:
             machine.write("/etc/slurm/pool.conf", POOL_CONF)
             machine.write("/etc/slurm/cgroup.conf", "CgroupPlugin=disabled\n")
-            machine.sh(f"sed 's/,cm3(/(/' {DEPLOY}/slurm/slurm.conf > /etc/slurm/slurm.conf")
         on_all(site.machines, "systemctl enable --now munge; systemctl mask slurmctld")
-        on_all(heads, f"install -d -o slurm -g slurm -m 700 {STATE}")
-        manual.init(heads[0], {"cm2": heads[1], "login": login}, INIT)
-        on_all(heads, "systemctl enable --now hadelect-replication hadelect-had")
-        login.sh("systemctl enable --now hadelect-had")
-        login.sh("chmod 755 /shared; systemctl enable --now slurmd")
-        cluster.answers()
+        set_up(cluster)
         cluster.submit(30)
         yield cluster
+
+
+def set_up(cluster: Cluster, state: str = STATE) -> None:
+    heads, login, is_shared = cluster.heads, cluster.login, state == SHARED_STATE
+    edit = f"sed 's/,cm3(/(/; s,{STATE},{state},' {DEPLOY}/slurm/slurm.conf"
+    on_all(cluster.machines, f"{edit} > /etc/slurm/slurm.conf")
+    login.sh("chmod 755 /shared")
+    on_all(heads, f"install -d -o slurm -g slurm -m 700 {state}")
+    manual.init(
+        heads[0], {"cm2": heads[1], "login": login}, INIT + " --state-is shared" * is_shared
+    )
+    on_all(cluster.machines, "systemctl daemon-reload")
+    on_all(
+        heads, f"systemctl enable --now {'' if is_shared else 'hadelect-replication'} hadelect-had"
+    )
+    login.sh("systemctl enable --now hadelect-had slurmd")
+    cluster.answers()
+
+
+def set_up_anew(cluster: Cluster, state: str = STATE) -> None:
+    """Nothing of the earlier pool is left: no state, no record, and no certificate."""
+    on_all(cluster.machines, "systemctl disable --now hadelect-had")
+    on_all(cluster.heads, "systemctl disable --now hadelect-replication")
+    cluster.login.sh("systemctl stop slurmd")
+    old = f"/var/lib/hadelect /etc/hadelect/* {STATE}* /var/lib/slurm/.slurmctld*"
+    on_all(cluster.machines, f"rm -rf {old} /etc/systemd/system/hadelect-had.service.d")
+    set_up(cluster, state)
+    all_ok(cluster.login)
 
 
 @pytest.fixture
@@ -143,6 +172,140 @@ def test_a_restore_that_is_interrupted_starts_no_slurmctld(cluster: Cluster, jud
     print(login.sh(advice(login, "not finished")))
 
 
+def typed(command: str) -> str:
+    return manual.typed("restore.md", command)
+
+
+def back_up(head: Machine) -> None:
+    assert head.sh(f"mkdir -p /backup; {typed(f'hadelect state backup {BACKUP}')}") == ""
+    assert head.sh(f"stat -c '%U %a' {BACKUP}") == "root 600\n"
+    head.sh(f"cp -p {BACKUP} /shared/state-{head}.tar")
+
+
+def restore_backup(head: Machine, made_by: Machine, options: str) -> str:
+    head.sh(f"mkdir -p /backup; cp -p /shared/state-{made_by}.tar {BACKUP}")
+    answer = head.sh(f"{typed(f'hadelect state restore {BACKUP} {options}')} --yes")
+    print(f"{head}: {answer}")
+    assert "backup-" not in head.sh("ls /var/lib/hadelect/replication/aside")
+    return answer
+
+
+def next_job(cluster: Cluster) -> int:
+    return int(cluster.login.sh("sbatch --parsable --hold -J next -o /dev/null --wrap true"))
+
+
+def saved_queue(cluster: Cluster) -> dict[str, int]:
+    """Return the queue, once slurmctld has saved it and all head nodes have it."""
+    queue = cluster.queue()
+    for head in cluster.heads:
+        head.wait_for(f"grep -qa {max(queue, key=queue.__getitem__)} {STATE}/job_state")
+    return queue
+
+
+def test_backups_under_a_stream_of_jobs_are_restored(cluster: Cluster) -> None:
+    """Each head node's backup is restored from the other one. No job id is given twice."""
+    all_ok(cluster.login)
+    leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
+    pids = leader.pids_of("slurmctld")
+    assert "is a witness" in cluster.login.sh("hadelect state backup /root/state.tar", code=1)
+    with judged(cluster, "backups") as judge:
+        before = saved_queue(cluster)
+        for head in (leader, standby) * 3:
+            back_up(head)
+        (cron,) = manual.files("restore.md").values()
+        standby.sh(cron.partition(" root ")[2].replace("\\%", "%"))
+        print(standby.sh(f"ls -l /backup; tar -xOf {BACKUP} hadelect-backup.json"))
+    assert (judge.errors, leader.pids_of("slurmctld")) == ([], pids)
+    before = dict(before.items() & cluster.queue().items())  # The judge has released one job.
+    for head, made_by in ((standby, leader), (leader, standby)):
+        highest = next_job(cluster)
+        assert "are skipped" in restore_backup(head, made_by, "--reason 'backup of Monday'")
+        cluster.answers()
+        after = cluster.queue()
+        print(f"{len(before)} jobs before the backup of {made_by}, {len(after)} after its restore")
+        assert before.items() <= after.items()
+        assert "next" not in after
+        assert next_job(cluster) > highest
+        cluster.runs(max(after, key=after.__getitem__))
+        all_ok(cluster.login)
+
+
+def test_a_standby_that_is_cut_off_makes_no_backup(cluster: Cluster) -> None:
+    """A paused leader whose scheduler has ended makes one, however long that lasts."""
+    leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
+    short = "/etc/hadelect/config.d/lag.conf"
+    reload = "systemctl reload hadelect-replication"
+    on_all(
+        cluster.heads,
+        f"mkdir -p $(dirname {short}); echo REPLICATION_MAX_LAG = 10 > {short}; {reload}",
+    )
+    leader.sh("hadelect pause --reason trial; scontrol shutdown slurmctld")
+    leader.wait_for("hadelect status | grep 'SLURMCTLD stopped'")
+    standby.cut()
+    standby.wait_for("hadelect state backup /root/state.tar 2>&1 | grep 'is stale'")
+    print(standby.sh("hadelect state backup /root/state.tar", code=1))
+    written = leader.sh("hadelect state backup /root/state.tar --format json 2>/dev/null")
+    assert json.loads(written)["lag_seconds"] < 10
+    standby.mend()
+    on_all(cluster.heads, f"rm {short}; {reload}")
+    leader.wait_for("hadelect resume")
+    all_ok(cluster.login)
+
+
+def test_moving_the_state_to_another_disk(cluster: Cluster) -> None:
+    """A directory of the host's own file system stands for the disk."""
+    cm1 = cluster.heads[0]
+    with judged(cluster, "another disk") as judge:
+        cm1.sh(typed("hadelect drain cm1"))
+        cm1.sh(typed("systemctl stop hadelect-had\nsystemctl stop hadelect-replication"))
+        cm1.sh("mkdir /shared/disk; mount --bind /shared/disk /mnt")
+        cm1.sh(typed("cp -a /var/lib/slurm/. /mnt/"))
+        cm1.sh("umount /mnt; mount --bind /shared/disk /var/lib/slurm")
+        judge.serves()
+        cm1.sh(typed("systemctl start hadelect-replication hadelect-had\nhadelect undrain cm1"))
+        all_ok(cm1)
+        cm1.sh("hadelect handover --to cm1")
+    assert not judge.errors
+
+
+def test_repairing_a_wrong_bind_mount(cluster: Cluster) -> None:
+    """Slurmctld runs in a chroot, where the mount shows the hidden copy, as after an update."""
+    leader, jailed = cluster.controllers.leader(), "/etc/hadelect/config.d/jail.conf"
+    stopped = "hadelect status | grep 'SLURMCTLD stopped'"
+    leader.write(
+        "/opt/slurmctld", '#!/bin/sh\nexec /usr/sbin/chroot /jail /usr/sbin/slurmctld "$@"\n'
+    )
+    leader.write(jailed, "SLURMCTLD = /opt/slurmctld\n")
+    leader.sh("chmod +x /opt/slurmctld; hadelect reload")
+    leader.sh("hadelect pause --reason jail; scontrol shutdown slurmctld")
+    leader.wait_for(stopped)
+    leader.wait_for(f"diff -r {STATE} {HIDDEN}")
+    leader.sh(JAIL)
+    leader.sh(f"mount --bind {HIDDEN} /jail{STATE}; hadelect resume")
+    cluster.answers()
+    cluster.submit(3)
+    before = cluster.queue()
+    leader.wait_for("hadelect status | grep detached_file", 30)
+    print(leader.sh("hadelect status", code=1))
+    leader.wait_for("hadelect state backup /root/state.tar 2>&1 | grep 'no backup was written'")
+
+    leader.sh(moving("hadelect pause --reason 'wrong bind mount'"))
+    leader.sh(moving("scontrol shutdown slurmctld"))
+    leader.wait_for(stopped)
+    leader.sh(moving(f"umount /jail{STATE}\nmount --bind /var/lib/slurm /jail/var/lib/slurm"))
+    status = leader.sh("hadelect status", code=1)
+    print(status)
+    name = re.findall(r"state restore (\S+-written)", status)[0]
+    restore = moving("hadelect state restore 64.42-written --reason 'wrong bind mount'")
+    print(leader.sh(restore.replace("64.42-written", name)))
+    leader.sh(moving("hadelect resume"))
+    cluster.answers()
+    all_ok(cluster.login)
+    assert cluster.queue() == before
+    cluster.runs(max(before.keys() - {"next"}, key=before.__getitem__))
+    leader.sh(f"rm {jailed}; hadelect reload; hadelect restart; umount /jail/var/lib/slurm")
+
+
 def test_moving_the_state_to_another_directory(cluster: Cluster) -> None:
     all_ok(cluster.login)
     leader, heads, before = cluster.controllers.leader(), cluster.heads, cluster.queue()
@@ -168,3 +331,49 @@ def test_moving_the_state_to_another_directory(cluster: Cluster) -> None:
 
 def moving(command: str) -> str:
     return manual.typed("other-files.md", command)
+
+
+def test_a_backup_is_restored_on_a_pool_that_was_set_up_anew(cluster: Cluster) -> None:
+    """Only --next-job-id protects the ids that the earlier pool gave after the backup."""
+    cluster.login.sh("hadelect restart")  # slurmctld saves all jobs when it ends.
+    cluster.answers()
+    before, maker = cluster.queue(), cluster.controllers.leader()
+    back_up(maker)
+    set_up_anew(cluster)
+    assert not cluster.queue()
+    (standby,) = cluster.controllers.standbys()
+    question = standby.sh(f"hadelect state restore /shared/state-{maker}.tar --reason x", code=1)
+    print(question)
+    assert "--next-job-id" in question
+    assert not cluster.queue()
+    restore_backup(standby, maker, "--next-job-id 500000 --reason 'new pool'")
+    cluster.answers()
+    assert cluster.queue() == before
+    assert next_job(cluster) >= 500_000
+    all_ok(cluster.login)
+    with judged(cluster, "a handover on the new pool"):
+        cluster.login.sh("hadelect handover")
+    cluster.runs(next(iter(before)))
+
+
+def test_restoring_a_backup_on_a_shared_disk(cluster: Cluster) -> None:
+    set_up_anew(cluster, SHARED_STATE)
+    leader = cluster.controllers.leader()
+
+    def while_stopped(commands: str) -> None:
+        leader.sh(typed("hadelect pause --reason restore\nscontrol shutdown slurmctld"))
+        leader.wait_for("hadelect status | grep 'SLURMCTLD stopped'")
+        leader.sh(f"{commands}\n{typed('hadelect resume')}")
+        cluster.answers()
+
+    assert "does not replicate" in leader.sh("hadelect state backup /root/state.tar", code=1)
+    cluster.submit(5)
+    before = cluster.queue()
+    while_stopped(f"mkdir -p /backup; cp -a {SHARED_STATE} /backup/")
+    highest = next_job(cluster)
+    aside = f"mv {SHARED_STATE} {SHARED_STATE}.damaged"
+    while_stopped(typed(f"{aside}\ncp -a /backup/slurmctld {SHARED_STATE}"))
+    assert cluster.queue() == before
+    assert next_job(cluster) > highest
+    cluster.runs(next(iter(before)))
+    all_ok(cluster.login)
