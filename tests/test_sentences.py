@@ -22,6 +22,7 @@ FOREIGN = {
         "connect failure|timed out|Connection (refused|reset)|Zero Bytes",
     },
     "schedulers/slurm/false_drains.py": {FALSE_DRAIN.pattern},  # scontrol
+    "schedulers/slurm/accounting.py": {r"^DBD Agent queue size: *(\d+)"},  # sdiag
     "schedulers/torque/nodes.py": {"Connection reset"},  # momctl
     "schedulers/torque/service.py": {  # qstat
         "Unknown error",
