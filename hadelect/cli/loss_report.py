@@ -3,18 +3,21 @@
 Several members may report the same job, at different times and with different details.
 """
 
+import time
 from collections.abc import Iterable, Mapping
 from typing import Any
 
 from hadelect.cli.history import Entry
 from hadelect.core.texts.log_events import Kind
+from hadelect.runtime.clock import stamp_at
+from hadelect.runtime.service.ledger import MENTIONED_SECONDS
 from hadelect.runtime.telemetry.milestones import event_of
 
 Loss = dict[str, Any]
 Job = dict[str, Any]
 Fields = Mapping[str, Any]
 LOSSES = (Kind.IDS_VOID, Kind.LOSS_UNKNOWN)
-KINDS = (*LOSSES, Kind.JOB_LOST, Kind.JOB_HARMED, Kind.LOSS_SURVEYED)
+KINDS = (*LOSSES, Kind.JOB_LOST, Kind.JOB_HARMED, Kind.LOSS_SURVEYED, Kind.SERVES)
 # The key of each fate's list.
 LISTS = {"lost": "jobs", "finished": "finished", "ran_twice": "ran_twice", "stuck": "stuck"}
 DETAILS = ("user", "directory", "script", "state", "dag")
@@ -31,6 +34,9 @@ def losses_in(entries: Iterable[Entry]) -> list[Loss]:
             for earlier in losses:
                 _bring_back(earlier, fields.get("first"))
             losses.append(_new_loss(entry, fields))
+        elif kind is Kind.SERVES:
+            for loss in losses:
+                _end_survey(loss)
         elif kind is Kind.JOB_LOST:
             own = [loss for loss in losses if loss["member"] == entry["member"]]
             void = [loss for loss in losses if _is_void(fields.get("job"), loss)]
@@ -69,15 +75,23 @@ def _job(entry: Entry, fields: Fields) -> Job:
 
 
 def _ending_with(losses: list[Loss], fields: Fields) -> list[Loss]:
-    """Return the newest loss with this last void id, if any. A restore changes only the first."""
-    return [loss for loss in losses if loss["last_void_id"] == (fields.get("last") or None)][-1:]
+    """Return the loss that a survey is about, if any. A restore changes only the first void id."""
+    last, began = fields.get("last") or None, str(fields.get("began"))
+    return [one for one in losses if one["last_void_id"] == last and one["time"] >= began][:1]
 
 
 def _add_summary(loss: Loss, fields: Fields) -> None:
     loss["commands"] = str(fields.get("commands", "")).splitlines()
     loss["still_stuck"] = set(str(fields.get("stuck", "")).split())
-    # What an earlier leader has found out completely stays known.
-    loss["incomplete"] = loss["incomplete"] and (fields.get("incomplete") or None)
+    loss["incomplete"] = None if loss.get("was_complete") else fields.get("incomplete") or None
+
+
+def _end_survey(loss: Loss) -> None:
+    """Forget the commands, which are true only while a leader keeps them up to date.
+
+    What that leader has found out completely stays known.
+    """
+    loss |= {"commands": [], "still_stuck": (), "was_complete": not loss["incomplete"]}
 
 
 def _add_found(loss: Loss, job: Job) -> None:
@@ -111,7 +125,10 @@ def _complete(known: Job, found: Job) -> None:
 
 
 def _as_of_now(loss: Loss) -> Loss:
+    if loss["time"] < stamp_at(time.time() - MENTIONED_SECONDS):
+        _end_survey(loss)
     still_stuck = loss.pop("still_stuck", ())
+    loss.pop("was_complete", None)
     if not all(job["state"] for job in loss["jobs"]):
         loss["incomplete"] = loss["incomplete"] or NOT_ACCOUNTED
     return {**loss, "stuck": [job for job in loss["stuck"] if job["name"] in still_stuck]}

@@ -406,9 +406,10 @@ class Service(ABC):
         """
         return ()
 
-    def note_loss(self, loss: Loss) -> None:  # noqa: B027 - Most schedulers need nothing.
+    def note_loss(self, loss: Loss, earlier_at: int) -> None:  # noqa: B027 - Most need nothing.
         """Read the evidence about `loss` that the next scheduler would destroy.
 
+        `earlier_at` is the time of the pool's previous loss, or 0.
         The leader calls this after `plan_start`. The start does not wait, and an error is ignored.
         """
 

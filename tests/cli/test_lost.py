@@ -1,8 +1,11 @@
 """`hadelect lost` reads the events of the members' histories."""
 
+import time
+
 from hadelect.cli.loss_report import losses_in
 from hadelect.cli.lost import commands_of, lines_of
 from hadelect.core.texts.log_events import Kind, logged
+from hadelect.runtime.clock import stamp_at
 from hadelect.runtime.service.loss_events import MOST_SURVEYED, events_of, job_lost
 from hadelect.schedulers.service import Fate, Loss, LostJob, Survey
 
@@ -67,13 +70,16 @@ def test_a_loss_without_skipped_ids_is_listed_with_its_jobs():
 
 VOID = entry("cm1", Kind.IDS_VOID, first=5, last=99, jobs=0)
 
+SERVES = entry("cm2", Kind.SERVES, scheduler="SLURMCTLD")
+NOW = int(time.time())
+
 
 def job(number, fate, user="alice", state="RUNNING"):
     return LostJob(number, user, "", "", str(number), fate, state)
 
 
-def surveyed(member, *jobs, commands=(), incomplete=""):
-    events = events_of(Loss(1_800_000_000, 5, 99), Survey(jobs, commands, incomplete))
+def surveyed(member, *jobs, commands=(), incomplete="", loss=None):
+    events = events_of(loss or Loss(NOW, 5, 99), Survey(jobs, commands, incomplete))
     return [{"time": "U", "member": member, "event": event.as_dict()} for event in events]
 
 
@@ -97,9 +103,30 @@ def test_each_user_gets_the_fate_of_each_job_and_a_finished_job_is_not_lost():
 def test_the_first_survey_says_what_is_lost_and_the_last_one_what_is_left_to_do():
     first = surveyed("cm1", job(7, Fate.LOST), job(3, Fate.STUCK), commands=("scancel 3",))
     later = surveyed("cm2", job(7, Fate.FINISHED), incomplete="it was asked late")
-    (loss,) = losses_in([VOID, *first, *later])
+    (loss,) = losses_in([VOID, *first, SERVES, *later])
     assert [one["id"] for one in loss["jobs"]] == [7]
     assert not any(loss[key] for key in ("finished", "stuck", "commands", "incomplete"))
+
+
+def test_commands_that_no_leader_keeps_up_to_date_are_not_printed():
+    stuck = {"commands": ("scancel 3",)}
+    for entries in (
+        [VOID, *surveyed("cm1", job(3, Fate.STUCK), **stuck), SERVES],
+        surveyed("cm1", job(3, Fate.STUCK), **stuck, loss=Loss(NOW - 90_000, 5, 99)),
+    ):
+        (loss,) = losses_in(entries)
+        assert (loss["commands"], loss["stuck"]) == ([], [])
+
+
+def test_a_leader_may_take_back_that_its_survey_is_complete():
+    (loss,) = losses_in([VOID, *surveyed("cm1"), *surveyed("cm1", incomplete="it hung")])
+    assert loss["incomplete"] == "it hung"
+
+
+def test_two_losses_without_void_ids_stay_apart():
+    began = [{**entry("cm1", Kind.LOSS_UNKNOWN), "time": stamp_at(NOW + at)} for at in (-9, 1)]
+    older = surveyed("cm1", commands=("scancel 3",), loss=Loss(NOW - 10, 0, 0))
+    assert [loss["commands"] for loss in losses_in([*began, *older])] == [["scancel 3"], []]
 
 
 def test_a_job_that_the_accounting_lacks_shows_that_the_list_is_incomplete():
@@ -110,7 +137,7 @@ def test_a_job_that_the_accounting_lacks_shows_that_the_list_is_incomplete():
 
 def test_a_survey_tells_of_a_loss_that_only_a_dead_member_has_recorded():
     (loss,) = losses_in(surveyed("cm2", job(7, Fate.LOST), incomplete="it was asked late"))
-    assert (loss["time"][:10], loss["last_void_id"], len(loss["jobs"])) == ("2027-01-15", 99, 1)
+    assert (loss["time"], loss["last_void_id"], len(loss["jobs"])) == (stamp_at(NOW), 99, 1)
     assert loss["incomplete"] == "it was asked late"
 
 

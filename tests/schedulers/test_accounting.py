@@ -20,6 +20,8 @@ class Slurm:
     def __call__(self, tool, *_, given=""):
         if tool == "sdiag":
             return ToolResult(0, f"Agent queue size:     7\nDBD Agent queue size: {self.size}\n")
+        if not given:
+            return ToolResult(self.slurmdbd or 0)
         assert given == "n\n"
         self.trials += 1
         return ToolResult(self.slurmdbd)
@@ -53,6 +55,14 @@ def test_a_locked_database_gets_one_trial_in_five_minutes_and_a_healthy_one_none
     locked.names_after(*[3] * 60)
     healthy.names_after(*[0, 3] * 30)
     assert (locked.trials, healthy.trials) == (1, 0)
+
+
+def test_a_hang_ends_when_slurmdbd_is_stopped():
+    slurm = Slurm(LOCKED)
+    accounting = Accounting(slurm)
+    assert [accounting.has_hung(0), accounting.has_hung(5)] == [True, True]
+    slurm.slurmdbd = DOWN
+    assert not accounting.has_hung(10)
 
 
 @pytest.fixture

@@ -53,7 +53,7 @@ class Slurm:
 
 def surveyed(records, queue="", **more):
     slurm = Slurm(records, queue, **more)
-    slurm.aftermath.read_early()
+    slurm.aftermath.read_early(lambda: False)
     return slurm, slurm.survey()
 
 
@@ -89,10 +89,39 @@ def test_a_job_that_a_restore_has_brought_back_is_neither_lost_nor_a_runaway():
     assert (fates, slurm.commands) == ([], [])
 
 
+def test_after_a_restore_the_records_of_an_earlier_loss_are_doubted_too():
+    slurm = Slurm(MENDED)
+    slurm.aftermath.read_early(lambda: False, mended_until=AT - 3)
+    assert [fate for fate in slurm.survey() if "finished" in fate] == ["23_1 finished"]
+
+
+def test_only_the_last_run_of_a_requeued_job_counts():
+    runs = "20 20 REQUEUED -8 -7 -6\n20 20 COMPLETED -6 -5 -2\n21 21 NODE_FAIL -8 -7 -6"
+    slurm, fates = surveyed(runs)
+    assert (fates, slurm.commands) == (["20 finished", "21 lost"], [])
+
+
+def test_a_read_that_the_start_has_overtaken_or_that_has_no_ids_is_incomplete():
+    slow, blind = Slurm(""), Slurm("")
+    blind.aftermath = Aftermath(JobLists(blind), Loss(AT, 0, 0), IdRange(1, 1_000_000, 10_000))
+    for slurm, has_answered in ((slow, True), (blind, False)):
+        slurm.aftermath.read_early(lambda: has_answered)  # noqa: B023
+        slurm.survey()
+        assert slurm.incomplete
+
+
+@pytest.mark.parametrize("condition", ["afterok:19_*", "aftercorr:19_*", "afternotok:19_6"])
+def test_a_job_is_not_cancelled_if_that_would_decide_a_dependency(condition):
+    waits = f"12 12 PENDING -60 None None Dependency|{condition}(unfulfilled)"
+    slurm, _ = surveyed("9 19_6 COMPLETED -60 -50 -3", f"9 19_6 RUNNING -60 -50 999\n{waits}")
+    (command,) = slurm.commands
+    assert re.fullmatch("# Only if .*: scontrol requeue 19_6", command)
+
+
 def test_a_slurmdbd_that_is_down_is_asked_again():
     slurm = Slurm(None)
     with pytest.raises(OSError, match="refused"):
-        slurm.aftermath.read_early()
+        slurm.aftermath.read_early(lambda: False)
     assert slurm.aftermath.survey(has_accounting=True).is_provisional
     slurm.records = "21 21 PENDING -6 None None"
     assert slurm.survey() == ["21 lost"]

@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from hadelect.runtime.net.wire import fit_warnings
 from hadelect.schedulers.htcondor.leftovers import WATCHED_SECONDS, Leftovers
 from hadelect.schedulers.htcondor.tools import Tools
 from tests.schedulers.condor_tools import install
@@ -60,6 +61,23 @@ def test_a_dead_collector_hides_nothing_and_a_silent_schedd_proves_nothing(pool)
     assert [pool.look(), pool.look()][1] == ["cm2 lost"]
     (pool.home / "queue").unlink()
     assert pool.look() == []
+
+
+def test_a_look_without_any_collector_does_not_end_the_watch(pool):
+    pool.has(cm2="lost 9.0\n")
+    pool.look()
+    for name in ("cm1", "cm2"):
+        (pool.home / name).unlink()
+    pool.look(WATCHED_SECONDS + 1)
+    pool.has(cm2="lost 9.0\n")
+    assert pool.look(WATCHED_SECONDS + 2) == ["cm2 lost"]
+
+
+def test_the_command_for_many_slots_is_not_cut_on_its_way_to_the_other_members(pool):
+    pool.has(cm2="".join(f"slot1_{n}@node003.cluster.example.org 9.0\n" for n in range(99)))
+    assert [pool.look(), pool.look()][1]
+    text = f"on {'h' * 64}:51450: {pool.leftovers.obstacles[0].text}"
+    assert fit_warnings([text]) == (text,)
 
 
 def test_only_a_job_that_fails_to_reconnect_soon_after_the_start_is_ours(pool):

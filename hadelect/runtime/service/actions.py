@@ -286,7 +286,7 @@ class ServiceActions:
                 last_void=last,
                 lost_jobs=len(plan.lost),
             )
-            self._spawn(self._note(Loss(entry.lost_at, first, last)))
+            self._spawn(self._note(Loss(entry.lost_at, first, last), known.lost_at))
         ledger.add(entry)
         self.unanswered, self._started_at = ledger.newest.serial, time.monotonic()
         self._deps.publish()
@@ -295,8 +295,8 @@ class ServiceActions:
         if scripts := [Path(job.script) for job in plan.lost if job.script]:
             await call(partial(sync_files, scripts), None)
 
-    async def _note(self, loss: Loss) -> None:
-        await call(partial(self._deps.service.note_loss, loss), seconds=None)
+    async def _note(self, loss: Loss, earlier_at: int) -> None:
+        await call(partial(self._deps.service.note_loss, loss, earlier_at), seconds=None)
 
     async def _plan(self, given: int, *, follows_crash: bool) -> StartPlan:
         """Return how the state must be repaired before this start, and which job ids to skip.

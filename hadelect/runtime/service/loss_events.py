@@ -21,11 +21,11 @@ def events_of(loss: Loss, survey: Survey) -> Iterator[LogEvent]:
     """Yield the summary, and then the jobs. Those that need somebody's action come first."""
     jobs = sorted(survey.jobs, key=lambda job: list(Fate).index(job.fate))[:MOST_SURVEYED]
     cut = TOO_MANY.format(count=len(survey.jobs), most=len(jobs)) * (len(jobs) < len(survey.jobs))
+    which: dict[str, int | str] = {"began": stamp_at(loss.at), "last": loss.last}
     yield logged(
         Kind.LOSS_SURVEYED,
-        began=stamp_at(loss.at),
+        **which,
         first=loss.first,
-        last=loss.last,
         stuck=" ".join(job.name for job in jobs if job.fate is Fate.STUCK),
         count=len(survey.commands),
         commands="\n".join(survey.commands),
@@ -33,7 +33,7 @@ def events_of(loss: Loss, survey: Survey) -> Iterator[LogEvent]:
     )
     for job in jobs:
         texts = _cut(name=job.name, state=job.state, user=job.user, directory=job.directory)
-        yield logged(Kind.JOB_HARMED, last=loss.last, job=job.id, fate=job.fate.value, **texts)
+        yield logged(Kind.JOB_HARMED, **which, job=job.id, fate=job.fate.value, **texts)
 
 
 def _cut(**texts: str) -> dict[str, str]:

@@ -5,6 +5,7 @@ minutes, and a job that the queue has lost for 40 minutes.
 """
 
 import contextlib
+import itertools
 import json
 import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -17,7 +18,7 @@ from hadelect.schedulers.service import Obstacle, Severity
 
 WATCHED_SECONDS = 600  # A collector that has just started needs this long to learn of all slots.
 ATTEMPTS = 3  # A shadow has tried so often to reconnect after about half a minute.
-MOST_NAMED = 20
+NAME_BYTES = 300  # A fault of more than 800 bytes would be cut, in the middle of its command.
 MOST_COMPARED = 1_000  # The names must fit into one argument.
 # With this, root may change the job of a user.
 AS_ROOT = "_CONDOR_SEC_CLIENT_AUTHENTICATION_METHODS=FS"
@@ -57,7 +58,7 @@ class Leftovers:
             self.obstacles = []
             return
         blocked = self._blocked(tools, collectors, name, queue)
-        slots = set[str]().union(*blocked.values())
+        slots = set[str]().union(*blocked.values()) if blocked else self._slots
         jobs = {job for job, attempts in queue.attempts.items() if attempts >= ATTEMPTS}
         lasting = {collector: found & self._slots for collector, found in blocked.items()}
         self.obstacles = [
@@ -144,4 +145,7 @@ def _of_jobs(schedd: str, jobs: Collection[str], started_at: int) -> Iterator[Ob
 
 
 def _first(names: Collection[str]) -> str:
-    return printable(shlex.join(sorted(names)[:MOST_NAMED]))
+    ordered = sorted(names)
+    sizes = itertools.accumulate(len(name.encode()) + 1 for name in ordered)
+    count = max(1, sum(size <= NAME_BYTES for size in sizes))
+    return printable(shlex.join(ordered[:count]))

@@ -19,6 +19,7 @@ QUEUE = re.compile(r"^DBD Agent queue size: *(\d+)", re.MULTILINE)
 # A locked database still answers reads. This write is answered with "no", so it is rolled back.
 # It would change nothing anyway, because root is always an administrator.
 TRIAL = ("sacctmgr", "modify", "user", "where", "name=root", "set", "adminlevel=admin")
+READ = ("sacctmgr", "show", "cluster")
 # Each trial that hangs occupies a thread of slurmdbd until the lock ends.
 HANG_KEPT_SECONDS = 300.0
 HANGS = (
@@ -46,8 +47,10 @@ class Accounting:
 
     def has_hung(self, now: float) -> bool:
         """Like `hangs`, for callers that ask again and again."""
-        if now - self._hung_at > HANG_KEPT_SECONDS and self.hangs():
-            self._hung_at = now
+        if now - self._hung_at > HANG_KEPT_SECONDS:
+            self._hung_at = now if self.hangs() else -math.inf
+        elif self._run(*READ).code not in {0, None}:  # It has been stopped.
+            self._hung_at = -math.inf
         return now - self._hung_at <= HANG_KEPT_SECONDS
 
     def obstacles(self, now: float) -> list[Obstacle]:

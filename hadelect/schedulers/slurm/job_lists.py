@@ -1,5 +1,6 @@
 """Reads jobs from slurmdbd with `sacct`, and from slurmctld with `squeue`."""
 
+import re
 import secrets
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
@@ -9,7 +10,8 @@ from hadelect.schedulers.machine import ToolResult
 TOOL_SECONDS = 60.0
 SACCT = ("sacct", "--local", "--allusers", "--allocations", "--duplicates", "--noheader")
 SQUEUE = ("squeue", "--local", "--all", "--noheader", "--states=all")
-UNFINISHED = frozenset(("PENDING", "RUNNING", "SUSPENDED", "REQUEUED", "RESIZING"))
+ACTIVE = ("PENDING", "RUNNING", "SUSPENDED")
+REQUEUED = ("REQUEUED", "PREEMPTED", "NODE_FAIL", "RESIZING")  # Slurm itself has ended that run.
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,7 +31,13 @@ class Job:
 
     @property
     def has_ended(self) -> bool:
-        return self.state not in UNFINISHED
+        return self.state not in (*ACTIVE, *REQUEUED)
+
+
+def array_of(name: str) -> int:
+    """Return the id that the user got from `sbatch`, such as 19 for 19_24. 0 stands for none."""
+    found = re.match(r"\d+", name)
+    return int(found[0]) if found else 0
 
 
 class JobLists:

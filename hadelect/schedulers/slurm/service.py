@@ -441,10 +441,10 @@ class SlurmService(Service):
         for job_state in copy.glob(f"*/{JOB_STATE}"):
             yield from self._planner(self._read_conf(), job_state.parent).jobs_among(void)
 
-    def note_loss(self, loss: Loss) -> None:
+    def note_loss(self, loss: Loss, earlier_at: int) -> None:
         if has_accounting(self._last_conf()):
             aftermath = self._aftermath(loss, self._saved_at)
-            aftermath.read_early()
+            aftermath.read_early(lambda: self._has_served, earlier_at)
             if self._accounting.hangs():
                 aftermath.note_hang()
 
