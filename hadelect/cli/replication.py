@@ -29,7 +29,7 @@ from rich.progress import (
 
 from hadelect.cli import backup_file
 from hadelect.cli.admin import if_interrupted, may_still_be_done, operator, order, send
-from hadelect.cli.client import call, channel_here, entry_of, warn_of_hold
+from hadelect.cli.client import ask_here, call, channel_here, entry_of, warn_of_hold
 from hadelect.cli.options import (
     ConfigSource,
     ListByDefault,
@@ -49,10 +49,12 @@ from hadelect.cli.targets import (
 )
 from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
+from hadelect.core.fault_names import FaultName
 from hadelect.core.queries import lag_in_words
 from hadelect.core.texts.pool_name import REPLICATION_UNIT
+from hadelect.faults.copies import copy_faults
 from hadelect.pb import replication_pb2 as pb
-from hadelect.pb.control_pb2 import CommandReply, RestoreStateRequest
+from hadelect.pb.control_pb2 import CommandReply, RestoreStateRequest, StatusReply, StatusRequest
 from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.runtime.admin.restore import is_unknown_call
 from hadelect.runtime.admin.restored_ids import NEW_POOL, OPTION
@@ -60,6 +62,7 @@ from hadelect.runtime.admin.restored_ids import NEW_POOL, OPTION
 ANSWER_SECONDS = 5.0
 COMMAND_SECONDS = 600.0  # A restore copies a whole state.
 RESTORE_SECONDS = 3600.0  # The leader limits each of its steps.
+OTHER_FILES = (FaultName.DETACHED_FILE, FaultName.BIND_MOUNT, FaultName.STATE_ELSEWHERE)
 
 
 @click.group(cls=ListByDefault)
@@ -138,9 +141,19 @@ def backup(source: ConfigSource, file: Path, form: str) -> None:
 
 
 async def _back_up(source: ConfigSource, file: Path) -> pb.BackupResult:
-    _require_copy(pool_of(source))
+    pool = pool_of(source)
+    _require_copy(pool)
+    if isinstance(view := await ask_here(pool, StatusRequest()), StatusReply):
+        require_watched_files(view)
     async with daemon_of(source) as daemon:
         return await backup_file.write(daemon, file)
+
+
+def require_watched_files(view: StatusReply) -> None:
+    """Raise Failure (1) if the scheduler writes to files that no version gets. No lag shows it."""
+    for fault in copy_faults(view):
+        if fault.member == view.leader and fault.name in OTHER_FILES:
+            raise Failure(f"refused: every copy is stale: {fault.text}", Exit.REFUSED)
 
 
 def _require_copy(pool: PoolView) -> None:

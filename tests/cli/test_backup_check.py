@@ -1,0 +1,21 @@
+"""A standby's copy looks fresh while the leader's scheduler writes to other files."""
+
+import pytest
+
+from hadelect.cli.output import Failure
+from hadelect.cli.replication import require_watched_files
+from hadelect.pb.control_pb2 import StatusReply
+
+
+def view_with_a_detached_file_on(member):
+    view = StatusReply(leader="cm1:1", answered_by="cm2:1")
+    replica = view.members.add(member=member, reachable=True).replica
+    replica.warnings.append("it writes to a deleted file")
+    replica.warning_names.append("detached_file")
+    return view
+
+
+def test_only_the_files_of_the_leader_make_a_backup_stale():
+    require_watched_files(view_with_a_detached_file_on("cm3:1"))
+    with pytest.raises(Failure, match=r"stale.*deleted file"):
+        require_watched_files(view_with_a_detached_file_on("cm1:1"))
