@@ -218,7 +218,7 @@ async def restore(  # noqa: PLR0913, PLR0917 - One parameter per option.
     pool = pool_to_change(source)
     member = await entry_of(pool, member)
     request = RestoreStateRequest(
-        name=name,
+        name=printable(name),  # A file's name need not be UTF-8.
         member=member,
         may_stop=yes,
         cancel=cancel,
@@ -226,12 +226,12 @@ async def restore(  # noqa: PLR0913, PLR0917 - One parameter per option.
         next_job_id=next_job_id,
     )
     if backup_file.is_backup(name):
-        return await _restore_backup(source, pool, request)
+        return await _restore_backup(source, pool, request, Path(name))
     return await _restore(source, pool, request)
 
 
 async def _restore_backup(
-    source: ConfigSource, pool: PoolView, request: RestoreStateRequest
+    source: ConfigSource, pool: PoolView, request: RestoreStateRequest, file: Path
 ) -> CommandReply | pb.OrderReply:
     """Turn the file into a saved copy on this head node, and restore that like any other.
 
@@ -239,7 +239,7 @@ async def _restore_backup(
     """
     _require_copy(pool)
     async with daemon_of(source) as daemon:
-        loaded = await backup_file.load(daemon, Path(request.name))
+        loaded = await backup_file.load(daemon, file)
         print_line(f"{request.name} is intact: {loaded.text}.", err=True)
         if loaded.warning:
             print_line(f"hadelect: warning: {request.name}: {loaded.warning}", err=True)

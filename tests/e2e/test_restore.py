@@ -96,7 +96,7 @@ def test_a_backup_is_made_and_restored_on_a_standby(keyed: Replicated) -> None:
     pool = keyed("majority")
     leader = pool.running(scripts=SCRIPTS)
     standby, before = pool.lab.peers(leader)[0], pool.lab.ran()
-    file = str(standby.home / "backup.tar")
+    file = str(standby.home / "backup\udcff.tar")
     assert typed(standby, "state", "backup", file) == ""
     with pool.quiet():
         delete_content(pool.state(leader))

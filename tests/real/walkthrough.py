@@ -79,7 +79,9 @@ def on_screen(printed: str) -> list[str]:
 
 def masked(text: str) -> str:
     """Return the text without what differs from run to run: numbers, and the widths they cause."""
-    return " ".join(re.sub(r"([─━-])\1+", r"\1", NUMBER.sub("#", " ".join(text.split()))).split())
+    numbered = NUMBER.sub("#", " ".join(text.split()))
+    numbered = re.sub(r", # behind| \(-#\)", "", numbered)  # A lag below a second is not shown.
+    return " ".join(re.sub(r"([─━-])\1+", r"\1", numbered).split())
 
 
 def agrees(shown: list[str], real: list[str]) -> bool:

@@ -117,9 +117,11 @@ def _met(stopped: Span, remaining: Span, at: float, answered: Collection[str]) -
         stopped, remaining = sorted((stopped, remaining), key=lambda run: run.end)
         end = stopped.end
     begin = max(stopped.begin, remaining.begin)
-    # A run without a begin is the older one only if its member's history was read.
+    # A run without a begin is the older one only if its member's history was read, and if the
+    # other run's begin is in the lines that were read, too.
     is_timed = begin > -inf and all(
-        run.begin > -inf or run.member in answered for run in (stopped, remaining)
+        run.begin > -inf or (run.member in answered and (other.first or not other.exact))
+        for run, other in ((stopped, remaining), (remaining, stopped))
     )
     return Split(stopped, remaining, min(begin, end) if is_timed else end, end, is_timed)
 

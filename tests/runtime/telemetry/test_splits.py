@@ -167,3 +167,8 @@ def test_a_real_split_in_the_moves_and_in_the_note() -> None:
         " see `hadelect history --moves`"
     )
     assert notes(split, now + DAY) == []
+
+
+def test_a_split_that_began_before_the_first_line_has_no_length():
+    """The first leader has run since 10, which says nothing about the second one."""
+    assert found(mended(120), active={"cm1": 10}) == [("cm1", None)]
