@@ -16,7 +16,7 @@ import re
 import subprocess
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 
@@ -26,6 +26,7 @@ from tests.real.slurm import Cluster
 from tests.real.watch import LOOK_SECONDS, Exits, repeated
 
 SILENT_SECONDS, RECOVERY_SECONDS = 90, 120
+ANSWER_SECONDS = 10  # A user who is served waits no longer, even for a match.
 JOB_SECONDS = 4  # With `runs_jobs`, every fifth job runs this long. The others are held.
 PATIENCE_SECONDS = 15  # An administrator waits this long before typing the same advice again.
 MOST_HELD = 2000
@@ -91,8 +92,9 @@ class Judge:
     @contextlib.contextmanager
     def watching(self, *, submits: bool = True) -> Iterator[None]:
         """If it `submits` nothing, the judge only reads the queue."""
-        user = repeated(self.submit, self.cluster.pause) if submits else repeated(self._ask, 1)
-        with user, repeated(self._look, LOOK_SECONDS), repeated(self._read_status, 10):
+        use = self.submit if submits else self._ask
+        user = repeated(use, self.cluster.pause if submits else 1)
+        with user, repeated(self._look, LOOK_SECONDS), repeated(lambda: self._read_status(use), 10):
             yield
 
     # --- All the time ---
@@ -135,11 +137,13 @@ class Judge:
             self._gaps.append(Gap(begin, end, machine))
         self._seen, self._none = machine, []
 
-    def _read_status(self) -> None:
-        last = self._served_at
-        is_silent = time.time() - last > SILENT_SECONDS
-        if is_silent and self._status().returncode == 0 and self._served_at == last:
-            self._false_calm.append(time.strftime("%X"))
+    def _read_status(self, use: Callable[[], object]) -> None:
+        """The waiting user's command may be pausing between two attempts, so try a new one."""
+        if time.time() - self._served_at > SILENT_SECONDS and self._status().returncode == 0:
+            ok_at, stamp = time.time(), time.strftime("%X")
+            use()
+            if not ok_at - SILENT_SECONDS < self._served_at < ok_at + ANSWER_SECONDS:
+                self._false_calm.append(stamp)
 
     def _status(self) -> subprocess.CompletedProcess[str]:
         return self.cluster.desk.tried(f"{self.cluster.hadelect} status")
