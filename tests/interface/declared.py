@@ -52,6 +52,9 @@ def add_command(listing: Listing, path: str, context: click.Context) -> None:
         if isinstance(parameter, click.Argument):
             arguments += 1
             kind, names = "argument", [f"#{arguments}"]  # Users do not type its name.
+        elif parameter is command.get_help_option(context):
+            # click caches this option, also from a test that has called the command by itself.
+            kind, names = "option", command.get_help_option_names(context)
         else:
             kind, names = "option", about["opts"] + about["secondary_opts"]
         for name in names:

@@ -16,7 +16,8 @@ from tests.processes import ROOT, completed
 
 SCRIPTS = ROOT / "scripts/package"
 MOVED = re.compile(r"/(usr/lib|usr/local|var/lib|etc|run|proc)/")
-NO_RECORDS = {"replication/", "replication/aside/*/why.json"}  # These rows include saved copies.
+# These rows include saved copies, or are a part of a backup.
+NO_RECORDS = {"replication/", "replication/aside/*/why.json", "hadelect-backup.json"}
 
 
 def ran(root: Path, script: str, action: str) -> str:
