@@ -19,12 +19,11 @@ from tests.e2e.conftest import TWO
 QUICK = "quick"
 STORIES = "stories"
 MANY = 20  # So many failures are no accident: none of them runs again.
-# Most tests wait for processes for half of their time, stories for most of it: six at once keep two
-# cores busy.
+# Most tests wait for processes for half of their time, so two cores need several at once.
 PARTS = {
     QUICK: ("tests", "-m", "not full", "--numprocesses=6"),
     "unit": ("tests", "--ignore=tests/e2e", "--ignore=tests/core", "--numprocesses=6"),
-    STORIES: ("tests/e2e", "--numprocesses=6"),
+    STORIES: ("tests/e2e", "--numprocesses=5", "--dist=load", "--maxschedchunk=1"),
 }
 
 

@@ -1,5 +1,6 @@
 """Labs for the stories. Without root and namespaces they are skipped: in CI that is a failure."""
 
+import zlib
 from collections.abc import Callable, Generator, Iterator
 from pathlib import Path
 
@@ -28,8 +29,16 @@ def twin_in_mode(item: pytest.Item, mode: str) -> str | None:
     return f"{item.path} {item.originalname} {params}" if params.pop("mode", "") == mode else None
 
 
+def turn_of(item: pytest.Item) -> float:
+    """Scatter the stories, so that the heavy ones of one file do not starve each other.
+
+    The long ones fall into the first part of the run, so that none is left at its end.
+    """
+    return zlib.crc32(item.nodeid.encode()) * (0.8 if item.get_closest_marker("slow") else 1)
+
+
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Mark each story for its target, and put the long ones first, so that none is left at the end.
+    """Mark each story for its target, and choose their order.
 
     `make test` has the quick stories in mode majority. `make test-all` has the first variant of
     each story, in each mode that matters. `make test-release` has the rest.
@@ -47,7 +56,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             first = first_variants.setdefault((item.path, item.originalname, mode_of(item)), item)
             if first is not item and not is_quick(item) and "all_variants" not in marks:
                 item.add_marker("release")
-    items.sort(key=lambda item: item.get_closest_marker("slow") is None)
+    scattered = iter(sorted(stories, key=turn_of))
+    items[:] = [next(scattered) if item.path.parent == STORIES else item for item in items]
 
 
 @pytest.fixture(scope="session", autouse=True)
