@@ -50,6 +50,14 @@ def _failures(path: Path, consequence: str, code: Exit) -> Iterator[None]:
 # --- Writing ---
 
 
+def path_of(name: str) -> Path:
+    """Return the file that a backup is to be written to. Raises Failure if `name` means none."""
+    if name == "-" or name.endswith("/"):
+        what = "the standard output" if name == "-" else "a directory"
+        raise Failure(f"{NOT_WRITTEN}: {name} means {what}; name a plain file", Exit.CANNOT_WRITE)
+    return Path(name)
+
+
 async def write(daemon: StateStub, path: Path) -> pb.BackupResult:
     """Write a backup to `path`. After a Failure, whatever was at `path` is still there."""
     with _failures(path, NOT_WRITTEN, Exit.CANNOT_WRITE):

@@ -118,10 +118,10 @@ def show(source: ConfigSource, version: str, form: str) -> None:
 
 
 @state.command()
-@click.argument("file", type=click.Path(path_type=Path, readable=False))
+@click.argument("file", type=click.Path(readable=False))
 @format_option
 @config_options
-def backup(source: ConfigSource, file: Path, form: str) -> None:
+def backup(source: ConfigSource, file: str, form: str) -> None:
     """Write the newest version of the state to FILE.
 
     You can run the command on any head node, and the scheduler goes on running. FILE is a tar
@@ -132,7 +132,7 @@ def backup(source: ConfigSource, file: Path, form: str) -> None:
     node's copy is stale or missing, 3 if no replication daemon runs on this machine, and 74 if FILE
     cannot be written.
     """
-    result = asyncio.run(_back_up(source, file))
+    result = asyncio.run(_back_up(source, backup_file.path_of(file)))
     for text in result.warnings:
         print_line(f"hadelect: warning: {text}", err=True)
     if form == "json":

@@ -158,7 +158,8 @@ async def test_an_id_needs_a_leader(one: Running, file: Path) -> None:
 async def test_a_place_that_is_no_plain_file_is_refused(one: Running, file: Path) -> None:
     link = file.parent.with_name("link")
     link.symlink_to(file)
-    for place in (file.parent, link, one.root / "state.tar", file.parent / "absent/state.tar"):
+    inside, absent = one.root / "state.tar", file.parent / "absent"
+    for place in (file.parent, link, inside, absent / "state.tar", f"{absent}/", "-"):
         assert (await typed(one, "backup", str(place))).exit_code == 74
     assert (file.read_bytes(), one.content()) == (OLDER, {"job": b"present"})
 
