@@ -244,6 +244,16 @@ def power_loss_during_a_backup_of_the_database(judge, leader, standby):
     leader.boot()
 
 
+@fault(may_lose=True, within=240)
+def stop_during_a_backup_of_the_database(judge, leader, standby):
+    """SIGTERM goes ahead, although a handover would be refused."""
+    with locked_database(judge):
+        leader.sh("systemctl stop --no-block hadelect-had")
+        standby.wait_for("pgrep -x slurmctld", 180)
+    judge.is_served_again()
+    leader.sh("systemctl start hadelect-had")
+
+
 # --- A standby that could not serve ---
 
 
