@@ -177,19 +177,23 @@ def _activation_without_known_unit(me: Address, pool: Pool, scheduler: Recipe) -
     """Return the commands with the options that a new scheduler, or a site's program, needs."""
     pid, has_state = find_foreign(pool.controllee, pool.state, supervisor=0)[1], state_changed(pool)
     unit = unit_of(pid, scheduler.program) if pid else ""
-    host = me.host if pid or has_state else pool.members[0].host
-    activate, others = f"{HADELECT} activate", f"Run this on every member but {host}"
-    if not scheduler.example:
-        others += ". On a head node with a systemd unit for the program, add `--unit NAME`"
-    steps = [Step(f"{others}:", (activate,))]
+    has_own_state = has_state and pool.replicates
+    host = me.host if pid or has_own_state else pool.members[0].host
+    activate = f"{HADELECT} activate"
+    # We see only this machine, and only a unit that runs.
+    hint = (
+        "" if scheduler.example else ". If the program has a systemd unit there, add `--unit NAME`"
+    )
+    steps = [Step(f"Run this on every member but {host}{hint}:", (activate,))]
     if unit:
         return [*steps, Step(f"Then on {host}:", (f"{activate} --unit {shlex.quote(unit)}",))]
     if pid:
         steps.append(Step(f"On {host}, stop the program (pid {pid}) so that it stays stopped."))
-    if has_state and pool.replicates:
-        return [*steps, Step(f"Then on {host}:", (activate,))]
-    text = f"Then on {host}. The option confirms that this scheduler runs on no other machine"
-    text += ", and begins without jobs" * bool(pool.state and not has_state)
+    if has_own_state:
+        return [*steps, Step(f"Then on {host}{hint}:", (activate,))]
+    text = f"Then on {host}{hint}. `--here` confirms that this scheduler runs on no other machine"
+    if pool.state and not has_state:
+        text += f". If {host} has no state, the scheduler begins without jobs"
     return [*steps, Step(f"{text}:", (f"{activate} --here",))]
 
 

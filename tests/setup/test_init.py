@@ -168,6 +168,22 @@ def test_the_last_activate_has_the_consent_that_it_needs(
     assert printed[-3:-1] == ["hadelect activate", f"hadelect activate{last}"]
 
 
+@pytest.mark.parametrize(
+    ("content", "state_is", "last"),
+    [("", "local", "10.77.0.2"), ("jobs", "shared", "10.77.0.2"), ("jobs", "local", "127.0.0.1")],
+)
+def test_a_head_node_without_the_running_program_still_mentions_its_unit(
+    machine, tmp_path, content, state_is, last
+):
+    """Every head node sees a shared state, so that state does not show where the program ran."""
+    (tmp_path / "state").write_text(content)
+    options = ("--members", "10.77.0.2,127.0.0.1", "--state", tmp_path / "state")
+    report = machine.report(*PROGRAM, *options, "--state-is", state_is, "--dry-run")
+    (text,) = (step["text"] for step in report["steps"] if step["text"].startswith("Then on"))
+    assert text.startswith(f"Then on {last}.")
+    assert "add `--unit NAME`" in text
+
+
 def test_the_unit_of_a_sites_program_is_found(tmp_path: Path):
     units = tmp_path / "etc/systemd/system"
     units.mkdir(parents=True)
