@@ -461,3 +461,12 @@ def test_the_way_back_reads_the_file_of_the_unit(slurm: Slurm):
     assert not slurm.ask("hindrances")
     (step,) = slurm.ask("hindrances_without_pool")
     assert f"({slurm.conf}, line 3)" in step.text
+
+
+@pytest.mark.parametrize("line", ["SlurmctldHost=cm2(10.0.0.100)", "SlurmctldHost=old"])
+def test_the_steps_also_fit_a_head_node_that_joins_a_running_pool(slurm: Slurm, line: str):
+    slurm.init()
+    slurm.write(line)
+    texts = [step.text for step in slurm.ask("preparations") + slurm.ask("clients")]
+    assert any(text.startswith("On every head node, put this") for text in texts)
+    assert all("Skip this step if" in text for text in texts if "cut-over" in text)

@@ -172,8 +172,8 @@ SLURMCTLD_START_GRACE  = 120
             moving = controllers.moving_controller(conf, pool.members, ip)
             lines = [str(moving), *conflicts.timeout_lines(conf)]
         text = (
-            f"After the cut-over, make the same changes to {_files_with(conf, lines)} on every"
-            " other machine, also on a witness, and restart slurmd. It then has these lines:"
+            f"When hadelect runs slurmctld, make the same changes to {_files_with(conf, lines)} on"
+            " every other machine, also on a witness, and restart slurmd. It then has these lines:"
         )
         return [*self._on_clients(str(ip), text, lines), WAIT_FOR_SESSIONS]
 
@@ -212,7 +212,7 @@ SLURMCTLD_START_GRACE  = 120
             text = f"On every head node, put this into {file}{in_place_of(conf, *names)}."
             if controller and str(controller) in some:
                 text += f" {_about_the_names(controller)}. The slurmctld that runs does not notice"
-                text += " it, but commands that read this file fail until the cut-over."
+                text += " it. Commands that read this file work only while hadelect runs slurmctld."
             steps.append(Step(text, tuple(some)))
         return steps
 
@@ -245,7 +245,8 @@ SLURMCTLD_START_GRACE  = 120
             host = f"[{one.address}]" if ":" in one.address else one.address
             text = (
                 f"slurm.conf names {name} as a controller, and that is not known as a head node."
-                " Unless it is one, stop its slurmctld for good, just before the cut-over"
+                " Skip this step if it is one, or if hadelect runs slurmctld already. Otherwise"
+                " stop its slurmctld for good, just before the cut-over"
             )
             commands = [shlex.join(["ssh", one.address, "systemctl disable --now slurmctld"])]
             if pool.replicates and [one] == primary:
