@@ -201,6 +201,8 @@ def test_a_finished_site_stays_as_it_is(cluster, package):
     with unchanged(cluster.machines):
         assert play(cluster, "setup.yml", package, f"{EDIT} --check")[1] == 0
         assert play(cluster, "setup.yml", package, EDIT)[1] == 0
+        other = f"{EDIT} -e hadelect_address=10.0.0.10/24"
+        assert "No member has 10.0.0.10 in" in play(cluster, "setup.yml", package, other, code=2)[0]
 
 
 def test_a_reinstalled_first_head_never_founds_a_second_pool(cluster, package):

@@ -10,6 +10,8 @@
     cmd: |
       [ "$(id -u)" = 0 ] || { echo "This user is not root." >&2; exit 1; }
       holds() { if "$@" >/dev/null 2>&1; then echo true; else echo false; fi; }
+      settings() { grep -rhv '^[[:space:]]*#' {{ hadelect_conf | quote }} {{ hadelect_etc | quote }}/config.d; }
+      has_address() { settings | grep -iwF -e {{ hadelect_ip | quote }}; }
       host={{ item | quote }} hostname=$(uname -n) name={{ hostvars[item].hadelect_member_name | default('') | quote }}
       hostname=${hostname%%.*}
       if [ -z "$name" ] && getent ahosts "$host" >/dev/null; then name=$host; fi
@@ -17,6 +19,7 @@
       {"host": "$host", "hostname": "$hostname", "name": "${name:-$hostname}",
        "is_installed": $(holds command -v hadelect),
        "is_set_up": $(holds test -e {{ hadelect_conf | quote }}),
+       "has_address": $(holds has_address),
        "has_key": $(holds test -e {{ hadelect_etc | quote }}/tls/ca-key.pem),
        "sees_leader": $(holds {{ hadelect_command | map('quote') | join(' ') }} leader)}
       END

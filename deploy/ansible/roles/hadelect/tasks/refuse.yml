@@ -27,3 +27,13 @@
   ansible.builtin.fail:
     msg: Set {{ hadelect_missing | join(' and ') }}, and run this playbook again.
   when: hadelect_missing | length > 0
+
+- name: Stop, because slurm.conf would get an address that the pool does not have
+  ansible.builtin.fail:
+    msg:
+      - No member has {{ hadelect_ip }} in {{ hadelect_conf }} or in config.d. Nothing was changed.
+      - Set hadelect_address to the pool's HAD_SERVICE_ADDRESS, and run this playbook again.
+  when:
+    - hadelect_changes_slurm
+    - hadelect_set_up | length > 0
+    - hadelect_set_up | selectattr('has_address') | list | length == 0

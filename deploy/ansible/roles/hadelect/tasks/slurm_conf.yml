@@ -15,7 +15,6 @@
 
 - name: Name the service address, and let commands wait for a move
   vars:
-    hadelect_ip: "{{ hadelect_address.split('/')[0] }}"
     # The host name of a head node that is down is not known. Only that head node needs it, and a later run adds it.
     hadelect_line: "SlurmctldHost={{ hadelect_heads_found | map(attribute='hostname') | join(',') }}({{ hadelect_ip }})"
     hadelect_lines: "{{ (hadelect_old_slurm_conf.content | b64decode).splitlines() }}"

@@ -3,6 +3,7 @@ hadelect_command: "{{ ['hadelect'] + (['--pool-name', hadelect_pool_name] if had
 hadelect_instance: "{{ '@' ~ hadelect_pool_name if hadelect_pool_name else '' }}"
 hadelect_etc: "/etc/hadelect{{ '/pools/' ~ hadelect_pool_name if hadelect_pool_name else '' }}"
 hadelect_conf: "{{ hadelect_etc }}/hadelect.conf"
+hadelect_ip: "{{ (hadelect_address or '').split('/')[0] }}"
 hadelect_changes_slurm: "{{ hadelect_edit_slurm_conf | bool or hadelect_slurm_conf_tasks | length > 0 }}"
 
 # From the inventory.
