@@ -11,7 +11,7 @@ from tests.real.judge import judged
 from tests.real.machines import Site, on_all
 from tests.real.packages import CHECKOUT
 from tests.real.reinstall import allow_ssh, reinstall
-from tests.real.slurm import NAMES, ONE_CONTROLLER, POOL_CONF, Cluster
+from tests.real.slurm import NAMES, OLD_CONF, ONE_CONTROLLER, POOL_CONF, Cluster
 from tests.real.watch import LOOK_SECONDS, repeated
 
 # Only `login` is a name that resolves.
@@ -46,15 +46,23 @@ UNREACHABLE = 4  # Ansible's exit code.
 
 
 @contextlib.contextmanager
-def running(root, home, others=()):
+def unwatched(root, home, conf, others=()):
     site = Site(home, root, (*NAMES, *others))
     cluster = Cluster(site, len(others))
     with site.running():
-        cluster.start(ONE_CONTROLLER, controllers=1)
+        cluster.start(conf, controllers=conf.count("SlurmctldHost"))
         shutil.copytree(CHECKOUT / "deploy/ansible", site.shared / "ansible")
         allow_ssh(site.machines)
-        with repeated(cluster.controllers.look, LOOK_SECONDS * 5):
-            yield cluster
+        yield cluster
+
+
+@contextlib.contextmanager
+def running(root, home, others=()):
+    with (
+        unwatched(root, home, ONE_CONTROLLER, others) as cluster,
+        repeated(cluster.controllers.look, LOOK_SECONDS * 5),
+    ):
+        yield cluster
 
 
 @pytest.fixture(scope="module")
@@ -198,6 +206,8 @@ def test_limit_catches_the_compute_node_up(cluster, package):
 
 
 def test_a_finished_site_stays_as_it_is(cluster, package):
+    """An edit of the site's own restarts no slurmd."""
+    on_all(cluster.machines, "echo '# A remark.' >> /etc/slurm/slurm.conf")
     with unchanged(cluster.machines):
         assert play(cluster, "setup.yml", package, f"{EDIT} --check")[1] == 0
         assert play(cluster, "setup.yml", package, EDIT)[1] == 0
@@ -279,3 +289,17 @@ def test_one_run_is_enough_with_the_sites_own_tasks(root, tmp_path, package):
         assert on_all(cluster.machines, "cat /etc/slurm/slurm.conf") == [ours] * 3
         assert "passed `hadelect drill`: 2" in cluster.login.sh("hadelect status")
         cluster.login.sh("hadelect handover --to cm2; timeout 60 srun true")
+
+
+def test_a_backup_controller_is_stopped_only_with_consent(root, tmp_path, package):
+    with unwatched(root, tmp_path, OLD_CONF) as cluster:
+        cluster.submit(3)
+        before = cluster.queue()
+        with unchanged(cluster.machines):
+            assert "slurmctld runs on cm2" in play(cluster, "setup.yml", package, EDIT, code=2)[0]
+        consent = manual.typed("ansible.md", "hadelect_stop_other_schedulers=true")
+        # Here the shared directory is on no file server, so `init` cannot tell what it is.
+        shared = '-e "{hadelect_init_options: [--state-is, shared]}"'
+        play(cluster, "setup.yml", package, f"{EDIT} -e {consent} {shared}")
+        assert "passed `hadelect drill`: 2" in cluster.login.sh("hadelect status")
+        assert cluster.queue() == before

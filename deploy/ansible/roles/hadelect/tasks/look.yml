@@ -20,6 +20,7 @@
        "is_installed": $(holds command -v hadelect),
        "is_set_up": $(holds test -e {{ hadelect_conf | quote }}),
        "has_address": $(holds has_address),
+       "runs_slurmctld": $(holds pgrep -x slurmctld),
        "has_key": $(holds test -e {{ hadelect_etc | quote }}/tls/ca-key.pem),
        "sees_leader": $(holds {{ hadelect_command | map('quote') | join(' ') }} leader)}
       END

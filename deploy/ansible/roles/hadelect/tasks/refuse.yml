@@ -37,3 +37,15 @@
     - hadelect_changes_slurm
     - hadelect_set_up | length > 0
     - hadelect_set_up | selectattr('has_address') | list | length == 0
+
+# `activate` would refuse, too, but only after slurm.conf has been edited.
+- name: Stop, because a backup controller runs
+  vars:
+    hadelect_backups: "{{ hadelect_found | selectattr('runs_slurmctld') | map(attribute='host') | reject('==', hadelect_first_head) | list }}"
+  ansible.builtin.fail:
+    msg:
+      - slurmctld runs on {{ hadelect_backups | join(' and ') }}. Nothing was changed.
+      - If this is a backup controller, set hadelect_stop_other_schedulers=true. If it is the primary one, set hadelect_first_head.
+  when:
+    - hadelect_changes_slurm and not hadelect_has_leader and not hadelect_stop_other_schedulers | bool
+    - hadelect_backups | length > 0

@@ -21,7 +21,7 @@
     hadelect_other_lines: "{{ hadelect_included.stdout_lines | map('regex_replace', '^[^:]*:', '') | list }}"
     hadelect_of_pool: '(?i)\s*SlurmctldHost\s*=.*\({{ hadelect_ip | regex_escape }}\)'
     hadelect_in_the_way: >-
-      {{ hadelect_included.stdout_lines | select('match', '(?i)[^:]*:[ \t]*Slurmctld')
+      {{ hadelect_included.stdout_lines | select('match', '(?i)[^:]*:[ \t]*(Slurmctld|Control|Backup)')
          | reject('search', '[=(]' ~ hadelect_ip | regex_escape ~ '[) \t]*$') | list }}
     hadelect_is_due: >-
       {{ hadelect_line not in hadelect_lines
@@ -56,6 +56,15 @@
       ansible.builtin.debug:
         msg: "{{ [hadelect_line] + hadelect_timeouts }}"
       when: hadelect_is_due
+
+    # A later run finds this note, if this one stops after the edit.
+    - name: Note that slurmd must read slurm.conf again
+      ansible.builtin.file:
+        path: "{{ hadelect_slurmd_note }}"
+        state: touch
+        mode: "0600"
+      changed_when: false
+      when: hadelect_is_due and hadelect_is_client
 
     - name: Let the site's own tasks write slurm.conf
       ansible.builtin.include_tasks: "{{ hadelect_slurm_conf_tasks }}"

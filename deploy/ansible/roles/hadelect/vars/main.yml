@@ -4,6 +4,7 @@ hadelect_instance: "{{ '@' ~ hadelect_pool_name if hadelect_pool_name else '' }}
 hadelect_etc: "/etc/hadelect{{ '/pools/' ~ hadelect_pool_name if hadelect_pool_name else '' }}"
 hadelect_conf: "{{ hadelect_etc }}/hadelect.conf"
 hadelect_ip: "{{ (hadelect_address or '').split('/')[0] }}"
+hadelect_slurmd_note: /run/hadelect-edited-slurm-conf
 hadelect_changes_slurm: "{{ hadelect_edit_slurm_conf | bool or hadelect_slurm_conf_tasks | length > 0 }}"
 
 # From the inventory.
