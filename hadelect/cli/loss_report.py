@@ -49,16 +49,7 @@ def losses_in(entries: Iterable[Entry]) -> list[Loss]:
         elif kind is Kind.JOB_HARMED and (key := LISTS.get(str(fields.get("fate")))):
             for loss in _ending_with(losses, fields):
                 _add_surveyed(loss, key, _job(entry, fields))
-    return _with_each_command_once(sorted(map(_as_of_now, losses), key=lambda one: one["time"]))
-
-
-def _with_each_command_once(losses: list[Loss]) -> list[Loss]:
-    """Leave a command to the last loss that needs it. A job must not be requeued twice."""
-    later: set[str] = set()
-    for loss in reversed(losses):
-        loss["commands"] = [command for command in loss["commands"] if command not in later]
-        later.update(loss["commands"])
-    return losses
+    return sorted(map(_as_of_now, losses), key=lambda loss: str(loss["time"]))
 
 
 def _new_loss(entry: Entry, fields: Fields) -> Loss:

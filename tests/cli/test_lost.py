@@ -118,13 +118,6 @@ def test_commands_that_no_leader_keeps_up_to_date_are_not_printed():
         assert (loss["commands"], loss["stuck"]) == ([], [])
 
 
-def test_a_command_that_two_losses_need_is_printed_once():
-    first = surveyed("cm1", commands=("scancel 3", "scontrol requeue 4"))
-    second = surveyed("cm1", commands=("scontrol requeue 4",), loss=Loss(NOW + 1, 100, 199))
-    commands = [loss["commands"] for loss in losses_in([*first, *second])]
-    assert commands == [["scancel 3"], ["scontrol requeue 4"]]
-
-
 def test_a_leader_may_take_back_that_its_survey_is_complete():
     (loss,) = losses_in([VOID, *surveyed("cm1"), *surveyed("cm1", incomplete="it hung")])
     assert loss["incomplete"] == "it hung"
