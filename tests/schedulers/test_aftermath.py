@@ -164,6 +164,38 @@ def test_the_dependents_of_a_job_that_only_seems_to_run_are_freed_before_it_is_c
     ]
 
 
+CHAIN = """
+    11 11 RUNNING -60 -50 999
+    13 13 PENDING -60 None None Dependency|afterok:11(unfulfilled)
+    14 14 PENDING -60 None None Dependency|{}:13(unfulfilled)"""
+
+
+def test_the_next_job_of_a_chain_is_freed_before_the_completed_ones_are_cancelled():
+    records = "11 11 COMPLETED -60 -50 -3\n13 13 COMPLETED -60 -2 -1"
+    slurm, _ = surveyed(records, CHAIN.format("afterok"))
+    assert slurm.commands == ["scontrol update JobId=14 Dependency=", "scancel 13", "scancel 11"]
+    again, cancel = surveyed(records, CHAIN.format("afternotok"))[0].commands
+    assert re.fullmatch("# Only if they may run again.*JobId=13 Dependency=", again)
+    assert cancel == "scancel 11"
+
+
+def test_the_dependents_of_a_heterogeneous_job_are_found():
+    records = "11 11+0 COMPLETED -60 -50 -3\n12 11+1 COMPLETED -60 -50 -3"
+    waits = "14 14 PENDING -60 None None Dependency|{}:11(unfulfilled)"
+    queue = f"{records.replace('COMPLETED', 'RUNNING')}\n{waits}"
+    slurm, _ = surveyed(records, queue.format("afterok"))
+    assert slurm.commands == ["scontrol update JobId=14 Dependency=", "scancel 11+0,11+1"]
+    (command,) = surveyed(records, queue.format("afternotok"))[0].commands
+    assert command.startswith("# Only if")
+
+
+def test_a_job_stays_named_when_slurm_has_purged_the_one_that_it_waits_for():
+    waits = "8 8 PENDING -60 None None DependencyNeverSatisfied|afterok:7(failed)"
+    slurm, _ = surveyed("7 7 COMPLETED -60 -50 -3", f"7 7 NODE_FAIL -60 -50 30\n{waits}")
+    slurm.queue = waits
+    assert slurm.survey() == ["8 stuck"]
+
+
 def test_only_the_holds_and_the_failed_dependencies_of_the_loss_are_named():
     queue = """
         3 3 FAILED -900 -800 -700

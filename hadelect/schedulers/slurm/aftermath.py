@@ -15,7 +15,7 @@ from hadelect.schedulers.id_range import IdRange
 from hadelect.schedulers.service import Fate, Loss, LostJob, Survey
 from hadelect.schedulers.slurm.job_ids import CLOCKS_APART, DAY
 from hadelect.schedulers.slurm.job_lists import ACTIVE, REQUEUED, Job, JobLists, array_of
-from hadelect.schedulers.slurm.stuck_jobs import commands_for, stuck_jobs
+from hadelect.schedulers.slurm.stuck_jobs import commands_for, cut_off, stuck_jobs
 
 IDS_AT_ONCE = 10_000  # One argument of a command may have 128 kB.
 MOST_IDS = 100 * IDS_AT_ONCE
@@ -39,7 +39,10 @@ class Aftermath:
 
     def __init__(self, lists: JobLists, loss: Loss, ids: IdRange, saved_at: float = 0) -> None:
         self._lists, self._loss, self._ids = lists, loss, ids
-        self._since = int(saved_at and saved_at - SAVE_SECONDS)  # The loss begins here, or 0.
+        # The loss begins here, or 0. The clock of the member that saved may have been ahead.
+        self._since = int(saved_at and min(saved_at, loss.at) - SAVE_SECONDS)
+        # The ids of all jobs that were ever harmed. Slurm purges an ended job after MinJobAge.
+        self._causes: set[int] = set()
         self._reading = threading.Lock()
         self._records: list[Job] | None = None
         self._is_late = True
@@ -73,7 +76,9 @@ class Aftermath:
             for record in records
             if (fate := self._fate(record, by_id.get(record.id)))
         ]
-        stuck = list(stuck_jobs(queue, records, {job.name for job in harmed}, self._loss.at))
+        names = (*(job.name for job in harmed), *cut_off((*queue, *records), self._loss.at))
+        self._causes.update(map(array_of, names))
+        stuck = list(stuck_jobs(queue, records, self._causes, self._loss.at))
         jobs = [*(_named(job, Fate.STUCK) for job, _ in stuck), *harmed]
         runaway = [RUNAWAY] if self._has_runaways(records) else []
         is_provisional = has_accounting and self._records is None

@@ -5,7 +5,7 @@ A ghost is a job that ended in the lost seconds, so that the queue still shows i
 
 import re
 from collections import defaultdict
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 
 from hadelect.schedulers.slurm.job_lists import Job, array_of
 
@@ -17,39 +17,54 @@ CONDITION = re.compile(r"(\w+)(?::([^(,?]+))?\((\w+)\)")
 ON_THE_RESULT = ("afterok", "afternotok", "aftercorr")
 
 CANCEL = "scancel JOBS  # They have ended, but Slurm shows them as running."
-REQUEUE = (
-    "# Only if they may run again, because other jobs need their result: scontrol requeue JOBS"
-)
+CANCEL_WAITING = "scancel JOBS  # They have completed, but wait for a dependency again."
+IF_AGAIN = "# Only if they may run again, because other jobs need their result"
+REQUEUE = f"{IF_AGAIN}: scontrol requeue JOBS"
 RELEASE = "scontrol release JOBS  # Their second start has failed."
 
 Stuck = tuple[Job, str]  # A job in the queue, and the command that frees it, with JOBS for its id.
 
 
+def cut_off(jobs: Iterable[Job], lost_at: int) -> Iterator[str]:
+    """Yield the jobs that ran at the time of the loss, and did not end by themselves."""
+    return (job.name for job in jobs if job.state in CUT_OFF and job.start < lost_at <= job.end)
+
+
 def stuck_jobs(
-    queue: Sequence[Job], records: Sequence[Job], harmed: set[str], lost_at: int
+    queue: Sequence[Job], records: Sequence[Job], causes: Container[int], lost_at: int
 ) -> Iterator[Stuck]:
-    """The ghosts come last, because their end would fail the dependencies on them."""
-    ended = {job.name: job for job in records if job.has_ended}
-    ghosts = {
-        job.name: job
+    """Yield the stuck jobs, each one before the jobs whose end would fail its dependency.
+
+    A broken dependency counts only if it is on one of the job ids in `causes`.
+    """
+    ended = {name: job for job in records if job.has_ended for name in _names(job)}
+    completed = {name for name, job in ended.items() if job.state == "COMPLETED"}
+    ghosts = [
+        job
         for job in queue
         if job.state == "RUNNING" and job.name in ended and ended[job.name].start == job.start
-    }
-    cut = [
-        job for job in (*queue, *records) if job.state in CUT_OFF and job.start < lost_at <= job.end
     ]
-    causes = {array_of(name) for name in (*harmed, *(job.name for job in cut))}
     pending = [job for job in queue if job.state == "PENDING"]
+    needed = set(_needed_results(pending))
+    needless = [job for job in pending if job.name in completed and not _is_needed(job, needed)]
+    ending = {name for job in ghosts for name in _names(job)}
+    while more := [
+        job for job in needless if job.name not in ending and _broken(job, ending, causes)
+    ]:
+        ending.update(name for job in more for name in _names(job))
     for job in pending:
         # A requeued job gets a new time of submission.
         if HELD.search(job.reason) and 0 <= job.submit - lost_at < NEAR_LOSS_SECONDS:
             yield job, RELEASE
-        elif command := _for_dependent(job, ended, ghosts, causes):
-            yield job, command
-    needed = set(_needed_results(pending))
-    for job in ghosts.values():
-        is_needed = needed & {job.name, f"{array_of(job.name)}_*"}
-        yield job, REQUEUE if is_needed else CANCEL
+        elif job.name not in ending and (broken := _broken(job, ending, causes)):
+            yield job, _update(job, broken, completed)
+    yield from ((job, CANCEL_WAITING) for job in needless if job.name in ending)
+    yield from ((job, REQUEUE if _is_needed(job, needed) else CANCEL) for job in ghosts)
+
+
+def _names(job: Job) -> set[str]:
+    """A dependency names the part 11+0 of a heterogeneous job by its plain id."""
+    return {job.name, str(job.id)} if "+" in job.name else {job.name}
 
 
 def _needed_results(pending: Sequence[Job]) -> Iterator[str]:
@@ -61,29 +76,41 @@ def _needed_results(pending: Sequence[Job]) -> Iterator[str]:
                 yield name
 
 
-def _for_dependent(
-    job: Job, ended: Mapping[str, Job], ghosts: Container[str], causes: set[int]
-) -> str:
-    """Return the command for a job whose dependency the loss has broken, or ""."""
-    broken, rest = [], []
-    for kind, name, result in CONDITION.findall(job.dependency):
-        if result == "failed" or (kind == "afterok" and name in ghosts):
-            broken.append((kind, name))
-        elif "?" not in job.dependency:  # With "?", one condition is enough.
-            rest.append(f"{kind}:{name.removesuffix('_*')}".rstrip(":"))
-    is_blocked = job.reason == "DependencyNeverSatisfied" or any(n in ghosts for _, n in broken)
-    if not (is_blocked and any(array_of(name) in causes for _, name in broken)):
-        return ""
-    if _has_completed(ended, job.name):
-        return "scancel JOBS  # They have completed, but wait for a dependency again."
+def _is_needed(job: Job, needed: set[str]) -> bool:
+    """`scancel` ends all parts of a heterogeneous job."""
+    whole = array_of(job.name)
+    return bool(needed & {*_names(job), str(whole) if "+" in job.name else f"{whole}_*"})
+
+
+def _broken(job: Job, ending: Container[str], causes: Container[int]) -> list[tuple[str, str]]:
+    """Return the conditions that have failed, or will fail when the jobs in `ending` are cancelled.
+
+    The list is empty unless the loss is why `job` waits for ever.
+    """
+    broken = [
+        (kind, name)
+        for kind, name, result in CONDITION.findall(job.dependency)
+        if result == "failed" or (kind == "afterok" and name in ending)
+    ]
+    is_blocked = job.reason == "DependencyNeverSatisfied" or any(n in ending for _, n in broken)
+    return broken if is_blocked and any(array_of(name) in causes for _, name in broken) else []
+
+
+def _update(job: Job, broken: Sequence[tuple[str, str]], completed: Container[str]) -> str:
+    """Return the command that removes the `broken` conditions."""
+    rest = [
+        f"{kind}:{name.removesuffix('_*')}".rstrip(":")
+        for kind, name, _ in CONDITION.findall(job.dependency)
+        # With "?", one condition is enough.
+        if (kind, name) not in broken and "?" not in job.dependency
+    ]
     command = f"scontrol update JobId=JOBS Dependency={','.join(rest)}"
-    if all(kind == "afterok" and _has_completed(ended, name) for kind, name in broken):
+    if job.name in completed:
+        return f"{IF_AGAIN}: {command}"
+    if all(kind == "afterok" and name in completed for kind, name in broken):
         return f"{command}  # The jobs that they wait for have completed."
-    return f"# Only if their users say that the jobs before them have succeeded: {command}"
-
-
-def _has_completed(ended: Mapping[str, Job], name: str) -> bool:
-    return name in ended and ended[name].state == "COMPLETED"
+    question = "# Only if their users say that the jobs before them have succeeded"
+    return f"{question}: {command}  # Otherwise cancel them."
 
 
 def commands_for(stuck: Sequence[Stuck]) -> Iterator[str]:
