@@ -147,6 +147,8 @@ class Writer(threading.Thread):
             if why := self._write(record):
                 self._retry_write(record, why)
             self._sync_at = self._sync_at or time.monotonic() + SYNC_SECONDS
+        if self._sync_at:
+            self.sink.sync()
         self.sink.close()
 
     def _next(self) -> logging.LogRecord | None:
