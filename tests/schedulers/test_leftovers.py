@@ -78,6 +78,7 @@ def test_the_command_for_many_slots_is_not_cut_on_its_way_to_the_other_members(p
     assert [pool.look(), pool.look()][1]
     text = f"on {'h' * 64}:51450: {pool.leftovers.obstacles[0].text}"
     assert fit_warnings([text]) == (text,)
+    assert f"frees {text.count('@node003')} of them" in text
 
 
 def test_only_a_job_that_fails_to_reconnect_soon_after_the_start_is_ours(pool):

@@ -127,7 +127,9 @@ def _of_slots(known: Mapping[str, set[str]], started_at: int) -> Iterator[Obstac
             f"condor_status {pool} {_first(slots)} -constraint 'EnteredCurrentActivity <="
             f" {started_at}' -af Name | xargs -r condor_vacate {pool} -fast"
         )
-        text = f"an earlier schedd has left slots blocked ({len(slots)}); `{command}` frees them"
+        named = len(shlex.split(_first(slots)))
+        freed = "them" if named == len(slots) else f"{named} of them, and then the next are named"
+        text = f"an earlier schedd has left slots blocked ({len(slots)}); `{command}` frees {freed}"
         yield Obstacle(Severity.NOT_READY, text, FaultName.SLOTS_BLOCKED)
 
 
