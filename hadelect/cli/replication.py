@@ -62,7 +62,7 @@ from hadelect.runtime.admin.restored_ids import NEW_POOL, OPTION
 ANSWER_SECONDS = 5.0
 COMMAND_SECONDS = 600.0  # A restore copies a whole state.
 RESTORE_SECONDS = 3600.0  # The leader limits each of its steps.
-OTHER_FILES = (FaultName.DETACHED_FILE, FaultName.BIND_MOUNT, FaultName.STATE_ELSEWHERE)
+OTHER_FILES = (FaultName.DETACHED_FILE, FaultName.STATE_ELSEWHERE)
 
 
 @click.group(cls=ListByDefault)
