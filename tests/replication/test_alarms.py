@@ -13,7 +13,7 @@ from hadelect.core.replication.versions import BreakCause, as_break, continued
 from hadelect.core.vocabulary import Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.store.restorations import position_of
-from tests.replication.daemons import Running, addresses, config, joined, pool, running, until
+from tests.replication.daemons import Running, addresses, config, pool, running, until
 from tests.replication.test_fetch_copy import files_of, name_of
 from tests.replication.test_state import done, typed
 
@@ -76,12 +76,15 @@ async def test_only_equal_copies_are_deleted_in_the_pool(tmp_path: Path, key: Pa
         assert "nothing is deleted" in (await typed(ours, "forget", "x", "--pool")).output
         assert [bool(alarms(one)) for one in (ours, equal, other)] == [False, False, True]
         assert f"{name_of(ours)} has no such copy" in await done(other, "forget", "x", "--pool")
+
+
+async def test_a_head_node_that_is_off_may_still_have_the_copy(tmp_path: Path) -> None:
+    members = addresses(2)
+    async with running(config(members, 0, addresses(2), tmp_path)) as ours:
         put(ours, "y", b"")
-        other.daemon.peers.close()
-        await until(lambda: not joined(ours))
         answer = await typed(ours, "forget", "y", "--pool")
         assert answer.exit_code == 1
-        assert f"{name_of(other)} may still have it (its replication daemon is" in answer.output
+        assert f"{members[1].name} may still have it (its replication daemon is" in answer.output
 
 
 async def test_a_pool_without_a_secret_deletes_nothing_for_a_peer(tmp_path: Path) -> None:
