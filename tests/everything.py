@@ -20,10 +20,11 @@ QUICK = "quick"
 STORIES = "stories"
 MANY = 20  # So many failures are no accident: none of them runs again.
 # Most tests wait for processes for half of their time, so two cores need several at once.
+# More than four stories leave too little for the starts, because their daemons work all the time.
 PARTS = {
     QUICK: ("tests", "-m", "not full", "--numprocesses=6"),
     "unit": ("tests", "--ignore=tests/e2e", "--ignore=tests/core", "--numprocesses=6"),
-    STORIES: ("tests/e2e", "--numprocesses=5", "--dist=load", "--maxschedchunk=1"),
+    STORIES: ("tests/e2e", "--numprocesses=4", "--dist=load", "--maxschedchunk=1"),
 }
 
 

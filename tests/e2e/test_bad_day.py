@@ -168,7 +168,6 @@ def one_fault(day: Day, faults: tuple[Fault, ...]) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(LENGTH + 120)
 @proves("bad_day")
-@pytest.mark.both_modes
 def test_a_bad_day(build: Build, mode: str) -> None:
     """Whatever goes wrong, one thing at a time, there are never two; and one in the end."""
     # Schedulers are killed more often than any restart limit would bear.
@@ -189,6 +188,7 @@ def test_a_bad_day(build: Build, mode: str) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(LENGTH + 300)
 @proves("killed_in_a_change", mode="majority")
+@pytest.mark.release
 def test_a_bad_day_for_members(build: Build) -> None:
     """The list changes while members die, freeze and are cut off: never two; and in the end all can
     be members again.
@@ -220,6 +220,7 @@ def test_a_bad_day_for_members(build: Build) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(LENGTH + 240)
 @proves("voter_disk_lost", mode="majority")
+@pytest.mark.release
 def test_a_bad_day_for_disks(build: Build) -> None:
     """Disks are lost or restored from backups and leases change, while schedulers run behind cut
     links: there are never two, and one in the end.
@@ -257,6 +258,7 @@ def change_hold(day: Day, host: Host) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(LENGTH + 300)
 @proves("paused", "disabled", mode="majority")
+@pytest.mark.release
 def test_a_bad_day_for_a_held_pool(build: Build) -> None:
     """Whoever keeps the scheduler is killed, frozen and cut off: never two; and when the pool is
     held no more, one leads as ever.

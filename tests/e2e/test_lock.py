@@ -98,6 +98,7 @@ def test_a_crash(shared: tuple[Lab, Nfs], part: Part) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(LENGTH + 240)
+@pytest.mark.release
 def test_a_bad_day(shared: tuple[Lab, Nfs]) -> None:
     """Members and file server fail in turn: never two schedulers, and one in the end."""
     lab, server = shared

@@ -205,7 +205,9 @@ def differences(one: Path, other: Path) -> set[int]:
     return {at for at in offsets if ours[at] != theirs[at]}
 
 
-@pytest.mark.parametrize("examples", [5, pytest.param(100, marks=pytest.mark.full)])
+@pytest.mark.parametrize(
+    "examples", [5, pytest.param(100, marks=[pytest.mark.full, pytest.mark.release])]
+)
 def test_any_journal(examples: int) -> None:
     checks = [HealthCheck.too_slow]
     chosen = settings(max_examples=examples, stateful_step_count=20, suppress_health_check=checks)

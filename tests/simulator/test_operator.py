@@ -33,6 +33,7 @@ def test_status_shows_a_pause_that_only_its_holder_keeps(seed):
 
 
 @pytest.mark.full
+@pytest.mark.release
 def test_most_of_his_commands_are_done():
     days = [bad_day(seed, kind="operator").counters for seed in range(100, 160)]
     assert 2 * sum(day[DONE] for day in days) >= sum(day[TYPED] for day in days)
