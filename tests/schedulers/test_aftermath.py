@@ -95,6 +95,15 @@ def test_after_a_restore_the_records_of_an_earlier_loss_are_doubted_too():
     assert [fate for fate in slurm.survey() if "finished" in fate] == ["23_1 finished"]
 
 
+def test_a_job_whose_end_slurmdbd_never_got_is_a_runaway_once_it_has_left_the_queue():
+    slurm, _ = surveyed("7 7 RUNNING -90 -80 None", "7 7 COMPLETED -90 -80 -30")
+    assert slurm.commands == []
+    slurm.queue = ""
+    assert (slurm.survey(), slurm.commands) == ([], ["sacctmgr show runawayjobs"])
+    slurm.records = "7 7 COMPLETED -90 -80 -80\n10020 10020 RUNNING 5 6 None"
+    assert (slurm.survey(), slurm.commands) == ([], [])
+
+
 def test_only_the_last_run_of_a_requeued_job_counts():
     runs = "20 20 REQUEUED -8 -7 -6\n20 20 COMPLETED -6 -5 -2\n21 21 NODE_FAIL -8 -7 -6"
     slurm, fates = surveyed(runs)

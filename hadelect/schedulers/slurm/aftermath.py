@@ -8,7 +8,7 @@ them with the queue.
 
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from dataclasses import replace
 
 from hadelect.schedulers.id_range import IdRange
@@ -80,8 +80,10 @@ class Aftermath:
         self._causes.update(map(array_of, names))
         stuck = list(stuck_jobs(queue, records, self._causes, self._loss.at))
         jobs = [*(_named(job, Fate.STUCK) for job, _ in stuck), *harmed]
-        runaway = [RUNAWAY] if self._has_runaways(records) else []
         is_provisional = has_accounting and self._records is None
+        runaway = (
+            [RUNAWAY] if self._records is not None and self._has_runaways(records, by_id) else []
+        )
         return Survey(tuple(jobs), (*commands_for(stuck), *runaway), gap, is_provisional)
 
     # --- The records of the lost seconds ---
@@ -156,13 +158,19 @@ class Aftermath:
         is_requeued_for_it = was_in_loss and queued.submit >= self._loss.at
         return Fate.RAN_TWICE if queued.submit == record.submit or is_requeued_for_it else None
 
-    def _has_runaways(self, records: Sequence[Job]) -> bool:
+    def _has_runaways(self, records: Sequence[Job], queued: Container[int]) -> bool:
+        """Besides the lost jobs, these are the jobs whose end waited in slurmctld's memory."""
         ids = [job.id for job in records if self._is_void(job.id) and job.state in ACTIVE]
         try:
-            now = self._lists.records_of(ids[:IDS_AT_ONCE])
+            now = [*self._lists.records_of(ids[:IDS_AT_ONCE]), *self._lists.active_records()]
         except OSError:
-            return True
-        return any(self._is_void(job.id) and job.state in ACTIVE for job in now)
+            return bool(ids)
+        return any(
+            job.state in ACTIVE
+            and job.id not in queued
+            and (self._is_void(job.id) or max(job.submit, job.start) < self._loss.at)
+            for job in now
+        )
 
 
 def _doubted(job: Job, mended_until: int) -> Job:

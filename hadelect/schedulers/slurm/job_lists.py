@@ -55,6 +55,10 @@ class JobLists:
         times = (f"--starttime=now-{earliest_ago}", f"--endtime=now-{latest_ago}")
         return self._records("--state=RUNNING", *times)
 
+    def active_records(self) -> list[Job]:
+        """Return the records of the jobs that wait or run now, but not of held ones."""
+        return self._records(f"--state={','.join(ACTIVE)}", "--starttime=now", "--endtime=now")
+
     def records_of(self, ids: Sequence[int]) -> list[Job]:
         """Ask by id, because a search by time omits held jobs."""
         return self._records(f"--jobs={','.join(map(str, ids))}") if ids else []
