@@ -43,6 +43,8 @@ class SlurmJudge(Judge):
             if self.cancel_ghosts():
                 assert "run `scancel JOB`" in self.cluster.desk.sh("hadelect status", code=None)
                 self.report.mend(stuck_before, lost)
+        if stuck := self.report.stuck() - stuck_before:
+            print(f"         STUCK {self.report.explained(stuck)[-1500:]}")
 
     def cancel_ghosts(self) -> list[str]:
         """Follow the manual for jobs whose end slurmctld has missed. Return their names.
@@ -58,6 +60,11 @@ class SlurmJudge(Judge):
             steps = manual.typed("slurm.md", "sstat -j JOB.batch").replace("JOB", number)
             if login.tried(f"{runs} && ! {steps} -n | grep ^{number}").returncode == 0:
                 self._excused.add(name)
+                free = manual.typed("slurm.md", "scontrol update JobId=OTHER Dependency=")
+                waiting = (
+                    f"squeue -h -t pending -o '%i %E' | awk '/afterok:{number}\\(/ {{print $1}}'"
+                )
+                login.sh(f"for job in $({waiting}); do {free.replace('OTHER', '$job')}; done")
                 login.sh(manual.typed("slurm.md", "scancel JOB").replace("JOB", number))
                 ghosts.append(name)
         print(f"         {len(ghosts)} jobs stayed RUNNING")
@@ -72,6 +79,7 @@ def judged_pool(home: Path, root: Path, package: Path) -> Iterator[Judge]:
         with judge.watching(), repeated(cluster.work_interactively, 5):
             judge.serves()
             yield judge
+        print(f"`srun` has failed in {len(cluster.failed_sruns())} jobs")
 
 
 FAULTS = Faults()

@@ -5,18 +5,18 @@ import re
 import time
 
 from tests.e2e.lab import until
-from tests.real.slurm import Cluster
+from tests.real.slurm_site import AccountedCluster
 
 PROBED_IDS = 3000  # No fault of ours lets slurmctld give more ids than these.
 RECORDS = "sacct -a -X -D -nP -o JobID,State"
 ACTIVE = ("PENDING", "RUNNING")
-STUCK = "squeue -h -t pending -o '%i %r' | grep -E 'DependencyNever|launch.failed' || true"
+STUCK = "squeue -h -t pending -o '%i %E %r' | grep -E 'DependencyNever|launch.failed' || true"
 RUNAWAYS = "echo n | sacctmgr -nP show runawayjobs format=id | grep -E '^[0-9]+$' || true"
 MEND_SECONDS = 150
 
 
 class Report:
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: AccountedCluster) -> None:
         self._cluster, self._login = cluster, cluster.login
         self._judged: set[int] = set()  # The last void id of each loss.
 
@@ -25,7 +25,10 @@ class Report:
         return json.loads(told)["losses"]
 
     def stuck(self) -> set[str]:
-        return {line.split()[0] for line in self._login.sh(STUCK).splitlines()}
+        """A job that waits for one that has really failed is not stuck, but works as ordered."""
+        rows = [line.split() for line in self._login.sh(STUCK).splitlines()]
+        failed = {f"afterok:{path.suffix[1:]}(failed)" for path in self._cluster.failed_sruns()}
+        return {job for job, dependency, *_ in rows if dependency not in failed}
 
     def agrees_with_sacct(self) -> dict[int, list[str]]:
         """Call this before the records are mended. Return the lost jobs of each new loss."""
@@ -58,6 +61,10 @@ class Report:
     def _named(self, last: int) -> dict:
         return next(loss for loss in self.losses() if loss["last_void_id"] == last)
 
+    def explained(self, left: object) -> str:
+        ends = "sacct -a -X -D -nP -s F,NF,CA,RQ -S now-300 -E now -o JobID,State,Start,End"
+        return f"{left} stays: {self.losses()[-2:]}\n{self._login.sh(f'{STUCK}; {ends}')}"
+
     def mend(self, stuck_before: set[str], lost: dict[int, list[str]]) -> None:
         """Type the commands until nothing is stuck. The lost jobs must still be listed then."""
         deadline, typed = time.monotonic() + MEND_SECONDS, set[str]()
@@ -66,7 +73,7 @@ class Report:
             left = commands or self.stuck() - stuck_before or self._login.sh(RUNAWAYS).split()
             if not left:
                 break
-            assert time.monotonic() < deadline, f"{left} stays: {self.losses()[-2:]}"
+            assert time.monotonic() < deadline, self.explained(left)
             for line in [one for one in commands if one not in typed or "runaway" in one]:
                 typed.add(line)
                 # Our users know that their jobs succeed.

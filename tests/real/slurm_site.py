@@ -62,6 +62,10 @@ systemctl enable slurmdbd; systemctl restart slurmdbd
 """
 
 
+# An `srun` fails if slurmctld ends during its request.
+SRUN = "srun true || { touch /shared/failed-srun.$SLURM_JOB_ID; false; }"
+
+
 class AccountedCluster(Cluster):
     """Of alice's jobs that run, a third are arrays, and a third depend on another job."""
 
@@ -79,9 +83,13 @@ class AccountedCluster(Cluster):
     def array(self, name: str, script: str) -> str:
         return self.plain(name, script, "--array=1-2")
 
-    def chain(self, name: str, script: str, first: str = "srun true") -> str:
+    def chain(self, name: str, script: str, first: str = SRUN) -> str:
         second = self.plain(name, script, "--dependency=afterok:$first")
         return f"first=$({self.plain(f'{name}-first', first)}); {second}"
+
+    def failed_sruns(self) -> list[Path]:
+        """Return a file for each job whose `srun` has failed. Its suffix is the job's id."""
+        return list(self.login.site.shared.glob("failed-srun.*"))
 
     def submission(self, name: str, script: str, *, is_held: bool) -> str:
         command = self.plain(name, script, "--hold") if is_held else next(self._kinds)(name, script)
