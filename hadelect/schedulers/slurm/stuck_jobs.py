@@ -120,4 +120,4 @@ def commands_for(stuck: Sequence[Stuck]) -> Iterator[str]:
         # A range of tasks would need quotes. The array's own id stands for all that wait.
         groups[command].append(str(job.id) if "[" in job.name else job.name)
     for command, names in groups.items():
-        yield command.replace("JOBS", ",".join(names))
+        yield command.replace("JOBS", ",".join(sorted(names)))
