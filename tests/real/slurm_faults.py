@@ -30,21 +30,40 @@ class SlurmJudge(Judge):
     def __init__(self, cluster: Cluster) -> None:
         super().__init__(cluster, runs_jobs=True)
         self.report = Report(cluster)
+        self._began, self._stuck_before = 0, set[str]()
 
     @contextlib.contextmanager
     def fault(self, outages: list[Outage], *, may_lose: bool) -> Iterator[None]:
-        stuck_before = self.report.stuck()
+        self._began, self._stuck_before = int(time.time()), self.report.stuck()
         with super().fault(outages, may_lose=may_lose):
             yield
-        if may_lose:
-            lost = self.report.agrees_with_sacct()
-            self.report.mend(stuck_before, lost)
-            # Not even slurmdbd has learned of the end of these jobs.
-            if self.cancel_ghosts():
-                assert "run `scancel JOB`" in self.cluster.desk.sh("hadelect status", code=None)
-                self.report.mend(stuck_before, lost)
-        if stuck := self.report.stuck() - stuck_before:
-            print(f"         STUCK {self.report.explained(stuck)[-1500:]}")
+        lost = self.report.agrees_with_sacct() if may_lose else {}
+        self.report.mend(self._stuck_before, lost)
+        # Not even slurmdbd has learned of the end of these jobs.
+        if may_lose and self.cancel_ghosts():
+            assert "run `scancel JOB`" in self.cluster.desk.sh("hadelect status", code=None)
+            self.report.mend(self._stuck_before, lost)
+        harmed = self.report.ran_twice()
+        self._excused.update(name for job, name in self._failed().items() if job in harmed)
+
+    def _failed(self) -> dict[str, str]:
+        """Return the names of the jobs that Slurm has failed during this fault, by their ids."""
+        since = f"-S now-{int(time.time()) - self._began} -E now"
+        rows = self.cluster.login.sh(f"sacct -a -X -nP -s FAILED {since} -o JobID,JobName")
+        return dict(row.split("|") for row in rows.splitlines())
+
+    def excuse_failed_starts(self) -> None:
+        """Call this after a fault under which slurmctld cannot start jobs, also without hadelect.
+
+        Slurm fails or holds those jobs, and tells their users.
+        """
+        self.serves(20)  # The last records reach slurmdbd.
+        failed = self._failed()
+        self._excused.update(failed.values())
+        self.report.failed.update(failed)
+        held = self.report.stuck() - self._stuck_before
+        self._stuck_before |= held
+        print(f"         the fault has failed {len(failed)} jobs, and left {len(held)} stuck")
 
     def cancel_ghosts(self) -> list[str]:
         """Follow the manual for jobs whose end slurmctld has missed. Return their names.
@@ -152,6 +171,7 @@ def munge_stops(judge, leader, standby):
     is_degraded(judge, "munge does not work")
     leader.sh("systemctl start munge")
     judge.cancel_ghosts()
+    judge.excuse_failed_starts()
 
 
 @fault(within=75)
@@ -161,6 +181,7 @@ def leader_gets_another_key(judge, leader, standby):
     takes_over(judge, standby)
     leader.sh(f"cd /etc/munge; {OLD_KEY}")
     judge.cancel_ghosts()
+    judge.excuse_failed_starts()
 
 
 def fill_disk(judge: Judge, leader: Machine, standby: Machine, writer: str) -> None:
@@ -312,6 +333,7 @@ def wrong_owner_of_the_state(judge, leader, standby):
     leader.sh(f"{waits}; chown root: {STATE}/hash.*")
     until(lambda: pid not in leader.pids_of("slurmctld"), 75, lambda: "it does not end")
     judge.is_served_again()
+    judge.excuse_failed_starts()
 
 
 @fault(within=60)
@@ -361,6 +383,7 @@ def short_restart_of_munge(judge, leader, standby):
     pids = leader.pids_of("slurmctld")
     leader.sh("systemctl stop munge; sleep 3; systemctl start munge; sleep 15")
     judge.cancel_ghosts()
+    judge.excuse_failed_starts()
     judge.cluster.node_works()
     assert leader.pids_of("slurmctld") == pids
 

@@ -19,6 +19,7 @@ class Report:
     def __init__(self, cluster: AccountedCluster) -> None:
         self._cluster, self._login = cluster, cluster.login
         self._judged: set[int] = set()  # The last void id of each loss.
+        self.failed: set[str] = set()  # The jobs that a fault itself has failed.
 
     def losses(self) -> list[dict]:
         told = self._cluster.desk.sh("hadelect lost --format json 2>/dev/null")
@@ -27,8 +28,12 @@ class Report:
     def stuck(self) -> set[str]:
         """A job that waits for one that has really failed is not stuck, but works as ordered."""
         rows = [line.split() for line in self._login.sh(STUCK).splitlines()]
-        failed = {f"afterok:{path.suffix[1:]}(failed)" for path in self._cluster.failed_sruns()}
+        jobs = {*self.failed, *(path.suffix[1:] for path in self._cluster.failed_sruns())}
+        failed = {f"afterok:{job}(failed)" for job in jobs}
         return {job for job, dependency, *_ in rows if dependency not in failed}
+
+    def ran_twice(self) -> set[str]:
+        return {job["name"] for loss in self.losses() for job in loss["ran_twice"]}
 
     def agrees_with_sacct(self) -> dict[int, list[str]]:
         """Call this before the records are mended. Return the lost jobs of each new loss."""
@@ -61,7 +66,7 @@ class Report:
     def _named(self, last: int) -> dict:
         return next(loss for loss in self.losses() if loss["last_void_id"] == last)
 
-    def explained(self, left: object) -> str:
+    def _explained(self, left: object) -> str:
         ends = "sacct -a -X -D -nP -s F,NF,CA,RQ -S now-300 -E now -o JobID,State,Start,End"
         return f"{left} stays: {self.losses()[-2:]}\n{self._login.sh(f'{STUCK}; {ends}')}"
 
@@ -70,10 +75,11 @@ class Report:
         deadline, typed = time.monotonic() + MEND_SECONDS, set[str]()
         while True:
             commands = [line for loss in self.losses() for line in loss["commands"]]
-            left = commands or self.stuck() - stuck_before or self._login.sh(RUNAWAYS).split()
+            runaways = self._login.sh(RUNAWAYS).split() if lost else []
+            left = commands or self.stuck() - stuck_before or runaways
             if not left:
                 break
-            assert time.monotonic() < deadline, self.explained(left)
+            assert time.monotonic() < deadline, self._explained(left)
             for line in [one for one in commands if one not in typed or "runaway" in one]:
                 typed.add(line)
                 # Our users know that their jobs succeed.
