@@ -294,12 +294,12 @@ def test_one_run_is_enough_with_the_sites_own_tasks(root, tmp_path, package):
 def test_a_backup_controller_is_stopped_only_with_consent(root, tmp_path, package):
     with unwatched(root, tmp_path, OLD_CONF) as cluster:
         cluster.submit(3)
-        before = cluster.queue()
+        before, edit = cluster.queue(), EDIT.removeprefix("--become ")
         with unchanged(cluster.machines):
-            assert "slurmctld runs on cm2" in play(cluster, "setup.yml", package, EDIT, code=2)[0]
+            assert "slurmctld runs on cm2" in play(cluster, "setup.yml", package, edit, code=2)[0]
         consent = manual.typed("ansible.md", "hadelect_stop_other_schedulers=true")
         # Here the shared directory is on no file server, so `init` cannot tell what it is.
         shared = '-e "{hadelect_init_options: [--state-is, shared]}"'
-        play(cluster, "setup.yml", package, f"{EDIT} -e {consent} {shared}")
+        play(cluster, "setup.yml", package, f"{edit} -e {consent} {shared}")
         assert "passed `hadelect drill`: 2" in cluster.login.sh("hadelect status")
         assert cluster.queue() == before
