@@ -20,7 +20,7 @@ QUICK = "quick"
 STORIES = "stories"
 MANY = 20  # So many failures are no accident: none of them runs again.
 # Most tests wait for processes for half of their time, so two cores need several at once.
-# More than four stories leave too little for the starts, because their daemons work all the time.
+# The daemons of a story work all the time, so more than four stories starve each other.
 PARTS = {
     QUICK: ("tests", "-m", "not full", "--numprocesses=6"),
     "unit": ("tests", "--ignore=tests/e2e", "--ignore=tests/core", "--numprocesses=6"),

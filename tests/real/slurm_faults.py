@@ -53,7 +53,7 @@ class SlurmJudge(Judge):
         return dict(row.split("|") for row in rows.splitlines())
 
     def excuse_failed_starts(self) -> None:
-        """Call this after a fault under which slurmctld cannot start jobs, also without hadelect.
+        """Call this after a fault under which slurmctld cannot start jobs.
 
         Slurm fails or holds those jobs, and tells their users.
         """

@@ -26,7 +26,7 @@ class Report:
         return json.loads(told)["losses"]
 
     def stuck(self) -> set[str]:
-        """A job that waits for one that has really failed is not stuck, but works as ordered."""
+        """Return the stuck jobs, except those that wait for a job that has really failed."""
         rows = [line.split() for line in self._login.sh(STUCK).splitlines()]
         jobs = {*self.failed, *(path.suffix[1:] for path in self._cluster.failed_sruns())}
         failed = {f"afterok:{job}(failed)" for job in jobs}

@@ -127,8 +127,8 @@ def _of_slots(known: Mapping[str, set[str]], started_at: int) -> Iterator[Obstac
             f"condor_status {pool} {_first(slots)} -constraint 'EnteredCurrentActivity <="
             f" {started_at}' -af Name | xargs -r condor_vacate {pool} -fast"
         )
-        named = len(shlex.split(_first(slots)))
-        freed = "them" if named == len(slots) else f"{named} of them, and then the next are named"
+        named = _fitting(slots)
+        freed = "them" if named == len(slots) else f"{named} of them; then ask for the status again"
         text = f"an earlier schedd has left slots blocked ({len(slots)}); `{command}` frees {freed}"
         yield Obstacle(Severity.NOT_READY, text, FaultName.SLOTS_BLOCKED)
 
@@ -147,7 +147,10 @@ def _of_jobs(schedd: str, jobs: Collection[str], started_at: int) -> Iterator[Ob
 
 
 def _first(names: Collection[str]) -> str:
-    ordered = sorted(names)
-    sizes = itertools.accumulate(len(name.encode()) + 1 for name in ordered)
-    count = max(1, sum(size <= NAME_BYTES for size in sizes))
-    return printable(shlex.join(ordered[:count]))
+    return printable(shlex.join(sorted(names)[: _fitting(names)]))
+
+
+def _fitting(names: Collection[str]) -> int:
+    """Return how many of the sorted names fit into a fault."""
+    sizes = itertools.accumulate(len(name.encode()) + 1 for name in sorted(names))
+    return max(1, sum(size <= NAME_BYTES for size in sizes))

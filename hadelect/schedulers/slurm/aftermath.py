@@ -81,9 +81,8 @@ class Aftermath:
         stuck = list(stuck_jobs(queue, records, self._causes, self._loss.at))
         jobs = [*(_named(job, Fate.STUCK) for job, _ in stuck), *harmed]
         is_provisional = has_accounting and self._records is None
-        runaway = (
-            [RUNAWAY] if self._records is not None and self._has_runaways(records, by_id) else []
-        )
+        was_read = self._records is not None
+        runaway = [RUNAWAY] if was_read and self._has_runaways(records, by_id) else []
         return Survey(tuple(jobs), (*commands_for(stuck), *runaway), gap, is_provisional)
 
     # --- The records of the lost seconds ---
@@ -159,7 +158,7 @@ class Aftermath:
         return Fate.RAN_TWICE if queued.submit == record.submit or is_requeued_for_it else None
 
     def _has_runaways(self, records: Sequence[Job], queued: Container[int]) -> bool:
-        """Besides the lost jobs, these are the jobs whose end waited in slurmctld's memory."""
+        """Return whether slurmdbd shows a job from before the loss as active that is gone."""
         ids = [job.id for job in records if self._is_void(job.id) and job.state in ACTIVE]
         try:
             now = [*self._lists.records_of(ids[:IDS_AT_ONCE]), *self._lists.active_records()]
