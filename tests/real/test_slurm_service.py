@@ -97,5 +97,33 @@ def test_lost_tells_the_fate_of_each_job(judge, cluster):
     login.wait_for("test -e /shared/dependent")
 
 
+# Each job that waits for `lag` ends in the lost seconds, and so does the middle of the chain.
+WAITERS = """
+sbatch() { command sbatch --parsable --comment=0 -o /dev/null "$@"; }
+lag='until [ -e /shared/lagging-again ]; do sleep 0.2; done'
+after() { sbatch -b now+90 -d $2 --wrap "touch /shared/after-$1" >/dev/null; }
+first=$(sbatch --wrap "$lag"); middle=$(sbatch -d afterok:$first --wrap true)
+array=$(sbatch --no-requeue --array=1-2 --wrap "$lag"); failing=$(sbatch --wrap "$lag; false")
+after chain afterok:$middle; after array afterok:$array; after failure afternotok:$failing
+echo $first $middle $array $failing
+"""
+
+
+def test_the_advice_frees_jobs_that_wait_for_a_chain_an_array_or_a_failure(judge, cluster):
+    login, leader = cluster.login, cluster.controllers.leader()
+    first, middle, array, failing = login.sh(as_user("bob", WAITERS)).split()
+    running = f"squeue -h -j {first},{array},{failing} -t running -o %M | grep -cv '^0:0[0-7]'"
+    login.wait_for(f"[ $({running}) = 4 ]")
+    with judge.fault([], may_lose=True):
+        leader.sh("systemctl kill --signal=STOP hadelect-replication; touch /shared/lagging-again")
+        states = f"sacct -a -X -n -j {middle},{array},{failing} -o State"
+        login.wait_for(f"[ $({states} | grep -cE 'COMPLETED|FAILED') = 4 ]")
+        leader.power_off()
+        login.wait_for(f"hadelect lost | grep 'requeue.*{array}'")
+        print(login.sh("hadelect lost --since 1m"))
+        leader.boot()
+    login.wait_for("cd /shared; ls after-chain after-array after-failure", 240)
+
+
 def test_no_job_stays_running_and_no_node_drained(judge, cluster):
     cluster.node_works()

@@ -124,7 +124,13 @@ def test_a_job_is_not_cancelled_if_that_would_decide_a_dependency(condition):
     waits = f"12 12 PENDING -60 None None Dependency|{condition}(unfulfilled)"
     slurm, _ = surveyed("9 19_6 COMPLETED -60 -50 -3", f"9 19_6 RUNNING -60 -50 999\n{waits}")
     (command,) = slurm.commands
-    assert re.fullmatch("# Only if .*: scontrol requeue 19_6", command)
+    assert re.fullmatch("# Only if .*JobId=19_6 Requeue=1; scontrol requeue 19_6", command)
+
+
+def test_a_job_that_has_failed_need_not_run_again_for_its_dependents():
+    waits = "12 12 PENDING -60 None None Dependency|afternotok:9(unfulfilled)"
+    slurm, _ = surveyed("9 9 FAILED -60 -50 -3", f"9 9 RUNNING -60 -50 999\n{waits}")
+    assert slurm.commands == ["scancel 9"]
 
 
 def test_a_slurmdbd_that_is_down_is_asked_again():

@@ -19,7 +19,7 @@ ON_THE_RESULT = ("afterok", "afternotok", "aftercorr")
 CANCEL = "scancel JOBS  # They have ended, but Slurm shows them as running."
 CANCEL_WAITING = "scancel JOBS  # They have completed, but wait for a dependency again."
 IF_AGAIN = "# Only if they may run again, because other jobs need their result"
-REQUEUE = f"{IF_AGAIN}: scontrol requeue JOBS"
+REQUEUE = f"{IF_AGAIN}: scontrol update JobId=JOBS Requeue=1; scontrol requeue JOBS"
 RELEASE = "scontrol release JOBS  # Their second start has failed."
 
 Stuck = tuple[Job, str]  # A job in the queue, and the command that frees it, with JOBS for its id.
@@ -59,7 +59,9 @@ def stuck_jobs(
         elif job.name not in ending and (broken := _broken(job, ending, causes)):
             yield job, _update(job, broken, completed)
     yield from ((job, CANCEL_WAITING) for job in needless if job.name in ending)
-    yield from ((job, REQUEUE if _is_needed(job, needed) else CANCEL) for job in ghosts)
+    for job in ghosts:
+        # To a dependency, a cancelled job is the same as a failed one.
+        yield job, REQUEUE if job.name in completed and _is_needed(job, needed) else CANCEL
 
 
 def _names(job: Job) -> set[str]:
