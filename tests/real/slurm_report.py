@@ -7,8 +7,7 @@ import time
 from tests.e2e.lab import until
 from tests.real.slurm_site import AccountedCluster
 
-PROBED_IDS = 3000  # No fault of ours lets slurmctld give more ids than these.
-RECORDS = "sacct -a -X -D -nP -o JobID,State"
+RECORDS = "xargs -n 10000 | tr ' ' , | xargs -n 1 sacct -a -X -D -nP -o JobID,State -j"
 ACTIVE = ("PENDING", "RUNNING")
 STUCK = "squeue -h -t pending -o '%i %E %r' | grep -E 'DependencyNever|launch.failed' || true"
 RUNAWAYS = "echo n | sacctmgr -nP show runawayjobs format=id | grep -E '^[0-9]+$' || true"
@@ -43,8 +42,8 @@ class Report:
 
     def _agrees(self, loss: dict) -> list[str]:
         first, last = loss["first_void_id"], loss["last_void_id"]
-        ids = f"$(seq -s, {first} {min(last, first + PROBED_IDS)})"
-        rows = [line.split("|") for line in self._login.sh(f"{RECORDS} -j {ids}").splitlines()]
+        records = self._login.sh(f"seq {first} {last} | {RECORDS}")
+        rows = [line.split("|") for line in records.splitlines()]
         void = {name: state for name, state in rows if int(re.match(r"\d+", name)[0]) >= first}
 
         def wrong() -> dict[str, str]:
@@ -57,6 +56,7 @@ class Report:
 
         until(lambda: not wrong(), 60, lambda: f"`lost` lacks {wrong()}: {self._named(last)}")
         now = self._named(last)
+        assert now["incomplete"] or {job["name"] for job in now["jobs"]} <= void.keys(), now
         print(
             "        ", *(f"{len(now[k])} {k};" for k in ("jobs", "finished", "ran_twice")), end=""
         )
