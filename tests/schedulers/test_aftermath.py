@@ -201,7 +201,31 @@ def test_the_dependents_of_a_heterogeneous_job_are_found():
     slurm, _ = surveyed(records, queue.format("afterok"))
     assert slurm.commands == ["scontrol update JobId=14 Dependency=", "scancel 11+0,11+1"]
     (command,) = surveyed(records, queue.format("afternotok"))[0].commands
-    assert command.startswith("# Only if")
+    assert re.fullmatch("# Only if .*; scontrol requeue 11", command)
+
+
+GHOST_THAT_FAILED = "11 11 FAILED -60 -50 -3"
+
+
+def test_a_job_that_may_still_start_is_not_called_stuck():
+    either = "afterok:11(unfulfilled)?afterok:9(unfulfilled)"
+    queue = f"11 11 RUNNING -60 -50 999\n12 12 PENDING -60 None None Dependency|{either}"
+    assert surveyed(GHOST_THAT_FAILED, queue)[0].commands == ["scancel 11"]
+
+
+@pytest.mark.parametrize("kind", ["afternotok", "afterany"])
+def test_a_cancellation_does_not_start_a_completed_job_again(kind):
+    queue = f"""
+        14 14 PENDING -60 None None Dependency|{kind}:11(unfulfilled)
+        12 12 PENDING -60 None None Dependency|{kind}:11(unfulfilled)
+        11 11 RUNNING -60 -50 999"""
+    records = f"{GHOST_THAT_FAILED}\n12 12 COMPLETED -60 -3 -2\n14 14 COMPLETED -60 -3 -2"
+    assert surveyed(records, queue)[0].commands == ["scancel 12,14", "scancel 11"]
+
+
+def test_only_a_recent_runaway_record_is_blamed_on_the_loss():
+    assert surveyed("7 7 RUNNING -600 -500 None")[0].commands == ["sacctmgr show runawayjobs"]
+    assert not surveyed("7 7 RUNNING -9000000 -8000000 None")[0].commands
 
 
 def test_a_job_stays_named_when_slurm_has_purged_the_one_that_it_waits_for():

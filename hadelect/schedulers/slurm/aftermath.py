@@ -24,7 +24,11 @@ HOUR = 3_600
 SAVE_SECONDS = 10  # slurmctld may need this long to write what it has packed.
 LOCAL_IDS = 2**26  # In a federation, the higher bits of an id name the cluster.
 UNKNOWN = "UNKNOWN"
-RUNAWAY = "sacctmgr show runawayjobs  # Answer y, so that sacct stops showing lost jobs as active."
+RUNAWAY = (
+    "sacctmgr show runawayjobs  # Answer y, so that sacct stops showing lost jobs as active."
+    " Slurm then recomputes all usage since the oldest listed job."
+)
+LONGEST_JOB = 7 * DAY  # An older runaway record has probably another cause than the loss.
 
 NO_ACCOUNTING = "this cluster has no slurmdbd, so only the job directories in the state are known"
 READ_LATE = "slurmdbd was asked only after the start, and may lack the last records"
@@ -164,10 +168,11 @@ class Aftermath:
             now = [*self._lists.records_of(ids[:IDS_AT_ONCE]), *self._lists.active_records()]
         except OSError:
             return bool(ids)
+        at = self._loss.at
         return any(
             job.state in ACTIVE
             and job.id not in queued
-            and (self._is_void(job.id) or max(job.submit, job.start) < self._loss.at)
+            and (self._is_void(job.id) or at - LONGEST_JOB < max(job.submit, job.start) < at)
             for job in now
         )
 

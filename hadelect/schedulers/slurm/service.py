@@ -84,7 +84,8 @@ class SlurmService(Service):
     # slurmctld could be made to ask every node at once, but would end the jobs in a Prolog.
     advice_after_loss = (
         "a job of sbatch that ended in those seconds may stay RUNNING for half an hour: if `sstat"
-        " -j JOB.batch` shows no step and no Prolog runs, run `scancel JOB`"
+        " -j JOB.batch` shows no step and no Prolog runs, run `scancel JOB`; a job that waits for"
+        " it with afterok then never starts"
     )
 
     def __init__(self, config: Callable[[], Config]) -> None:

@@ -19,7 +19,8 @@ ON_THE_RESULT = ("afterok", "afternotok", "aftercorr")
 CANCEL = "scancel JOBS  # They have ended, but Slurm shows them as running."
 CANCEL_WAITING = "scancel JOBS  # They have completed, but wait for a dependency again."
 IF_AGAIN = "# Only if they may run again, because other jobs need their result"
-REQUEUE = f"{IF_AGAIN}: scontrol update JobId=JOBS Requeue=1; scontrol requeue JOBS"
+OTHERWISE = "# Otherwise cancel them."
+REQUEUE = f"{IF_AGAIN}: scontrol update JobId=JOBS Requeue=1; scontrol requeue JOBS  {OTHERWISE}"
 RELEASE = "scontrol release JOBS  # Their second start has failed."
 
 Stuck = tuple[Job, str]  # A job in the queue, and the command that frees it, with JOBS for its id.
@@ -49,24 +50,32 @@ def stuck_jobs(
     needless = [job for job in pending if job.name in completed and not _is_needed(job, needed)]
     ending = {name for job in ghosts for name in _names(job)}
     while more := [
-        job for job in needless if job.name not in ending and _broken(job, ending, causes)
+        job
+        for job in needless
+        if job.name not in ending and (_waits_for(job, ending) or _broken(job, (), causes))
     ]:
         ending.update(name for job in more for name in _names(job))
+    # To a dependency, a cancelled job is the same as a failed one. So only these lose their result.
+    belied = ending & completed
     for job in pending:
         # A requeued job gets a new time of submission.
         if HELD.search(job.reason) and 0 <= job.submit - lost_at < NEAR_LOSS_SECONDS:
             yield job, RELEASE
-        elif job.name not in ending and (broken := _broken(job, ending, causes)):
+        elif job.name not in ending and (broken := _broken(job, belied, causes)):
             yield job, _update(job, broken, completed)
     yield from ((job, CANCEL_WAITING) for job in needless if job.name in ending)
     for job in ghosts:
-        # To a dependency, a cancelled job is the same as a failed one.
-        yield job, REQUEUE if job.name in completed and _is_needed(job, needed) else CANCEL
+        yield job, REQUEUE if job.name in belied and _is_needed(job, needed) else CANCEL
 
 
 def _names(job: Job) -> set[str]:
     """A dependency names the part 11+0 of a heterogeneous job by its plain id."""
     return {job.name, str(job.id)} if "+" in job.name else {job.name}
+
+
+def _waits_for(job: Job, names: Iterable[str]) -> bool:
+    awaited = {array_of(name) for _, name, _ in CONDITION.findall(job.dependency)}
+    return not awaited.isdisjoint(map(array_of, names))
 
 
 def _needed_results(pending: Sequence[Job]) -> Iterator[str]:
@@ -108,18 +117,25 @@ def _update(job: Job, broken: Sequence[tuple[str, str]], completed: Container[st
     ]
     command = f"scontrol update JobId=JOBS Dependency={','.join(rest)}"
     if job.name in completed:
-        return f"{IF_AGAIN}: {command}"
+        return f"{IF_AGAIN}: {command}  {OTHERWISE}"
     if all(kind == "afterok" and name in completed for kind, name in broken):
         return f"{command}  # The jobs that they wait for have completed."
     question = "# Only if their users say that the jobs before them have succeeded"
-    return f"{question}: {command}  # Otherwise cancel them."
+    return f"{question}: {command}  {OTHERWISE}"
 
 
 def commands_for(stuck: Sequence[Stuck]) -> Iterator[str]:
     """Yield one line for all jobs that need the same command."""
-    groups = defaultdict[str, list[str]](list)
+    groups = defaultdict[str, set[str]](set)
     for job, command in stuck:
-        # A range of tasks would need quotes. The array's own id stands for all that wait.
-        groups[command].append(str(job.id) if "[" in job.name else job.name)
+        groups[command].add(_name_in(command, job))
     for command, names in groups.items():
         yield command.replace("JOBS", ",".join(sorted(names)))
+
+
+def _name_in(command: str, job: Job) -> str:
+    if "[" in job.name:  # A range would need quotes. The array's own id stands for all that wait.
+        return str(job.id)
+    if "+" in job.name and command == REQUEUE:  # Slurm requeues a heterogeneous job only whole.
+        return str(array_of(job.name))
+    return job.name
