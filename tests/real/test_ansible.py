@@ -35,6 +35,7 @@ dpkg -i /shared/sudo/*.deb; useradd -m admin; cp -r /root/.ssh ~admin; chown -R 
 echo 'admin ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/admin
 """
 EDIT = "--become -e hadelect_edit_slurm_conf=true"
+ADDRESS = "-e hadelect_address={}/24"
 LINE = "SlurmctldHost=cm1,cm2(10.0.0.100)"
 KEY = "/etc/hadelect/tls/ca-key.pem"
 SNAPSHOT = """
@@ -211,8 +212,19 @@ def test_a_finished_site_stays_as_it_is(cluster, package):
     with unchanged(cluster.machines):
         assert play(cluster, "setup.yml", package, f"{EDIT} --check")[1] == 0
         assert play(cluster, "setup.yml", package, EDIT)[1] == 0
-        other = f"{EDIT} -e hadelect_address=10.0.0.10/24"
-        assert "No member has 10.0.0.10 in" in play(cluster, "setup.yml", package, other, code=2)[0]
+        for wrong in ("10.0.0.10", "10.0.0.1"):
+            printed, _ = play(cluster, "setup.yml", package, f"{EDIT} {ADDRESS.format(wrong)}", 2)
+            assert f"No member has {wrong} as" in printed
+
+
+def test_an_address_that_config_d_has_overridden_is_refused(cluster, package):
+    members, file = [*cluster.heads, cluster.login], "/etc/hadelect/config.d/moved.conf"
+    for member in members:
+        member.sh("mkdir -p /etc/hadelect/config.d")
+        member.write(file, "HAD_SERVICE_ADDRESS = 10.0.0.200/24\n")
+    printed, _ = play(cluster, "setup.yml", package, EDIT, code=2)
+    on_all(members, f"rm {file}")
+    assert "No member has 10.0.0.100 as" in printed
 
 
 def test_a_reinstalled_first_head_never_founds_a_second_pool(cluster, package):
@@ -276,13 +288,16 @@ def test_the_upgrade_moves_the_scheduler_once(cluster, later_package):
     assert play(cluster, "upgrade.yml", later_package, "--become")[1] == 0
 
 
-def test_one_run_is_enough_with_the_sites_own_tasks(root, tmp_path, package):
+@pytest.mark.parametrize("is_ahead", [False, True], ids=["old", "the client has the new file"])
+def test_one_run_is_enough_with_the_sites_own_tasks(root, tmp_path, package, is_ahead):
     """With the inventory of the example, and as root."""
     ours = ONE_CONTROLLER.replace("SlurmctldHost=cm1", f"{LINE}\nMessageTimeout=30")
     ours += "UnkillableStepTimeout=150\n"
     with running(root, tmp_path) as cluster:
         for name, text in {**manual.files("ansible.md"), "/srv/slurm.conf.j2": ours}.items():
             cluster.login.write(name, text)
+        if is_ahead:
+            cluster.login.write("/etc/slurm/slurm.conf", ours)
         option = manual.typed("ansible.md", "-e hadelect_slurm_conf_tasks=/srv/slurm-conf.yml")
         printed, _ = play(cluster, "setup.yml", package, option)
         assert_no_key_in(printed, cluster.machines)

@@ -10,7 +10,11 @@
     cmd: |
       [ "$(id -u)" = 0 ] || { echo "This user is not root." >&2; exit 1; }
       holds() { if "$@" >/dev/null 2>&1; then echo true; else echo false; fi; }
-      settings() { grep -rhv '^[[:space:]]*#' {{ hadelect_conf | quote }} {{ hadelect_etc | quote }}/config.d; }
+      # A site without HAD_SERVICE_ADDRESS moves its address with hooks.
+      settings() {
+        {{ hadelect_command | map('quote') | join(' ') }} check config --format json | grep '"HAD_SERVICE_ADDRESS":' ||
+          grep -rhv -e '^[[:space:]]*#' -e '_LIST[[:space:]]*=' {{ hadelect_conf | quote }} {{ hadelect_etc | quote }}/config.d
+      }
       has_address() { settings | grep -iwF -e {{ hadelect_ip | quote }}; }
       host={{ item | quote }} hostname=$(uname -n) name={{ hostvars[item].hadelect_member_name | default('') | quote }}
       hostname=${hostname%%.*}

@@ -31,7 +31,7 @@
 - name: Stop, because slurm.conf would get an address that the pool does not have
   ansible.builtin.fail:
     msg:
-      - No member has {{ hadelect_ip }} in {{ hadelect_conf }} or in config.d. Nothing was changed.
+      - No member has {{ hadelect_ip }} as its service address. Nothing was changed.
       - Set hadelect_address to the pool's HAD_SERVICE_ADDRESS, and run this playbook again.
   when:
     - hadelect_changes_slurm

@@ -57,14 +57,14 @@
         msg: "{{ [hadelect_line] + hadelect_timeouts }}"
       when: hadelect_is_due
 
-    # A later run finds this note, if this one stops after the edit.
+    # A later run finds this note, if this one stops after the edit. Before the cut-over, somebody else may have edited the file.
     - name: Note that slurmd must read slurm.conf again
       ansible.builtin.file:
         path: "{{ hadelect_slurmd_note }}"
         state: touch
         mode: "0600"
       changed_when: false
-      when: hadelect_is_due and hadelect_is_client
+      when: hadelect_is_client and (hadelect_is_due or not hadelect_has_leader)
 
     - name: Let the site's own tasks write slurm.conf
       ansible.builtin.include_tasks: "{{ hadelect_slurm_conf_tasks }}"
