@@ -61,7 +61,7 @@ class SlurmJudge(Judge):
         failed = self._failed()
         self._excused.update(failed.values())
         self.report.failed.update(failed)
-        held = self.report.stuck() - self._stuck_before
+        held = self.report.failed_launches() - self._stuck_before
         self._stuck_before |= held
         print(f"         the fault has failed {len(failed)} jobs, and left {len(held)} stuck")
 

@@ -31,6 +31,10 @@ class Report:
         failed = {f"afterok:{job}(failed)" for job in jobs}
         return {job for job, dependency, *_ in rows if dependency not in failed}
 
+    def failed_launches(self) -> set[str]:
+        rows = self._login.sh(STUCK).splitlines()
+        return {row.split()[0] for row in rows if "launch" in row}
+
     def ran_twice(self) -> set[str]:
         return {job["name"] for loss in self.losses() for job in loss["ran_twice"]}
 
@@ -56,7 +60,8 @@ class Report:
 
         until(lambda: not wrong(), 60, lambda: f"`lost` lacks {wrong()}: {self._named(last)}")
         now = self._named(last)
-        assert now["incomplete"] or {job["name"] for job in now["jobs"]} <= void.keys(), now
+        gone = (*now["jobs"], *(job for job in now["finished"] if job["id"] >= first))
+        assert now["incomplete"] or {job["name"] for job in gone} <= void.keys(), now
         print(
             "        ", *(f"{len(now[k])} {k};" for k in ("jobs", "finished", "ran_twice")), end=""
         )
