@@ -38,6 +38,7 @@ def faults_in(source: str) -> Iterator[str]:
                 yield f"{node.lineno}: {name} outside a function"
 
 
+@pytest.mark.full
 def test_no_text_names_a_command_or_a_unit_by_itself() -> None:
     """Write f"`{HADELECT} status`" or f"`systemctl start {HAD_UNIT}`", inside a function."""
     top = ROOT / "hadelect"

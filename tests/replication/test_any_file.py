@@ -203,6 +203,7 @@ def few_descriptors(more: int) -> Iterator[None]:
 
 
 @pytest.mark.full
+@pytest.mark.release
 def test_a_very_deep_tree(pair: Pair) -> None:
     """It is copied as deep as a path may be long; what is deeper is named."""
     leader, standby = pair

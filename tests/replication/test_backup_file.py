@@ -16,6 +16,7 @@ from hadelect.replication.files.disk import StoreError
 from hadelect.replication.files.manifest import EntryChange, Kind, Refused
 from hadelect.replication.store.backup_file import CHECKSUM, Backup, Manifest, archive
 from hadelect.replication.store.named_copy import Item, Tally
+from tests.seeds import RELEASE
 
 SAMPLE = Path(__file__).parents[1] / "formats/backup-1.tar"
 SECOND = 1_798_503_611 * 10**9
@@ -77,7 +78,7 @@ def test_tar_unpacks_it(tmp_path: Path) -> None:
     assert '"format": 1' in (tmp_path / "hadelect-backup.json").read_text()
 
 
-@pytest.mark.parametrize("step", [61, pytest.param(1, marks=pytest.mark.full)])
+@pytest.mark.parametrize("step", [61, pytest.param(1, marks=RELEASE)])
 def test_every_changed_byte_and_every_cut_is_refused(step: int) -> None:
     data = backup_of(ITEMS)
     unused = data.index(CHECKSUM.encode()) + 155  # The blank after the last header's own sum.

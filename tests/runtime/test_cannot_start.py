@@ -87,6 +87,7 @@ def test_the_schedulers_user_must_be_allowed_to_run_it(tmp_path):
     assert obstacles(program) == [f"X: the user nobody may not run {program}; see its permissions"]
 
 
+@pytest.mark.full
 async def test_an_idle_voter_notices_that_its_disk_takes_no_writes(tmp_path, monkeypatch):
     monkeypatch.setattr(readiness, "START_SECONDS", 0.02)
     async with pool_of(tmp_path, 3) as pool:

@@ -9,6 +9,7 @@ from scripts import sim_compiled
 
 
 @pytest.mark.full
+@pytest.mark.release
 def test_the_copy_for_mypyc_has_no_type_errors(tmp_path):
     """Otherwise mypyc refuses it, and only a long run would find that out."""
     texts = sim_compiled.sources()
