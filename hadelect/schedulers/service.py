@@ -140,7 +140,7 @@ class Survey:
     jobs: tuple[LostJob, ...]
     commands: tuple[str, ...]  # Lines for a shell, which repair what is still wrong.
     incomplete: str = ""  # Why `jobs` may lack some.
-    is_provisional: bool = False  # The accounting has not answered yet.
+    is_provisional: bool = False  # A later survey may find more.
 
 
 @dataclass(frozen=True, slots=True)

@@ -223,6 +223,23 @@ def test_a_cancellation_does_not_start_a_completed_job_again(kind):
     assert surveyed(records, queue)[0].commands == ["scancel 12,14", "scancel 11"]
 
 
+def test_a_second_start_is_watched_however_late_it_comes():
+    slurm, _ = surveyed("9 9 COMPLETED -60 -4 -3", "9 9 PENDING -60 None None")
+    assert slurm.aftermath.survey(has_accounting=True).is_provisional
+    slurm.queue = "9 9 PENDING 2000 None None launch failed requeued held|(null)"
+    slurm.survey()
+    assert slurm.commands == ["scontrol release 9"]
+    slurm.queue = ""
+    assert not slurm.aftermath.survey(has_accounting=True).is_provisional
+
+
+def test_a_job_that_has_completed_needs_no_result():
+    records = "9 19_6 COMPLETED -60 -50 -3\n12 12 COMPLETED -60 -2 -1"
+    waits = "12 12 PENDING -60 None None Dependency|afterok:19_*(unfulfilled)"
+    slurm, _ = surveyed(records, f"9 19_6 RUNNING -60 -50 999\n{waits}")
+    assert slurm.commands == ["scancel 12", "scancel 19_6"]
+
+
 def test_only_a_recent_runaway_record_is_blamed_on_the_loss():
     assert surveyed("7 7 RUNNING -600 -500 None")[0].commands == ["sacctmgr show runawayjobs"]
     assert not surveyed("7 7 RUNNING -9000000 -8000000 None")[0].commands

@@ -56,6 +56,12 @@ def test_a_node_waits_until_the_script_of_each_of_its_jobs_runs(head):
     assert "`scontrol update NodeName=starts State=UNDRAIN`" in left
 
 
+def test_a_drain_long_after_the_loss_is_only_reported(head):
+    typed, left = cleaned(head, node("n1", reason=f"Duplicate jobid [slurm@{LOST_AT + 2000}]"))
+    assert not typed
+    assert "`scontrol update NodeName=n1 State=UNDRAIN`" in left
+
+
 def test_a_reason_that_changes_meanwhile_is_respected(head):
     head.write("later", node("n1", reason=f"NHC: bad DIMM [root@{LOST_AT}]"))
     assert cleaned(head, node("n1")) == ("", "")

@@ -1,6 +1,6 @@
 """What the leader does after a loss: it cleans up, and records what became of the jobs.
 
-It does so for RECENT_SECONDS, and for up to a day while something is left for the administrator.
+It does so for RECENT_SECONDS, and for up to a day while something is left to do or to find out.
 Each new scheduler looks once more, because an earlier leader may have left something.
 """
 

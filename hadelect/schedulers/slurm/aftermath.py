@@ -22,6 +22,7 @@ MOST_IDS = 100 * IDS_AT_ONCE
 MOST_RECORDS = 5_000
 HOUR = 3_600
 SAVE_SECONDS = 10  # slurmctld may need this long to write what it has packed.
+LAUNCH = 300  # A start that fails does so within this many seconds.
 LOCAL_IDS = 2**26  # In a federation, the higher bits of an id name the cluster.
 UNKNOWN = "UNKNOWN"
 RUNAWAY = (
@@ -84,8 +85,8 @@ class Aftermath:
         self._causes.update(map(array_of, names))
         stuck = list(stuck_jobs(queue, records, self._causes, self._loss.at))
         jobs = [*(_named(job, Fate.STUCK) for job, _ in stuck), *harmed]
-        is_provisional = has_accounting and self._records is None
         was_read = self._records is not None
+        is_provisional = (has_accounting and not was_read) or _await_second_start(harmed, queue)
         runaway = [RUNAWAY] if was_read and self._has_runaways(records, by_id) else []
         return Survey(tuple(jobs), (*commands_for(stuck), *runaway), gap, is_provisional)
 
@@ -175,6 +176,14 @@ class Aftermath:
             and (self._is_void(job.id) or at - LONGEST_JOB < max(job.submit, job.start) < at)
             for job in now
         )
+
+
+def _await_second_start(harmed: Sequence[LostJob], queue: Sequence[Job]) -> bool:
+    """A second start may fail and drain the node, however late it comes."""
+    again, recent = {job.id for job in harmed if job.fate is Fate.RAN_TWICE}, time.time() - LAUNCH
+    return any(
+        job.state == "PENDING" or job.start > recent for job in queue if array_of(job.name) in again
+    )
 
 
 def _doubted(job: Job, mended_until: int) -> Job:

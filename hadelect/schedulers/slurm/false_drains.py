@@ -42,7 +42,9 @@ class FalseDrains:
         """Undrain the nodes where that is safe. Return advice about the others, or ""."""
         try:
             drained = self._drained()
-            safe = set(itertools.islice(self._without_starting_jobs(drained), NODES_AT_ONCE))
+            # A later drain may have another cause, so it is only reported.
+            near = [node for node, at in drained.items() if at - self._lost_at < NEAR_LOSS_SECONDS]
+            safe = set(itertools.islice(self._without_starting_jobs(near), NODES_AT_ONCE))
             # A health check may have given its own reason meanwhile.
             if nodes := safe and sorted(safe.intersection(self._drained())):
                 self._output("scontrol", "update", f"NodeName={','.join(nodes)}", "State=UNDRAIN")
@@ -50,7 +52,7 @@ class FalseDrains:
             return f"Slurm may have drained nodes because of the loss ({error}); see `sinfo -R`"
         left = ",".join([node for node in drained if node not in safe][:MOST_NAMED])
         return left and (
-            "Slurm has drained healthy nodes because of the loss, and a job may be starting there;"
+            "Slurm has drained nodes, probably because it has started a job twice after the loss;"
             f" when no Prolog runs there, run `scontrol update NodeName={left} State=UNDRAIN`"
         )
 
@@ -60,14 +62,15 @@ class FalseDrains:
             raise OSError(f"`{words[0]}`: {ran.complaint or f'exit code {ran.code}'}")
         return ran.output
 
-    def _drained(self) -> list[str]:
+    def _drained(self) -> dict[str, int]:
+        """Return the time of each drain since shortly before the loss, by node."""
         listed = self._output("scontrol", "--local", "--all", "--oneliner", "show", "nodes")
         lines = "\n".join(line for line in listed.splitlines() if "Reason=Duplicate" in line)
-        return [
-            node
+        return {
+            node: int(drained_at)
             for node, drained_at in FALSE_DRAIN.findall(lines)
-            if abs(int(drained_at) - self._lost_at) < NEAR_LOSS_SECONDS
-        ]
+            if int(drained_at) > self._lost_at - NEAR_LOSS_SECONDS
+        }
 
     def _without_starting_jobs(self, nodes: list[str]) -> Iterator[str]:
         if not nodes:

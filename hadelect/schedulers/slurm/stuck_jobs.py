@@ -19,7 +19,7 @@ ON_THE_RESULT = ("afterok", "afternotok", "aftercorr")
 CANCEL = "scancel JOBS  # They have ended, but Slurm shows them as running."
 CANCEL_WAITING = "scancel JOBS  # They have completed, but wait for a dependency again."
 IF_AGAIN = "# Only if they may run again, because other jobs need their result"
-OTHERWISE = "# Otherwise cancel them."
+OTHERWISE = "# Otherwise cancel them with scancel."
 REQUEUE = f"{IF_AGAIN}: scontrol update JobId=JOBS Requeue=1; scontrol requeue JOBS  {OTHERWISE}"
 RELEASE = "scontrol release JOBS  # Their second start has failed."
 
@@ -46,7 +46,7 @@ def stuck_jobs(
         if job.state == "RUNNING" and job.name in ended and ended[job.name].start == job.start
     ]
     pending = [job for job in queue if job.state == "PENDING"]
-    needed = set(_needed_results(pending))
+    needed = set(_needed_results(job for job in pending if job.name not in completed))
     needless = [job for job in pending if job.name in completed and not _is_needed(job, needed)]
     ending = {name for job in ghosts for name in _names(job)}
     while more := [
@@ -59,7 +59,8 @@ def stuck_jobs(
     belied = ending & completed
     for job in pending:
         # A requeued job gets a new time of submission.
-        if HELD.search(job.reason) and 0 <= job.submit - lost_at < NEAR_LOSS_SECONDS:
+        is_near = 0 <= job.submit - lost_at < NEAR_LOSS_SECONDS
+        if HELD.search(job.reason) and (is_near or array_of(job.name) in causes):
             yield job, RELEASE
         elif job.name not in ending and (broken := _broken(job, belied, causes)):
             yield job, _update(job, broken, completed)
@@ -78,7 +79,7 @@ def _waits_for(job: Job, names: Iterable[str]) -> bool:
     return not awaited.isdisjoint(map(array_of, names))
 
 
-def _needed_results(pending: Sequence[Job]) -> Iterator[str]:
+def _needed_results(pending: Iterable[Job]) -> Iterator[str]:
     """Yield the jobs whose cancellation would decide a condition that we cannot just remove."""
     for job in pending:
         for kind, name, result in CONDITION.findall(job.dependency):
