@@ -584,6 +584,7 @@ def reason_of(error: grpc.aio.AioRpcError) -> str:
     return printable(error.details() or "") or error.code().name.lower().replace("_", " ")
 
 
+_NO_CONNECTION = "not reachable: the machine is off, or a firewall blocks the port"
 # Each pair has a part of a gRPC message in lower case, and our words for it. The first match wins.
 _REASONS = (
     ("connection refused", "connection refused: nothing runs there"),
@@ -593,6 +594,8 @@ _REASONS = (
     ("domain name not found", "its name does not resolve"),
     ("name resolution", "its name does not resolve"),
     ("dns", "its name does not resolve"),
+    ("tcp handshaker shutdown", _NO_CONNECTION),
+    ("connect() timed out", _NO_CONNECTION),
     ("ssl", "TLS handshake failed: do HAD_TLS_CERT and HAD_TLS_CA fit on both sides?"),
     ("tls", "TLS handshake failed: do HAD_TLS_CERT and HAD_TLS_CA fit on both sides?"),
     ("handshake", "TLS handshake failed: do HAD_TLS_CERT and HAD_TLS_CA fit on both sides?"),

@@ -74,7 +74,11 @@ def carry(layout: Layout, hosts: list[str], command: str) -> Step:
         there = shlex.quote(f"[{host}]:" if ":" in host else f"{host}:")
         install = shlex.join(("ssh", host, f"{command} {name} && rm {name}"))
         lines.append(f"scp {name} {there} && {install} && rm {name}")
-    return Step("Carry each file to its machine, then delete it; it holds a key:", tuple(lines))
+    return Step(
+        f"In each member's firewall, open the ports that `{HADELECT} check config` names. Carry"
+        " each file to its machine, then delete it; it holds a key:",
+        tuple(lines),
+    )
 
 
 def back_up(layout: Layout) -> Step:

@@ -7,6 +7,7 @@ import pytest
 from click.testing import CliRunner
 
 from hadelect.cli.check import check
+from hadelect.cli.client import reason_of
 from hadelect.config.model import TlsSpec
 from tests.certificates import P_256, certify
 from tests.cli.conftest import ANSWER_SECONDS, Terminal
@@ -104,3 +105,10 @@ def test_check_config(  # noqa: PLR0913, PLR0917 - A table.
     answer = CliRunner().invoke(check, ["config", "--config", str(file)])
     assert answer.exit_code == code, answer.output
     assert any(line.startswith(words) for line in answer.output.splitlines())
+
+
+@pytest.mark.parametrize("cause", ["tcp handshaker shutdown", "connect() timed out"])
+def test_a_firewall_is_not_taken_for_a_wrong_certificate(cause):
+    details, none = f"failed to connect to all addresses; last error: {cause}", grpc.aio.Metadata()
+    error = grpc.aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, none, none, details)
+    assert "firewall" in reason_of(error)
