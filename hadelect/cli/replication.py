@@ -153,7 +153,7 @@ def require_watched_files(view: StatusReply) -> None:
     """Raise Failure (1) if the scheduler writes to files that no version gets. No lag shows it."""
     for fault in copy_faults(view):
         if fault.member == view.leader and fault.name in OTHER_FILES:
-            raise Failure(f"refused: every copy is stale: {fault.text}", Exit.REFUSED)
+            raise Failure(f"no backup was written: every copy is stale: {fault.text}", Exit.REFUSED)
 
 
 def _require_copy(pool: PoolView) -> None:

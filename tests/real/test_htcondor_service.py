@@ -121,10 +121,13 @@ def test_a_dag_and_its_slots_work_again_within_a_minute_of_a_planned_move(judge,
 
 
 def test_status_names_the_command_that_frees_a_blocked_slot(judge, cluster):
-    text = description("keeps", "true", "keep_claim_idle = 900", "log = keeps.log")
+    """The job has a submitter of its own, so that no other job takes its claim."""
+    keeps = ("keep_claim_idle = 900", "accounting_group_user = keeper", "log = keeps.log")
+    text = description("keeps", "true", *keeps)
     cluster.login.sh(cluster.alice(f"echo {text} | condor_submit -terse; condor_wait keeps.log"))
     with judge.fault([], may_lose=False):
         cluster.controllers.leader().sh(f"{SCHEDD} handover")
+        cluster.login.sh("condor_status -direct $(hostname -f) -af State | grep ^Claimed")
         is_degraded(judge, "slots_blocked")
     cluster.node_works()
 
