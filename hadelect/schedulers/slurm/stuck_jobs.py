@@ -20,7 +20,8 @@ CANCEL = "scancel JOBS  # They have ended, but Slurm shows them as running."
 CANCEL_WAITING = "scancel JOBS  # They have completed, but wait for a dependency again."
 IF_AGAIN = "# Only if they may run again, because other jobs need their result"
 OTHERWISE = "# Otherwise cancel them with scancel."
-REQUEUE = f"{IF_AGAIN}: scontrol update JobId=JOBS Requeue=1; scontrol requeue JOBS  {OTHERWISE}"
+# Slurm requeues a heterogeneous job only by the id of the whole job.
+REQUEUE = f"{IF_AGAIN}: scontrol update JobId=WHOLE Requeue=1; scontrol requeue WHOLE  {OTHERWISE}"
 RELEASE = "scontrol release JOBS  # Their second start has failed."
 
 Stuck = tuple[Job, str]  # A job in the queue, and the command that frees it, with JOBS for its id.
@@ -127,16 +128,10 @@ def _update(job: Job, broken: Sequence[tuple[str, str]], completed: Container[st
 
 def commands_for(stuck: Sequence[Stuck]) -> Iterator[str]:
     """Yield one line for all jobs that need the same command."""
-    groups = defaultdict[str, set[str]](set)
+    groups = defaultdict[str, list[str]](list)
     for job, command in stuck:
-        groups[command].add(_name_in(command, job))
+        # A range of tasks would need quotes. The array's own id stands for all that wait.
+        groups[command].append(str(job.id) if "[" in job.name else job.name)
     for command, names in groups.items():
-        yield command.replace("JOBS", ",".join(sorted(names)))
-
-
-def _name_in(command: str, job: Job) -> str:
-    if "[" in job.name:  # A range would need quotes. The array's own id stands for all that wait.
-        return str(job.id)
-    if "+" in job.name and command == REQUEUE:  # Slurm requeues a heterogeneous job only whole.
-        return str(array_of(job.name))
-    return job.name
+        wholes = ",".join(sorted({name.partition("+")[0] for name in names}))
+        yield command.replace("JOBS", ",".join(sorted(names))).replace("WHOLE", wholes)
