@@ -22,7 +22,7 @@ MOST_IDS = 100 * IDS_AT_ONCE
 MOST_RECORDS = 5_000
 HOUR = 3_600
 SAVE_SECONDS = 10  # slurmctld may need this long to write what it has packed.
-LAUNCH = 300  # A start that fails does so within this many seconds.
+LAUNCH_SECONDS = 300  # A start that fails does so within this many seconds.
 LOCAL_IDS = 2**26  # In a federation, the higher bits of an id name the cluster.
 UNKNOWN = "UNKNOWN"
 RUNAWAY = (
@@ -86,7 +86,7 @@ class Aftermath:
         stuck = list(stuck_jobs(queue, records, self._causes, self._loss.at))
         jobs = [*(_named(job, Fate.STUCK) for job, _ in stuck), *harmed]
         was_read = self._records is not None
-        is_provisional = (has_accounting and not was_read) or _await_second_start(harmed, queue)
+        is_provisional = (has_accounting and not was_read) or _second_start_may_fail(harmed, queue)
         runaway = [RUNAWAY] if was_read and self._has_runaways(records, by_id) else []
         return Survey(tuple(jobs), (*commands_for(stuck), *runaway), gap, is_provisional)
 
@@ -178,9 +178,10 @@ class Aftermath:
         )
 
 
-def _await_second_start(harmed: Sequence[LostJob], queue: Sequence[Job]) -> bool:
+def _second_start_may_fail(harmed: Sequence[LostJob], queue: Sequence[Job]) -> bool:
     """A second start may fail and drain the node, however late it comes."""
-    again, recent = {job.id for job in harmed if job.fate is Fate.RAN_TWICE}, time.time() - LAUNCH
+    again = {job.id for job in harmed if job.fate is Fate.RAN_TWICE}
+    recent = time.time() - LAUNCH_SECONDS
     return any(
         job.state == "PENDING" or job.start > recent for job in queue if array_of(job.name) in again
     )
