@@ -408,8 +408,11 @@ async def retry(source: ConfigSource, member: str, reason: str) -> CommandReply:
 @click.argument("member", default="")
 @wait_option(60.0)
 @reason_option()
+@click.option("--force", is_flag=True, help="Restart even if the scheduler may not start again.")
 @order
-async def restart(source: ConfigSource, member: str, wait: float, reason: str) -> CommandReply:
+async def restart(
+    source: ConfigSource, member: str, wait: float, reason: str, force: bool
+) -> CommandReply:
     """Stop the scheduler, and start it again on the leader.
 
     The leader stays the same, and the restart is not counted as a failure. If you name MEMBER, the
@@ -418,7 +421,7 @@ async def restart(source: ConfigSource, member: str, wait: float, reason: str) -
     """
     pool = pool_to_change(source)
     member = await entry_of(pool, member)
-    request = RestartRequest(member=member, reason=reason, wait_seconds=wait)
+    request = RestartRequest(member=member, reason=reason, wait_seconds=wait, force=force)
     reply = await send(pool, request, wait)
     with if_interrupted(f"the scheduler was restarted; see `{HADELECT} status`"):
         now = _leader(await ask(pool)) if reply.ok else None

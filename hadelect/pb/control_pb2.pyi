@@ -362,16 +362,18 @@ class HoldRequest(_message.Message):
     def __init__(self, begin: _Optional[bool] = ..., untouched: _Optional[bool] = ..., seconds: _Optional[int] = ..., lost: _Optional[str] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ..., absent: _Optional[_Iterable[str]] = ..., dry_run: _Optional[bool] = ..., holder: _Optional[str] = ...) -> None: ...
 
 class RestartRequest(_message.Message):
-    __slots__ = ("member", "reason", "operator", "wait_seconds")
+    __slots__ = ("member", "reason", "operator", "wait_seconds", "force")
     MEMBER_FIELD_NUMBER: _ClassVar[int]
     REASON_FIELD_NUMBER: _ClassVar[int]
     OPERATOR_FIELD_NUMBER: _ClassVar[int]
     WAIT_SECONDS_FIELD_NUMBER: _ClassVar[int]
+    FORCE_FIELD_NUMBER: _ClassVar[int]
     member: str
     reason: str
     operator: str
     wait_seconds: float
-    def __init__(self, member: _Optional[str] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ..., wait_seconds: _Optional[float] = ...) -> None: ...
+    force: bool
+    def __init__(self, member: _Optional[str] = ..., reason: _Optional[str] = ..., operator: _Optional[str] = ..., wait_seconds: _Optional[float] = ..., force: _Optional[bool] = ...) -> None: ...
 
 class RestoreStateRequest(_message.Message):
     __slots__ = ("name", "member", "may_stop", "cancel", "reason", "operator", "is_backup", "next_job_id")

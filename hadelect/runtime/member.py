@@ -271,6 +271,7 @@ class Member:
     def _command_deps(self) -> CommandDeps:
         return CommandDeps(
             self.driver,
+            lambda: self.config,
             self.wire,
             self.book,
             self._prepared.tls,

@@ -22,7 +22,7 @@ from hadelect.core.events import Event, ReadinessChanged
 from hadelect.core.fault_names import NO_START, FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.state import State
-from hadelect.runtime.start_needs import start_obstacles, why_unwritable
+from hadelect.runtime.start_needs import why_no_start, why_unwritable
 from hadelect.runtime.threads import NoThreadError, in_a_daemon_thread
 from hadelect.schedulers.table import program_of
 
@@ -122,14 +122,8 @@ async def keep_checking_start(
     config: Callable[[], Config], state: Callable[[], State], tell: Tell
 ) -> None:
     """Tell again and again what this standby lacks for a start, until the task is cancelled."""
-
-    def check() -> str:
-        try:
-            return printable(next(start_obstacles(config()), ""))
-        except OSError as error:
-            return printable(f"a program for the start cannot be reached: {error}")
-
-    await _keep_checking(check, "the disk with its programs does not answer", state, tell)
+    if_silent = "the disk with its programs does not answer"
+    await _keep_checking(lambda: why_no_start(config()), if_silent, state, tell)
 
 
 async def keep_checking_disk(record: Path, state: Callable[[], State], tell: Tell) -> None:

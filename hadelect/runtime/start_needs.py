@@ -9,10 +9,18 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from hadelect.config.commands import FENCE, uid_of, why_not_runnable
+from hadelect.config.errors import printable
 from hadelect.config.model import Config
 from hadelect.schedulers.machine import may_not_run
 
 LONGEST_FIRST_LINE = 256  # The kernel reads no more of a script.
+
+
+def why_no_start(config: Config) -> str:
+    try:
+        return printable(next(start_obstacles(config), ""))
+    except OSError as error:
+        return printable(f"a program for the start cannot be reached: {error}")
 
 
 def start_obstacles(config: Config) -> Iterator[str]:

@@ -256,6 +256,7 @@ class Service(ABC):
           ready.
         - Before a planned move, the standby that is to take over calls this in a separate thread,
           with `in_doubt`. An error, or a call of more than 5 s, makes that standby refuse the move.
+        - Before `hadelect restart`, the leader calls this as such a standby would, and waits 10 s.
         - `hadelect check config` calls this in its main thread, and prints each fault as a warning.
         """
 
@@ -305,8 +306,8 @@ class Service(ABC):
     def harm_of_move(self) -> str:
         """Say why a planned move to any head node would leave users without a scheduler, or "".
 
-        The leader calls this before a move that an operator has ordered, and waits 10 s. An error
-        is no reason to refuse the move.
+        The leader calls this before a move or a restart that an operator has ordered, and waits
+        10 s. An error is no reason to refuse.
         """
         return ""
 

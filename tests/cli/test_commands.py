@@ -243,8 +243,9 @@ def test_restart(pool: Pool, hadelect: Terminal) -> None:
     member = pool.member(healthy(pool.names, pool.names[0]))
     answer = hadelect("restart", "--reason", "new arguments")
     assert (answer.code, answer.out) == (0, "NEGOTIATOR runs again\n")
-    assert hadelect("restart", pool.names[1], "--wait", "5").code == 0
+    assert hadelect("restart", pool.names[1], "--wait", "5", "--force").code == 0
     one, other = (request for request in member.asked if isinstance(request, RestartRequest))
+    assert (one.force, other.force) == (False, True)
     assert (one.member, one.operator, one.reason) == ("", "alice", "new arguments")
     assert (other.member, other.wait_seconds) == (pool.names[1], 5.0)
 

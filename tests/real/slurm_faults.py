@@ -245,7 +245,7 @@ def is_accounted(judge: Judge, jobs: Sequence[Job]) -> None:
 def handover_during_a_backup_of_the_database(judge, leader, standby):
     first = len(judge.jobs)
     with locked_database(judge):
-        for command in ("handover", f"drain {leader}"):
+        for command in ("handover", f"drain {leader}", "restart"):
             assert "slurmdbd hangs" in leader.sh(f"hadelect {command}", code=1)
         is_degraded(judge, "slurmdbd hangs")
         assert judge.cluster.controllers.leader() is leader
@@ -369,6 +369,18 @@ def drain_and_reboot(judge, leader, standby):
 
 @fault()
 def restart(judge, leader, standby):
+    leader.sh("hadelect restart")
+
+
+@fault()
+def restart_after_a_mistake_in_slurm_conf(judge, leader, standby):
+    pid = leader.sh("pgrep -ox slurmctld")
+    for line in ("NoSuchOption=1", "MaxJobCount=many", "Include /etc/slurm/missing.conf"):
+        leader.sh(f"echo {line} >> /etc/slurm/slurm.conf")
+        refusal = leader.sh("hadelect restart", code=1)
+        leader.sh("sed -i '$d' /etc/slurm/slurm.conf")
+        assert "slurmctld cannot start with /etc/slurm/slurm.conf" in refusal
+    assert leader.sh("pgrep -ox slurmctld") == pid
     leader.sh("hadelect restart")
 
 

@@ -420,3 +420,21 @@ def test_a_leader_names_its_release_until_slurmctld_has_served(head):
     assert unreadable(head, leads=True) == [Severity.NOT_READY]
     head.service.ask(leads=True)
     assert not unreadable(head, leads=True)
+
+
+@pytest.mark.parametrize(
+    ("script", "is_missing", "named"),
+    [
+        ("printf 'squeue: Typo\\nUnable to process configuration file' >&2; exit 1", False, "Typo"),
+        ("exec sleep 600", True, "nodes.conf"),
+        ("exec sleep 600", False, None),
+        ("echo 'squeue: no such user' >&2; exit 1", False, None),
+    ],
+)
+def test_a_slurm_conf_that_slurm_rejects(head, monkeypatch, script, is_missing, named):
+    monkeypatch.setattr(slurm_service, "PARSE_SECONDS", 0.1 if "sleep" in script else 60)
+    head.tool("squeue", script)
+    if is_missing:
+        (head.home / "nodes.conf").unlink()
+    mistake = head.service._mistake_in_conf()
+    assert named in mistake if named else not mistake

@@ -12,12 +12,14 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any
 
 import grpc
 import grpc.aio
 
 from hadelect.config.errors import Refused, printable
+from hadelect.config.model import Config
 from hadelect.config.values import address
 from hadelect.core.effects import Answer
 from hadelect.core.election.resign import EVEN_IF_NOT_READY, cannot_take_over, handover_warning
@@ -37,7 +39,7 @@ from hadelect.core.texts.sentences import (
     shortened,
     stranger,
 )
-from hadelect.core.vocabulary import Hold, Millis, Name, Rules, Term
+from hadelect.core.vocabulary import ControlleeState, Hold, Millis, Name, Rules, Term
 from hadelect.pb.control_pb2 import (
     ChangeMembersRequest,
     CommandReply,
@@ -69,7 +71,9 @@ from hadelect.runtime.net.tls import Credentials, admits
 from hadelect.runtime.net.transport import AddressBook, Unresolvable, reason
 from hadelect.runtime.net.wire import MAX_BYTES, PROTOCOL, Wire, put_facts, take_facts
 from hadelect.runtime.reload import Outcome
+from hadelect.runtime.service.actions import call
 from hadelect.runtime.service.watch import CHECK_SECONDS, ServiceWatch
+from hadelect.runtime.start_needs import why_no_start
 from hadelect.runtime.telemetry.history import LONGEST_REPLY
 
 OPERATE = "/hadelect.v1.Election/Operate"
@@ -94,6 +98,7 @@ class CommandDeps:
     """
 
     driver: Driver
+    config: Callable[[], Config]
     wire: Wire
     book: AddressBook
     tls: Credentials | None
@@ -454,6 +459,8 @@ class Commands:
         operator, wait = request.operator[:LONGEST_NAME], self._time_limit(request)
         try:
             async with asyncio.timeout(wait):
+                if not request.force and (harm := await self._objection_to_restart()):
+                    return self._reply(False, harm)
                 answer = await self._driver.ask(lambda number: Restart(number, because), operator)
                 if not answer.ok:
                     return self._answered(answer)
@@ -465,6 +472,19 @@ class Commands:
             why = unfit_because(self._rules, state) or "it lost the leadership meanwhile"
             return self._reply(False, f"{name} does not run on {self.me} again: {why}", late=True)
         return self._reply(True, f"{name} runs again on {self.me}, pid {state.controllee.pid}")
+
+    async def _objection_to_restart(self) -> str:
+        """Return why a scheduler that runs here would not serve after a restart, or ""."""
+        state, service = self._driver.state, self._deps.service
+        if state.leading is None or state.controllee.state is not ControlleeState.RUNNING:
+            return ""
+        lacks = await call(partial(why_no_start, self._deps.config()))
+        harm = lacks if isinstance(lacks, str) else ""
+        harm = harm or (await service.harm_of_restart() if service else "")
+        return harm and (
+            f"{self._rules.identity.controllee} may not serve again on {self.me}: {harm};"
+            f" `{HADELECT} restart --force` restarts it anyway"
+        )
 
     async def _restore_state(self, request: RestoreStateRequest) -> CommandReply:
         because = _reason_for_history(request.reason, request.operator, "no reason given")

@@ -405,7 +405,7 @@ class ServiceWatch(Observer):
         self._ran_with = own
         return f"{because}; {(await save_before_upgrade(self._deps.config(), because)).text}"
 
-    # --- Before a planned move ---
+    # --- Before a planned move or a restart ---
 
     async def own_facts(self) -> Facts:
         """Return the values of this member's set-up that leader and standby compare, such as the
@@ -424,15 +424,26 @@ class ServiceWatch(Observer):
         says why the scheduler does not answer this standby. Each text is "" if there is no such
         problem.
         """
-        checking = call(partial(self._service.obstacles, leads=False, in_doubt=True), CHECK_SECONDS)
-        obstacles, facts, answer = await asyncio.gather(
-            checking, self.own_facts(), self._ask(CHECK_SECONDS)
+        lacks, facts, answer = await asyncio.gather(
+            call(self._lacks_for_start, CHECK_SECONDS), self.own_facts(), self._ask(CHECK_SECONDS)
         )
-        if isinstance(obstacles, Exception):
-            return f"its checks of the scheduler's files have failed: {obstacles}", answer.because
-        lacks = [one.text for one in obstacles if one.severity >= Severity.UNABLE]
+        if isinstance(lacks, Exception):
+            return f"its checks of the scheduler's files have failed: {lacks}", answer.because
         difference = await call(partial(self._service.difference, facts, leaders, leader))
-        return next(iter(lacks), str(difference)), answer.because
+        return lacks or str(difference), answer.because
+
+    def _lacks_for_start(self) -> str:
+        """Return why a new scheduler would not serve users on this machine, or "". This blocks."""
+        obstacles = self._service.obstacles(leads=False, in_doubt=True)
+        return next((one.text for one in obstacles if one.severity >= Severity.UNABLE), "")
+
+    async def harm_of_restart(self) -> str:
+        """Return why a planned move to this leader itself would be refused, or "".
+
+        A check that fails is no reason to refuse.
+        """
+        found = await asyncio.gather(call(self._lacks_for_start), call(self._service.harm_of_move))
+        return next((text for text in found if text and isinstance(text, str)), "")
 
     async def harm_at(
         self, to: Name, examine: Callable[[Facts], Awaitable[tuple[str, str]]]

@@ -15,6 +15,7 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+from hadelect.config.errors import printable
 from hadelect.config.model import Config
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
@@ -58,6 +59,7 @@ from hadelect.schedulers.slurm.repair import JOB_STATE
 from hadelect.schedulers.slurm.state_format import protocols_in, why_unreadable
 
 TOOL_SECONDS = 5.0
+PARSE_SECONDS = 2.0
 SETTLE_SECONDS = 0.3  # Requests that are under way get this long to finish before a stop.
 LOST_JOBS = "lost-jobs"  # This directory in HAD_STATE_DIR gets the scripts of lost jobs.
 RARELY_SAVED = "part_state"  # slurmctld saves this file every five minutes, and at its end.
@@ -71,6 +73,7 @@ QUERY = ("squeue", "--local", "--noheader", "--me", "--format=%i")
 RELEASE, NEEDS = "release", "needs "
 # A Slurm command says one of these if slurmctld refuses the connection, or is silent.
 NO_ANSWER = re.compile(r"connect failure|timed out|Connection (refused|reset)|Zero Bytes")
+REJECTED = "Unable to process configuration file"
 TIMEOUTS = (("messagetimeout", 10), ("slurmctldtimeout", 120))  # With their defaults.
 CONNECTION_TIMEOUT = re.compile(r"conmgr_\w+_timeout=(\d+)", re.IGNORECASE)
 REFUSE = "tcp flags & (syn | ack) == syn reject with tcp reset"
@@ -222,17 +225,19 @@ class SlurmService(Service):
         - SlurmUser cannot write into the state directory.
         - slurm.conf does not make this machine the primary controller.
         - The disk of the state is full or read-only. A nearly full disk is only a warning.
-        - munge does not work. This is checked only if `in_doubt` is True.
+        - Slurm rejects slurm.conf, or munge does not work. Both are checked only if `in_doubt`.
 
-        A leader hands over because of the disk or munge. It hands over because of slurm.conf only
-        if its slurmctld has never answered.
+        A leader hands over because of the disk or munge. It hands over because it is not the
+        primary controller only if its slurmctld has never answered.
         """
         found = list(enabled_unit_obstacles("slurmctld"))
         if self._config().witness:
             return found
-        conf = self._last_conf()
+        conf, grave = self._last_conf(), Severity.NOT_READY if leads else Severity.UNABLE
+        if in_doubt and (mistake := self._mistake_in_conf()):
+            found.append(Obstacle(grave, mistake, FaultName.SCHEDULER_MISCONFIGURED))
         if conf is not None:
-            state, grave = self._state(conf), Severity.NOT_READY if leads else Severity.UNABLE
+            state = self._state(conf)
             # A slurmctld that has served users has read the state, whatever is installed now.
             if not (leads and self._has_served) and (protocols := set(protocols_in(state))):
                 text = why_unreadable(self._installed_release(), protocols)
@@ -263,6 +268,19 @@ class SlurmService(Service):
         if leads and self.is_in_daemon and not in_doubt and has_accounting(conf):
             found += self._accounting.obstacles(time.monotonic())
         return [*found, *(self._munge(conf) if in_doubt else ())]
+
+    def _mistake_in_conf(self) -> str:
+        """Return why Slurm rejects slurmctld's slurm.conf, or ""."""
+        ran = self._run("squeue", "--version", seconds=PARSE_SECONDS)
+        why = ""
+        if ran.code and REJECTED in ran.errors:
+            why = printable(ran.errors.partition("\n")[0].removeprefix("squeue: "))[:200]
+        elif ran.code is None:  # Slurm waits a minute for a file that is missing.
+            try:
+                self._read_conf()
+            except (OSError, ValueError) as error:
+                why = printable(str(error))
+        return why and f"slurmctld cannot start with {self._conf_path()} ({why}); correct the file"
 
     def _munge(self, conf: SlurmConf | None) -> Iterator[Obstacle]:
         """Yield a fault if Slurm uses munge, and munge cannot make a credential here.

@@ -9,7 +9,9 @@ import pytest
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Outcome
-from hadelect.runtime import member
+from hadelect.pb.control_pb2 import RestartRequest
+from hadelect.pb.control_pb2_grpc import ControlStub
+from hadelect.runtime import member, start_needs
 from hadelect.runtime.service.findings import Timing
 from hadelect.runtime.service.watch import WatchDeps
 from hadelect.schedulers.service import (
@@ -23,6 +25,7 @@ from hadelect.schedulers.service import (
     Survey,
 )
 from tests.runtime.members import led, pool_of, until
+from tests.runtime.test_member import unix
 
 FAST = Timing(ask=0.05, local_check=0.02, clean_up=0.02, tend=0.02)
 
@@ -148,6 +151,35 @@ async def test_a_move_that_would_harm_on_any_head_node_is_refused(module, tmp_pa
         assert await first.member._service.harm_at(second.name, examine) == "slurmdbd hangs"
         module.harm_of_move = lambda: 1 / 0
         assert await first.member._service.harm_at(second.name, examine) == ""
+
+
+@pytest.mark.parametrize("cause", ["a typo", "slurmdbd hangs", "no such program"])
+async def test_a_restart_that_would_end_the_service_needs_force(module, leader, monkeypatch, cause):
+    def lacks(*, leads, in_doubt):
+        severity = Severity.NOT_READY if leads else Severity.UNABLE
+        return [Obstacle(severity, cause, FaultName.SCHEDULER_MISCONFIGURED)]
+
+    match cause:
+        case "a typo":
+            module.obstacles = lacks
+        case "slurmdbd hangs":
+            module.harm_of_move = lambda: cause
+        case _:
+            monkeypatch.setattr(start_needs, "why_not_runnable", lambda _: cause)
+    pid = leader.member.driver.state.controllee.pid
+    async with unix(leader) as channel:
+        refused = await ControlStub(channel).Restart(RestartRequest())
+        assert (refused.ok, cause in refused.text) == (False, True)
+        assert leader.member.driver.state.controllee.pid == pid
+        assert (await ControlStub(channel).Restart(RestartRequest(force=True))).ok
+        assert leader.member.driver.state.controllee.pid != pid
+
+
+@pytest.mark.parametrize("error", [None, KeyError("a bug")])
+async def test_a_restart_is_not_refused_without_evidence(module, leader, error):
+    module.error = error
+    async with unix(leader) as channel:
+        assert (await ControlStub(channel).Restart(RestartRequest())).ok
 
 
 async def test_ids_that_go_back_degrade_the_pool(module, leader):
