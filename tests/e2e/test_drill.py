@@ -147,6 +147,17 @@ def test_the_first_leader_cannot_start_it_again(build: Build, tmp_path: Path) ->
     assert not any((host.status() or {})["warnings"] for host in lab.hosts)
 
 
+def test_a_probe_within_the_start_grace_fails_nobody(build: Build, tmp_path: Path) -> None:
+    """Each scheduler's first probe tells nothing, and the grace ends before the second probe."""
+    probe = tmp_path / "probe"
+    probe.write_text(f"#!/bin/sh\nmkdir {tmp_path}/$HADELECT_TERM || exit 0\nexit 3\n")
+    probe.chmod(0o755)
+    lab = begun(
+        build, NEGOTIATOR_CHECK=probe, NEGOTIATOR_START_GRACE=3, NEGOTIATOR_CHECK_INTERVAL=5
+    )
+    assert drill(lab[0])["status"] == "ok"
+
+
 def test_what_is_refused_moves_nothing(build: Build) -> None:
     lab = begun(build)
     before = lab.ran()

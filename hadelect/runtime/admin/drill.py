@@ -174,10 +174,11 @@ class Drill(Observer):
             return state.fitness.controllee or unfit or self._left
         if self._ended:
             return f"{name} ended: {self._ended}"
-        # While the scheduler loads its state, the probe's outcome may be unknown. That is no
-        # failure yet.
+        # While the scheduler loads its state, the probe's outcome may be unknown. Only a probe that
+        # has ended after the start grace shows a failure.
         check = state.check
-        counts = check.failures or check.passed or state.now >= check.grace_until
+        is_late = check.due is not None and check.due - rules.check_interval_ms >= check.grace_until
+        counts = check.failures or check.passed or is_late
         return (check.because if counts else "") or self._deps.address_trouble()
 
     def _interruption(self, state: State) -> str:
