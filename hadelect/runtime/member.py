@@ -175,7 +175,10 @@ class Member:
         self._pool_history = PoolHistory(deps, self._history_reader)
         self._server = Server(self.peers, commands, control, self.metrics)
         self._http: HttpServer | None = None
-        self._stand_in = StandIn(around.stand_in, self.log.info) if around.stand_in else None
+        lingers = self._readiness.add_source(FaultName.REPLICATION_DOWN)
+        self._stand_in = (
+            StandIn(around.stand_in, self.log.info, lingers) if around.stand_in else None
+        )
         self._replication = client_of(config, self.driver, self.metrics.replicas, self._stand_in)
         self._ad = Advertising(lambda: (self.config, self.rules), self.log.warning)
         self._tasks: set[asyncio.Task[Any]] = set()

@@ -33,6 +33,7 @@ from hadelect.supervisor.spec import NOT_FOR_CONTROLLEES
 HAD_PID = "HADELECT_STAND_IN_FOR"
 ATTEMPTS = 3  # So many stand-ins in a row may exit without having answered.
 LINGER_SECONDS = 5.0
+LINGERS = "only a temporary replication daemon runs here, and that ends soon"
 STOP_SECONDS = 2.0  # A stand-in that was asked to exit is killed after this time.
 
 
@@ -50,9 +51,12 @@ class StandIn:
     real daemon does not answer. Create a StandIn inside a running event loop.
     """
 
-    def __init__(self, command: Sequence[str], note: Callable[[str], None]) -> None:
+    def __init__(
+        self, command: Sequence[str], note: Callable[[str], None], unready: Callable[[str], None]
+    ) -> None:
         self._command = command
         self._note = note
+        self._unready = unready
         self._loop = asyncio.get_running_loop()
         # _needed is true while the leader is leaving and its last copy is not finished.
         self._needed = False
@@ -82,6 +86,7 @@ class StandIn:
             if self._dismissal is not None:
                 self._dismissal.cancel()
             self._dismissal = None if needed else self._loop.call_later(LINGER_SECONDS, self._end)
+            self._unready(LINGERS if self.is_coming and not needed else "")
         self._needed, self._answers = needed, answers
         self._start_if_missing()
 
@@ -125,6 +130,7 @@ class StandIn:
 
     def _ended(self, run: "asyncio.Future[int]") -> None:
         self._run = self._process = None
+        self._unready("")
         try:
             code = run.result()
         except OSError as error:

@@ -247,7 +247,12 @@ def test_a_move_by_command_without_the_leaders_daemon(build: Build, command: str
     assert not stand_ins(leader)
     forced = leader.cli(*words, "--force", within=90)
     assert forced.returncode == 0, forced.stdout + forced.stderr
-    until(lambda: standby.controllees() and not stand_ins(leader), END, leader.processes)
+
+    def has_ended() -> bool:
+        assert standby.cli("status").returncode != 0, "the stand-in is taken for a real daemon"
+        return bool(standby.controllees()) and not stand_ins(leader)
+
+    until(has_ended, END, leader.processes)
     leader.cli("undrain", leader.name)
     site.lost_nothing()
 

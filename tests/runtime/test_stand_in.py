@@ -11,7 +11,7 @@ from hadelect.runtime.startup_checks import Arguments, parse
 
 async def notes_until_it_gives_up(*command: str) -> list[str]:
     notes: asyncio.Queue[str] = asyncio.Queue()
-    stand_in = StandIn(command, notes.put_nowait)
+    stand_in = StandIn(command, notes.put_nowait, print)
     stand_in.follow(needed=True, answers=False)
     found = []
     while stand_in.is_coming or not notes.empty():
@@ -33,14 +33,14 @@ async def test_a_stand_in_that_fails_is_not_waited_for_for_ever(
 
 @pytest.mark.parametrize(("needed", "answers"), [(False, False), (True, True)])
 async def test_none_is_started_without_need(*, needed: bool, answers: bool) -> None:
-    stand_in = StandIn(("false",), print)
+    stand_in = StandIn(("false",), print, print)
     stand_in.follow(needed=needed, answers=answers)
     assert not stand_in.is_coming
 
 
 async def test_one_that_is_only_starting_ends_with_had() -> None:
     notes: asyncio.Queue[str] = asyncio.Queue()
-    stand_in = StandIn(("sleep", "1000"), notes.put_nowait)
+    stand_in = StandIn(("sleep", "1000"), notes.put_nowait, print)
     stand_in.follow(needed=True, answers=False)
     await stand_in.close()
     await notes.get()

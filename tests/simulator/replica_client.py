@@ -13,7 +13,14 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 from hadelect.core.effects import Run
-from hadelect.core.events import ActionFinished, Event, ReplicaChanged, ReplicationLogged
+from hadelect.core.events import (
+    ActionFinished,
+    Event,
+    ReadinessChanged,
+    ReplicaChanged,
+    ReplicationLogged,
+)
+from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication.effects import ActionDone
 from hadelect.core.replication.events import Event as ReplicationEvent
@@ -38,6 +45,7 @@ AGAIN_MS = 50
 COMPARE_MS = 20
 LINGER_MS = 5_000
 EOF_MS = (0, 2)
+LINGERS = "only a temporary replication daemon runs here"
 SILENT = "the replication daemon does not answer"
 
 
@@ -58,6 +66,7 @@ class ReplicaClient:
         self._side = side
         self._stand_in_is_coming = False
         self._stand_in: ReplicationDaemon | None = None
+        self._lingers = False  # As HAD's core was told last.
         self._had: Daemon | None = None
         self._beside: ReplicationDaemon | None = None
         self._serial = 0  # Counts the streams.
@@ -74,6 +83,7 @@ class ReplicaClient:
 
     def had_begins(self, daemon: "Daemon") -> None:
         self._had, self._asked, self._replica = daemon, {}, UNKNOWN_YET
+        self._lingers = False
         daemon.later(self._world.dice.randint(1, AGAIN_MS), self._dial, daemon)
 
     def replication_begins(self, daemon: "ReplicationDaemon") -> None:
@@ -113,6 +123,7 @@ class ReplicaClient:
         if daemon is not self._beside:
             return
         self._beside = None
+        self._tell_lingering(lingers=False)
         if self._open and self._had is not None:
             self._open = False
             delay = self._to_had.delay() + self._world.dice.randint(*EOF_MS)
@@ -163,9 +174,18 @@ class ReplicaClient:
         if self._open and had is self._had:
             self._tell(had)
         if had is self._had and planned_stop.needs_daemon(had.state):
+            self._tell_lingering(lingers=False)
             self._follow_leaving(had)
         elif self._stand_in is not None and had is self._had:
+            self._tell_lingering(lingers=self._stand_in is self._beside)
             had.later(LINGER_MS, self._dismiss, had, self._stand_in)
+
+    def _tell_lingering(self, *, lingers: bool) -> None:
+        had = self._had
+        if had is not None and lingers != self._lingers:
+            self._lingers = lingers
+            because, name = LINGERS if lingers else "", FaultName.REPLICATION_DOWN.value
+            had.later(0, had.feed, ReadinessChanged(because, name=name))
 
     def _follow_leaving(self, had: "Daemon") -> None:
         if self._beside is None and not self._stand_in_is_coming:
