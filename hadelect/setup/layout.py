@@ -178,7 +178,7 @@ def drop_ins(units: Path, example: str, *, replicates: bool) -> list[File]:
     files = []
     for path in sorted(deploy().glob(f"{example}/{HAD_UNIT.plain}.service.d/*")) if example else ():
         text = path.read_text()
-        text = text if replicates else text.replace(f" {REPLICATION_UNIT.plain}.service", "")
+        text = text if replicates else re.sub(rf" ?{REPLICATION_UNIT.plain}\.service", "", text)
         for unit in (HAD_UNIT, REPLICATION_UNIT):
             text = text.replace(f"{unit.plain}.service", f"{unit}.service")
         files.append(File(units / f"{HAD_UNIT}.service.d" / path.name, text.encode()))

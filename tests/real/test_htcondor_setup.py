@@ -102,6 +102,27 @@ def negotiators(machines: Sequence[Machine]) -> list[Machine]:
     return [machine for machine in machines if machine.pids_of("condor_negotiator")]
 
 
+def test_a_schedd_starts_no_disabled_condor_service(site: Site) -> None:
+    """The second head node has a copy of the first one's files, so it would run a negotiator."""
+    first, second, login = site.machines
+    options = "--members cm1,cm2 --witness login --address 10.0.0.101/24"
+    hadelect = "hadelect --pool-name early"
+    activate_as_printed(site, init(site, f"{hadelect} init --scheduler schedd {options}"))
+    second.reboot()
+    first.wait_for(f"{hadelect} status")
+    first.sh(f"{hadelect} handover")
+    second.wait_for(f"pgrep -x condor_schedd && {hadelect} status")
+    assert not second.pids_of("condor_master")
+    assert negotiators(site.machines) == [first]
+    for machine in (second, first, login):
+        machine.sh(f"{hadelect} deactivate")
+    remove = "/etc/hadelect/pools/early /var/lib/hadelect-pools/early /var/lib/condor/{,.}ha-spool*"
+    remove += (
+        f" /etc/systemd/system/hadelect-had@early.service.d {CONFIG}/60-hadelect-schedd.config"
+    )
+    on_all(site.machines, f"rm -rf {remove}")
+
+
 def test_the_printed_settings_win(site: Site) -> None:
     first, second, login = site.machines
     steps = init(site, INIT)
