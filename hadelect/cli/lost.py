@@ -18,7 +18,7 @@ from hadelect.runtime.telemetry.milestones import event_of
 HEADINGS = {
     "jobs": "lost, and must be submitted again",
     "finished": "finished anyway",
-    "ran_twice": "started a second time, or will be",
+    "ran_twice": "started a second time, or queued again",
     "stuck": "stuck, until the commands below are typed",
 }
 DAG_NODES = (

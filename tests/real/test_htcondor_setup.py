@@ -114,6 +114,10 @@ def test_a_schedd_starts_no_disabled_condor_service(site: Site) -> None:
     second.wait_for(f"pgrep -x condor_schedd && {hadelect} status")
     assert not second.pids_of("condor_master")
     assert negotiators(site.machines) == [first]
+    first.sh("condor_off")
+    second.wait_for(f"{hadelect} status | grep 'run `condor_on` on each machine'", 180)
+    first.sh("condor_on")
+    second.wait_for(f"{hadelect} status", 180)
     for machine in (second, first, login):
         machine.sh(f"{hadelect} deactivate")
     remove = "/etc/hadelect/pools/early /var/lib/hadelect-pools/early /var/lib/condor/{,.}ha-spool*"

@@ -224,6 +224,14 @@ def test_a_schedd_that_no_collector_knows_starts_no_job(serving):
     assert texts_with("<10.0.0.100:9615?addrs=10.0.0.100-9615>") == []
 
 
+def test_without_any_collector_the_advice_is_condor_on(serving):
+    install(serving.home, "condor_status", "exit 1")
+    for _ in range(3):
+        serving.service.tend()
+    (found,) = serving.service.obstacles(leads=True, in_doubt=False)
+    assert "`condor_on`" in found.text
+
+
 @pytest.mark.parametrize("ip", ["127.0.0.1", "127.0.0.2"])
 def test_a_standby_needs_the_port_only_at_the_service_address(head, ip):
     address = ServiceAddress(ipaddress.ip_interface("127.0.0.1/8"), "")

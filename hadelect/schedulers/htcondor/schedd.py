@@ -28,7 +28,8 @@ from hadelect.schedulers.htcondor import job_log
 from hadelect.schedulers.htcondor.leftovers import Leftovers
 from hadelect.schedulers.htcondor.machines import host_of
 from hadelect.schedulers.htcondor.program import JOB_LOG, SCHEDD, port_in
-from hadelect.schedulers.htcondor.service import CondorService, room_obstacles
+from hadelect.schedulers.htcondor.service import IF_OFF, CondorService, room_obstacles
+from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.id_range import IdRange
 from hadelect.schedulers.machine import closed_directory
 from hadelect.schedulers.recipe import short_name
@@ -47,6 +48,7 @@ NOT_ADVERTISED = (
     "no collector knows the schedd, so no job starts; see its SchedLog, and allow the service"
     " address to advertise a schedd"
 )
+NO_COLLECTOR = f"no central manager's collector answers, so no job starts; {IF_OFF}"
 # A schedd that no collector knows is reported only after so many checks in a row, because a new
 # schedd may wait 20 s for a collector.
 UNKNOWN_TIMES = 3
@@ -78,6 +80,7 @@ class ScheddService(CondorService):
         self._read = (b"", 0, 0)
         # `_times_unknown` counts the checks in a row in which no collector knew this schedd.
         self._times_unknown = 0
+        self._why_unknown = ""
         self._leftovers = Leftovers(0)
 
     def environment(self) -> dict[str, str]:
@@ -164,10 +167,9 @@ class ScheddService(CondorService):
         tools, own = self._tools, self._config().me.host
         named = values.entries(tools.settings("COLLECTOR_HOST")["COLLECTOR_HOST"])
         collectors = sorted(named, key=lambda one: short_name(host_of(one)) != short_name(own))
-        words, endpoint = ("-schedd", "-af", "MyAddress"), self._endpoint()
-        known = (tools.run("condor_status", "-pool", one, *words).output for one in collectors)
-        is_known = any(f"<{endpoint}" in addresses for addresses in known)
-        self._times_unknown = 0 if is_known else self._times_unknown + 1
+        endpoint = self._endpoint()
+        why = _why_unknown(tools, collectors, endpoint)
+        self._times_unknown, self._why_unknown = self._times_unknown + 1 if why else 0, why
         self._leftovers.look(tools, collectors, endpoint, time.time())
 
     # --- Could this member serve? ---
@@ -202,7 +204,7 @@ class ScheddService(CondorService):
             found.append(Obstacle(Severity.WARNING, _unknown_format(log), FaultName.UNKNOWN_FORMAT))
         if leads and self._times_unknown >= UNKNOWN_TIMES:
             found.append(
-                Obstacle(Severity.NOT_READY, NOT_ADVERTISED, FaultName.SCHEDD_NOT_ADVERTISED)
+                Obstacle(Severity.NOT_READY, self._why_unknown, FaultName.SCHEDD_NOT_ADVERTISED)
             )
         if leads and self.pid:
             found += self._leftovers.obstacles
@@ -323,6 +325,18 @@ class ScheddService(CondorService):
             user, directory, program = (found.get(name, "") for name in ("Owner", "Iwd", "Cmd"))
             dag = found.get("DAGManNodesLog", "").removesuffix(".nodes.log").replace("/./", "/")
             yield LostJob(number, user, directory, program, dag=dag)
+
+
+def _why_unknown(tools: Tools, collectors: list[str], endpoint: str) -> str:
+    """Return why no collector lists the schedd at `endpoint`, or "" if one does."""
+    why = NO_COLLECTOR
+    for collector in collectors:
+        ran = tools.run("condor_status", "-pool", collector, "-schedd", "-af", "MyAddress")
+        if f"<{endpoint}" in ran.output:
+            return ""
+        if ran.code == 0:
+            why = NOT_ADVERTISED
+    return why
 
 
 def _unknown_format(log: Path | str) -> str:
