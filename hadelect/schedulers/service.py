@@ -175,6 +175,8 @@ class Service(ABC):
     """
 
     advice_after_loss = ""  # `status` adds this to its note about a loss.
+    # `state restore` adds this to its question and its answer.
+    harm_of_restore = "jobs that have ended since that copy may run again"
 
     def __init__(self, config: Callable[[], Config]) -> None:
         """Remember `config`, which returns the configuration in force. A reload may change that.

@@ -195,6 +195,16 @@ def restart_of_the_schedd(judge, leader, standby):
 
 
 @fault()
+def restart_after_a_mistake_in_the_configuration(judge, leader, standby):
+    pid, typo = leader.sh("pgrep -ox condor_schedd"), f"{CONFIG}/98-typo.config"
+    refusals = leader.sh(
+        f"echo 'no setting' > {typo}; ! {SCHEDD} restart 2>&1; code=$?; rm {typo}; exit $code"
+    )
+    assert "restart --force" in refusals
+    assert leader.sh("pgrep -ox condor_schedd") == pid
+
+
+@fault()
 def standby_would_remove_jobs(judge, leader, standby):
     standby.write(f"{CONFIG}/70-old.config", "SYSTEM_PERIODIC_REMOVE = JobStatus == 5\n")
     assert "SYSTEM_PERIODIC_* differs" in leader.sh(f"{SCHEDD} handover", code=1)

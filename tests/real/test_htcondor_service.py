@@ -6,10 +6,11 @@ import time
 
 import pytest
 
+from tests.real import manual
 from tests.real.faults import is_degraded
 from tests.real.get_htcondor import CONFIG, SCHEDD, as_user, description, submit, submit_dag
 from tests.real.htcondor_faults import FAULTS, again, judged_pool
-from tests.real.machines import DOMAIN
+from tests.real.machines import DOMAIN, on_all
 
 USERS = f"alice@{DOMAIN}\nbob@{DOMAIN}"
 STATUS = f"{SCHEDD} status"
@@ -175,6 +176,32 @@ def test_lost_names_the_dag_of_a_lost_node(judge, cluster):
 def test_the_dags_have_succeeded(judge, cluster):
     judge.dags.submit()
     judge.dags.finish()
+
+
+def test_the_manuals_restore_runs_no_finished_dag_again(judge, cluster):
+    login, leader, home = cluster.login, cluster.controllers.leader(), "/shared/alice"
+    wait = "until [ -e /shared/saved ]; do sleep 0.2; done"
+    nodes = {f"old-{node}": f"echo {node} >> /shared/old; {wait}" for node in "ab"}
+    dag = login.sh(cluster.alice(submit_dag("old", nodes))).split()[-1]
+    login.wait_for("test -e /shared/old")
+    leader.sh(f"{SCHEDD} state backup /root/old.tar; touch /shared/saved")
+    login.wait_for(f"grep 'EXITING WITH STATUS 0' {home}/old.dag.dagman.out")
+    file = f"{CONFIG}/99-restore.config"
+    lines = "MAX_JOBS_RUNNING = 0\\nSTART_SCHEDULER_UNIVERSE = false\\nSTART_LOCAL_UNIVERSE = false"
+    restore = f"{SCHEDD} state restore /root/old.tar --reason trial"
+    assert "DAGs that have ended" in leader.tried(f"{restore} 2>&1 </dev/null").stdout
+    on_all(cluster.heads, manual.typed("restore.md", f"printf '{lines}\\n' > {file}"))
+    print(leader.sh(f"{restore} --yes"))
+    login.wait_for(cluster.alice(f"condor_q {dag} -af ClusterId | grep -x {dag}"))
+    leader.wait_for(f"{SCHEDD} status", 180)
+    login.sh(cluster.alice(f"condor_rm {dag}"))
+    on_all(cluster.heads, f"rm {file}")
+    leader.sh(f"{SCHEDD} restart")
+    login.sh(cluster.alice(submit("after", "touch /shared/after", is_held=False)))
+    login.wait_for("test -e /shared/after")
+    queued = f"condor_q -constraint 'ClusterId == {dag} || DAGManJobId == {dag}' -af JobStatus"
+    login.wait_for(cluster.alice(f'left=$({queued}); [ -z "$left" ]'))
+    assert login.sh("cat /shared/old") == "a\nb\n"
 
 
 def test_an_ordinary_schedd_on_a_head_node_is_not_ours(judge, cluster):

@@ -37,6 +37,7 @@ from hadelect.runtime.driver import Driver
 from hadelect.runtime.net.transport import reason
 from hadelect.runtime.service.ledger import Ledger
 from hadelect.runtime.threads import in_a_daemon_thread
+from hadelect.schedulers.table import service_of
 
 # This is the time limit of each call to the replication daemon, which may copy a whole state.
 DAEMON_SECONDS = 900.0
@@ -110,6 +111,8 @@ class Restorer:
         self._config = config
         self._unready = unready
         self._patience = patience
+        service = service_of(lambda: config)
+        self._harm = service.harm_of_restore if service else ""
         self._noted = unfinished_restore.read(config.state_dir) if config.replication else None
         self._running: asyncio.Task[Outcome] | None = None
 
@@ -168,7 +171,8 @@ class Restorer:
                 f"this stops {self._scheduler} on {rules.me}, replaces its state by {copy.text},"
                 " and starts it again"
             )
-            return Outcome(False, _joined(text, order.ids.before_start()), needs_consent=True)
+            text = _joined(text, self._harm, order.ids.before_start())
+            return Outcome(False, text, needs_consent=True)
         noted = await self._keep_others_out(order)
         await self._stop(order)
         order.ids.record()
@@ -178,7 +182,7 @@ class Restorer:
         restored = await self._ask_daemon(lambda daemon: daemon.Restore, wanted)
         if not restored.ok:
             raise StepFailed(f"{request.name} is not restored: {restored.text}")
-        return await self._go_on(order, noted, restored.text)
+        return await self._go_on(order, noted, _joined(restored.text, self._harm))
 
     async def _cancel(self, order: Order) -> Outcome:
         if self._noted is None:

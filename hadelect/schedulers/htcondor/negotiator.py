@@ -45,6 +45,7 @@ class NegotiatorService(CondorService):
     """
 
     program = NEGOTIATOR
+    harm_of_restore = ""
     compared: ClassVar = {
         "TRUST_DOMAIN": "TRUST_DOMAIN",
         "ACCOUNTING_DOMAIN": "ACCOUNTING_DOMAIN",

@@ -62,6 +62,10 @@ class ScheddService(CondorService):
     """A ScheddService is the `Service` for a condor_schedd that listens at the service address."""
 
     program = SCHEDD
+    harm_of_restore = (
+        "jobs and DAGs that have ended since that copy may run again, even twice at once;"
+        " docs/admin/restore.md says how to prevent that"
+    )
     compared: ClassVar = {
         "TRUST_DOMAIN": "TRUST_DOMAIN",
         "UID_DOMAIN": "UID_DOMAIN",
