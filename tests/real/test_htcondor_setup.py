@@ -114,10 +114,6 @@ def test_a_schedd_starts_no_disabled_condor_service(site: Site) -> None:
     second.wait_for(f"pgrep -x condor_schedd && {hadelect} status")
     assert not second.pids_of("condor_master")
     assert negotiators(site.machines) == [first]
-    first.sh("condor_off")
-    second.wait_for(f"{hadelect} status | grep 'run `condor_on` on each machine'", 180)
-    first.sh("condor_on")
-    second.wait_for(f"{hadelect} status", 180)
     for machine in (second, first, login):
         machine.sh(f"{hadelect} deactivate")
     remove = "/etc/hadelect/pools/early /var/lib/hadelect-pools/early /var/lib/condor/{,.}ha-spool*"
@@ -247,6 +243,11 @@ def test_a_schedd_is_set_up_and_removed(site: Site) -> None:
     schedd.give_access()
     login.sh(schedd.submission("queued", "touch /shared/queued", is_held=False))
     login.wait_for("test -e /shared/queued")
+    on_all([first, second], "condor_off")
+    first.wait_for(f"{SCHEDD} status | grep 'run `condor_on` on each machine'", 180)
+    on_all([first, second], "condor_on")
+    recover(site)
+    first.wait_for(f"{SCHEDD} status", 180)
 
     listing = manual.typed("schedd.md", "condor_q -name ha-schedd@ -allusers")
     first.wait_for(f"{listing} | grep 'Total for query: 0 jobs'")
