@@ -19,7 +19,6 @@ FOREIGN = {
     "schedulers/htcondor/schedd.py": {"Failed to connect"},  # condor_q
     "schedulers/htcondor/refusals.py": {REFUSAL.pattern},  # The collector's log.
     "schedulers/slurm/service.py": {  # squeue
-        "Unable to process configuration file",
         "connect failure|timed out|Connection (refused|reset)|Zero Bytes",
     },
     "schedulers/slurm/false_drains.py": {FALSE_DRAIN.pattern},  # scontrol

@@ -375,7 +375,11 @@ def restart(judge, leader, standby):
 @fault()
 def restart_after_a_mistake_in_slurm_conf(judge, leader, standby):
     pid = leader.sh("pgrep -ox slurmctld")
-    for line in ("NoSuchOption=1", "MaxJobCount=many", "Include /etc/slurm/missing.conf"):
+    for line in (
+        "NoSuchOption=1",
+        "AccountingStoreJobComment=YES",
+        "Include /etc/slurm/missing.conf",
+    ):
         leader.sh(f"echo {line} >> /etc/slurm/slurm.conf")
         refusal = leader.sh("hadelect restart", code=1)
         leader.sh("sed -i '$d' /etc/slurm/slurm.conf")

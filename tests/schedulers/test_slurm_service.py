@@ -81,7 +81,7 @@ def leader(tmp_path):
         ),
         ("slurm_load_jobs error: Socket timed out on send/recv operation", Outcome.FAILED),
         ("slurm_load_jobs error: Protocol authentication error", Outcome.UNKNOWN),
-        ("squeue: fatal: Unable to process configuration file", Outcome.UNKNOWN),
+        ("squeue: fatal: squeue: fatal: No", Outcome.UNKNOWN),
     ],
 )
 def test_only_silence_counts_against_slurmctld(head, complaint, outcome):
@@ -425,7 +425,7 @@ def test_a_leader_names_its_release_until_slurmctld_has_served(head):
 @pytest.mark.parametrize(
     ("script", "is_missing", "named"),
     [
-        ("printf 'squeue: Typo\\nUnable to process configuration file' >&2; exit 1", False, "Typo"),
+        ("printf 'squeue: Typo\\nsqueue: fatal: No' >&2; exit 1", False, "Typo"),
         ("exec sleep 600", True, "nodes.conf"),
         ("exec sleep 600", False, None),
         ("echo 'squeue: no such user' >&2; exit 1", False, None),

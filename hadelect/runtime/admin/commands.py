@@ -353,7 +353,7 @@ class Commands:
             options = (request.force, request.dry_run, request.even_if_not_ready)
             return Handover(number, to, because, *options)
 
-        before = self._driver.state.term
+        before, if_late = self._driver.state.term, self._not_begun
         try:
             async with asyncio.timeout(wait):
                 if not request.force:
@@ -362,12 +362,13 @@ class Commands:
                     harm := await self._objection_to_successor(to, EVEN_IF_NOT_READY)
                 ):
                     return CommandReply(text=harm, leader=self.me, successor_is_unable=True)
+                if_late = self._late
                 answer = await self._driver.ask(event, request.operator[:LONGEST_NAME])
                 if not answer.ok or request.dry_run:
                     return self._answered(answer)
                 state = await self._driver.until(lambda s: self._taken_over(s, before))
         except TimeoutError:
-            return self._late(wait)
+            return if_late(wait)
         text = f"{state.leader} leads term {state.term}"
         if state.leader != self.me and request.to in {"", state.leader}:
             return self._reply(True, text)
@@ -419,16 +420,17 @@ class Commands:
         def event(number: int) -> Drain:
             return Drain(number, not request.undrain, because, request.force)
 
-        patience = self._deps.patience()
+        patience, if_late = self._deps.patience(), self._not_begun
         try:
             async with asyncio.timeout(patience):
                 if not (request.undrain or request.force):
                     await self._wait_for_replication_daemons(None, patience)
                     if harm := await self._objection_to_successor(None, "drain --force"):
                         return self._reply(False, harm)
+                if_late = self._late
                 answer = await self._driver.ask(event, request.operator[:LONGEST_NAME])
         except TimeoutError:
-            return self._late(patience)
+            return if_late(patience)
         return self._answered(answer)
 
     async def _retry(self, request: RetryRequest) -> CommandReply:
@@ -457,16 +459,18 @@ class Commands:
             return self._reply(False, refusal)
         because = _reason_for_history(request.reason, request.operator, "no reason given")
         operator, wait = request.operator[:LONGEST_NAME], self._time_limit(request)
+        if_late = self._not_begun
         try:
             async with asyncio.timeout(wait):
                 if not request.force and (harm := await self._objection_to_restart()):
                     return self._reply(False, harm)
+                if_late = self._late
                 answer = await self._driver.ask(lambda number: Restart(number, because), operator)
                 if not answer.ok:
                     return self._answered(answer)
                 state = await self._driver.until(_is_restart_over)
         except TimeoutError:
-            return self._late(wait)
+            return if_late(wait)
         name = self._rules.identity.controllee
         if state.leading is None or state.leaving:
             why = unfit_because(self._rules, state) or "it lost the leadership meanwhile"
@@ -701,6 +705,10 @@ class Commands:
 
     def _answered(self, answer: Answer) -> CommandReply:
         return self._reply(answer.ok, answer.text, late=answer.unknown)
+
+    def _not_begun(self, waited: float) -> CommandReply:
+        text = f"the checks before this command took more than {waited:g} s, so nothing was done"
+        return self._reply(False, text)
 
     def _late(self, waited: float) -> CommandReply:
         """Return the reply for a command that has not finished after `waited` seconds,

@@ -440,9 +440,13 @@ class ServiceWatch(Observer):
     async def harm_of_restart(self) -> str:
         """Return why a planned move to this leader itself would be refused, or "".
 
-        A check that fails is no reason to refuse.
+        A check that fails is no reason to refuse. Nor is a fault of this machine if the scheduler
+        is silent anyway, because a restart may be what helps.
         """
-        found = await asyncio.gather(call(self._lacks_for_start), call(self._service.harm_of_move))
+        answer, checks = self._findings.answer, [self._service.harm_of_move]
+        if answer is None or answer.outcome is not Outcome.FAILED:
+            checks.append(self._lacks_for_start)
+        found = await asyncio.gather(*map(call, checks))
         return next((text for text in found if text and isinstance(text, str)), "")
 
     async def harm_at(

@@ -19,7 +19,7 @@ from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.htcondor import accounting
 from hadelect.schedulers.htcondor.program import NEGOTIATOR
 from hadelect.schedulers.htcondor.refusals import Refusals
-from hadelect.schedulers.htcondor.service import IF_OFF, CondorService, room_obstacles
+from hadelect.schedulers.htcondor.service import CondorService, room_obstacles
 from hadelect.schedulers.htcondor.startds import Startds
 from hadelect.schedulers.htcondor.tools import Definition, Tools, collector_entry
 from hadelect.schedulers.machine import ToolResult, listening_ports
@@ -199,7 +199,10 @@ def _silent(host: str, ran: ToolResult) -> str:
     not be started.
     """
     because = f" ({ran.complaint})" if ran.code == 127 else ""
-    return f"the collector on {host} does not answer{because}; {IF_OFF}"
+    return (
+        f"the collector on {host} does not answer{because}; after `condor_off`, run `condor_on` on"
+        " each machine that it has reached; otherwise see `systemctl status condor` there"
+    )
 
 
 def _daemons_of_the_master(tools: Tools, settings: Mapping[str, str]) -> Iterator[Obstacle]:

@@ -28,7 +28,7 @@ from hadelect.schedulers.htcondor import job_log
 from hadelect.schedulers.htcondor.leftovers import Leftovers
 from hadelect.schedulers.htcondor.machines import host_of
 from hadelect.schedulers.htcondor.program import JOB_LOG, SCHEDD, port_in
-from hadelect.schedulers.htcondor.service import IF_OFF, CondorService, room_obstacles
+from hadelect.schedulers.htcondor.service import CondorService, room_obstacles
 from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.id_range import IdRange
 from hadelect.schedulers.machine import closed_directory
@@ -48,7 +48,10 @@ NOT_ADVERTISED = (
     "no collector knows the schedd, so no job starts; see its SchedLog, and allow the service"
     " address to advertise a schedd"
 )
-NO_COLLECTOR = f"no central manager's collector answers, so no job starts; {IF_OFF}"
+NO_COLLECTOR = (
+    "no collector answers, so no job starts; after `condor_off`, run `condor_on` on each machine"
+    " that was switched off; otherwise see `systemctl status condor` on the central managers"
+)
 # A schedd that no collector knows is reported only after so many checks in a row, because a new
 # schedd may wait 20 s for a collector.
 UNKNOWN_TIMES = 3
@@ -63,8 +66,8 @@ class ScheddService(CondorService):
 
     program = SCHEDD
     harm_of_restore = (
-        "jobs and DAGs that have ended since that copy may run again, even twice at once;"
-        " docs/admin/restore.md says how to prevent that"
+        "jobs and DAGs that have ended since that copy may run again, even twice at once; see"
+        " docs/admin/restore.md"
     )
     compared: ClassVar = {
         "TRUST_DOMAIN": "TRUST_DOMAIN",
@@ -218,9 +221,7 @@ class ScheddService(CondorService):
         if state and not any(log.resolve().is_relative_to(one.resolve()) for one in state):
             text = f"STATE_FILE does not contain {log}, so the next leader would have another queue"
             found.append(
-                Obstacle(
-                    grave, f"{text}; correct SPOOL or JOB_QUEUE_LOG", FaultName.STATE_ELSEWHERE
-                )
+                Obstacle(grave, f"{text}; correct SCHEDD_ENVIRONMENT", FaultName.STATE_ELSEWHERE)
             )
         if closed := closed_directory("condor", [log.parent]):
             remedy = f"chown condor: {closed}" if closed == log.parent else f"chmod o+x {closed}"

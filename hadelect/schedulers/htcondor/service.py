@@ -17,10 +17,6 @@ from hadelect.schedulers.machine import disk_obstacles
 from hadelect.schedulers.service import Obstacle, Service, Severity
 
 COPIES = 3  # Room for so many further copies of a journal lets it be compacted and replicated.
-IF_OFF = (
-    "after `condor_off`, run `condor_on` on each machine that it has reached; otherwise see"
-    " `systemctl status condor` there"
-)
 
 
 class CondorService(Service):

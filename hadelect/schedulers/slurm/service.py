@@ -73,7 +73,6 @@ QUERY = ("squeue", "--local", "--noheader", "--me", "--format=%i")
 RELEASE, NEEDS = "release", "needs "
 # A Slurm command says one of these if slurmctld refuses the connection, or is silent.
 NO_ANSWER = re.compile(r"connect failure|timed out|Connection (refused|reset)|Zero Bytes")
-REJECTED = "Unable to process configuration file"
 TIMEOUTS = (("messagetimeout", 10), ("slurmctldtimeout", 120))  # With their defaults.
 CONNECTION_TIMEOUT = re.compile(r"conmgr_\w+_timeout=(\d+)", re.IGNORECASE)
 REFUSE = "tcp flags & (syn | ack) == syn reject with tcp reset"
@@ -273,7 +272,7 @@ class SlurmService(Service):
         """Return why Slurm rejects slurmctld's slurm.conf, or ""."""
         ran = self._run("squeue", "--version", seconds=PARSE_SECONDS)
         why = ""
-        if ran.code and REJECTED in ran.errors:
+        if ran.code and "fatal:" in ran.errors:
             why = printable(ran.errors.partition("\n")[0].removeprefix("squeue: "))[:200]
         elif ran.code is None:  # Slurm waits a minute for a file that is missing.
             try:

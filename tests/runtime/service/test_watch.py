@@ -1,6 +1,7 @@
 """A real member with a module whose answers the test chooses."""
 
 import errno
+import threading
 import time
 from functools import partial
 
@@ -173,6 +174,24 @@ async def test_a_restart_that_would_end_the_service_needs_force(module, leader, 
         assert leader.member.driver.state.controllee.pid == pid
         assert (await ControlStub(channel).Restart(RestartRequest(force=True))).ok
         assert leader.member.driver.state.controllee.pid != pid
+
+
+async def test_a_silent_scheduler_is_restarted_despite_a_fault_of_its_machine(module, leader):
+    module.ask = lambda **_: Answer(Outcome.FAILED, "timed out")
+    full = Obstacle(Severity.UNABLE, "full", FaultName.DISK_FILLING)
+    module.obstacles = lambda leads, **_: [] if leads else [full]
+    watch = leader.member._service
+    await until(lambda: watch._findings.answer == module.ask(leads=True))
+    assert await watch.harm_of_restart() == ""
+
+
+async def test_a_restart_whose_checks_are_late_does_not_claim_to_go_on(module, leader):
+    is_over = threading.Event()
+    module.harm_of_move = is_over.wait
+    async with unix(leader) as channel:
+        reply = await ControlStub(channel).Restart(RestartRequest(wait_seconds=0.1))
+    is_over.set()
+    assert (reply.ok, reply.late) == (False, False)
 
 
 @pytest.mark.parametrize("error", [None, KeyError("a bug")])
