@@ -196,6 +196,15 @@ def closed_directory(user: str, directories: Sequence[Path]) -> Path | None:
     return None
 
 
+def locked_out_owner(file: Path) -> str:
+    """Return the owner of the file's directory if that user may not read and write it, or ""."""
+    with contextlib.suppress(OSError):
+        found, owner = file.stat(), account_of(str(file.parent.stat().st_uid))
+        if owner and found.st_uid != owner.pw_uid and _is_denied(owner, "rw", file):
+            return owner.pw_name
+    return ""
+
+
 def may_not_run(user: str, program: Path, *, is_script: bool) -> bool:
     """Return whether the permissions keep `user` from running this program. False if unknown."""
     account, rights = account_of(user), "rx" if is_script else "x"

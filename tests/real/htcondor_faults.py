@@ -205,6 +205,18 @@ def restart_after_a_mistake_in_the_configuration(judge, leader, standby):
 
 
 @fault()
+def wrong_owner_of_the_journals(judge, leader, standby):
+    for one, host, journal in (
+        (judge, leader, "/var/lib/condor/ha-spool/job_queue.log"),
+        (judge.matches, judge.negotiators()[0], "/var/spool/condor/Accountantnew.log"),
+    ):
+        host.sh(f"chown root: {journal}")
+        refusal = host.sh(f"{one.cluster.hadelect} restart", code=1)
+        is_degraded(one, "is closed to condor")
+        host.sh(re.findall("`(chown [^`]*)`", refusal)[0])
+
+
+@fault()
 def standby_would_remove_jobs(judge, leader, standby):
     standby.write(f"{CONFIG}/70-old.config", "SYSTEM_PERIODIC_REMOVE = JobStatus == 5\n")
     assert "SYSTEM_PERIODIC_* differs" in leader.sh(f"{SCHEDD} handover", code=1)

@@ -18,6 +18,7 @@ from hadelect.core.messages import JobIds
 from hadelect.core.vocabulary import Outcome
 from hadelect.runtime.service.saved_jobs import SavedJobs
 from hadelect.schedulers.htcondor import job_log
+from hadelect.schedulers.htcondor.service import journal_obstacles
 from hadelect.schedulers.instance import PoolScheduler, Process
 from hadelect.schedulers.service import LostJob, Severity, StartPlan
 from tests.configs import replicating
@@ -228,8 +229,23 @@ def test_without_any_collector_the_advice_is_condor_on(serving):
     install(serving.home, "condor_status", "exit 1")
     for _ in range(3):
         serving.service.tend()
+    serving.service.plan_start(0, is_unplanned=False)
     (found,) = serving.service.obstacles(leads=True, in_doubt=False)
     assert "`condor_on`" in found.text
+    for leads in (False, True):
+        assert not serving.service.obstacles(leads=leads, in_doubt=False)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root may change owners")
+@pytest.mark.parametrize(
+    ("leads", "severity"), [(True, Severity.NOT_READY), (False, Severity.UNABLE)]
+)
+def test_a_journal_that_its_daemon_could_not_open(head, leads, severity):
+    shutil.chown(head.home, "nobody")
+    (found,) = journal_obstacles(head.queue, leads=leads)
+    assert (found.severity, f"`chown nobody: {head.queue}`" in found.text) == (severity, True)
+    shutil.chown(head.queue, "nobody")
+    assert not journal_obstacles(head.queue, leads=leads)
 
 
 @pytest.mark.parametrize("ip", ["127.0.0.1", "127.0.0.2"])

@@ -19,7 +19,7 @@ from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.htcondor import accounting
 from hadelect.schedulers.htcondor.program import NEGOTIATOR
 from hadelect.schedulers.htcondor.refusals import Refusals
-from hadelect.schedulers.htcondor.service import CondorService, room_obstacles
+from hadelect.schedulers.htcondor.service import CondorService, journal_obstacles
 from hadelect.schedulers.htcondor.startds import Startds
 from hadelect.schedulers.htcondor.tools import Definition, Tools, collector_entry
 from hadelect.schedulers.machine import ToolResult, listening_ports
@@ -158,7 +158,7 @@ class NegotiatorService(CondorService):
         own = collector_entry(host, list(values.entries(settings["COLLECTOR_HOST"])))
         found = list(_daemons_of_the_master(tools, settings))
         if (log := Path(settings["ACCOUNTANT_DATABASE_FILE"])).is_absolute():
-            found += room_obstacles(log)
+            found += journal_obstacles(log, leads=leads)
         if (in_doubt or not leads) and (ran := _negotiators(tools, own)).code != 0:
             # Users' queries can keep a collector busy, and the negotiator then asks another one.
             # Only the kernel can show that HTCondor is off here, or that the collector is stopped.

@@ -28,7 +28,7 @@ from hadelect.schedulers.htcondor import job_log
 from hadelect.schedulers.htcondor.leftovers import Leftovers
 from hadelect.schedulers.htcondor.machines import host_of
 from hadelect.schedulers.htcondor.program import JOB_LOG, SCHEDD, port_in
-from hadelect.schedulers.htcondor.service import CondorService, room_obstacles
+from hadelect.schedulers.htcondor.service import CondorService, journal_obstacles
 from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.id_range import IdRange
 from hadelect.schedulers.machine import closed_directory
@@ -205,7 +205,7 @@ class ScheddService(CondorService):
                     FaultName.SCHEDULER_MISCONFIGURED,
                 )
             ]
-        found = room_obstacles(log)
+        found = journal_obstacles(log, leads=leads)
         # A standby reads only the header, because each new copy would have to be searched anew.
         if self._has_unknown_format(log, whole=(leads and not in_doubt) or not self.is_in_daemon):
             found.append(Obstacle(Severity.WARNING, _unknown_format(log), FaultName.UNKNOWN_FORMAT))
@@ -217,6 +217,7 @@ class ScheddService(CondorService):
             found += self._leftovers.obstacles
         if self.is_in_daemon and not leads and not self.pid:
             found += self._port_obstacles()
+            self._times_unknown = 0  # A restart on the same leader must not hide that fault.
         state = self._config().state_paths
         if state and not any(log.resolve().is_relative_to(one.resolve()) for one in state):
             text = f"STATE_FILE does not contain {log}, so the next leader would have another queue"
@@ -297,7 +298,7 @@ class ScheddService(CondorService):
         - The start follows a crash or a failover (`is_unplanned`), and the spool is replicated or
           CONDOR_FSYNC is off.
         """
-        self._read, self._times_unknown = (b"", 0, 0), 0
+        self._read = (b"", 0, 0)
         self._leftovers = Leftovers(time.time())
         settings = self._read_settings()
         log, counter, ids = settings["JOB_QUEUE_LOG"], self.counter(), self._ids()

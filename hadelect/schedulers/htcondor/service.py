@@ -4,6 +4,7 @@ import hashlib
 import math
 import os
 import re
+import shlex
 import shutil
 from collections import defaultdict
 from pathlib import Path
@@ -13,7 +14,7 @@ from hadelect.core.fault_names import FaultName
 from hadelect.core.messages import Facts
 from hadelect.schedulers.htcondor.defaults import NOT_RESPONDING_TIMEOUT
 from hadelect.schedulers.htcondor.tools import Tools
-from hadelect.schedulers.machine import disk_obstacles
+from hadelect.schedulers.machine import disk_obstacles, locked_out_owner
 from hadelect.schedulers.service import Obstacle, Service, Severity
 
 COPIES = 3  # Room for so many further copies of a journal lets it be compacted and replicated.
@@ -83,8 +84,8 @@ class CondorService(Service):
         )
 
 
-def room_obstacles(journal: Path) -> list[Obstacle]:
-    """Return the faults of the disk that has this journal. Raises OSError.
+def journal_obstacles(journal: Path, *, leads: bool) -> list[Obstacle]:
+    """Return the faults of this journal and of its disk. Raises OSError.
 
     A daemon that cannot compact its journal goes on appending, so the size causes only a warning.
     """
@@ -93,6 +94,14 @@ def room_obstacles(journal: Path) -> list[Obstacle]:
     if not found and shutil.disk_usage(journal.parent).free < COPIES * size:
         text = f"the disk of {journal} has no room for {COPIES} more copies of that file; make room"
         found.append(Obstacle(Severity.WARNING, text, FaultName.DISK_FILLING))
+    if user := locked_out_owner(journal):
+        text = (
+            f"the next start would fail, because {journal} is closed to {user}; run"
+            f" `chown {user}: {shlex.quote(str(journal))}` on the leader"
+        )
+        # The leader stays, because its daemon has the file open, and a successor's would not.
+        severity = Severity.NOT_READY if leads else Severity.UNABLE
+        found.append(Obstacle(severity, text, FaultName.STATE_NOT_WRITABLE))
     return found
 
 
