@@ -1,6 +1,7 @@
 """An HTCondor pool as its own manual sets it up: three central managers with condor_had."""
 
 import contextlib
+import re
 import time
 from collections.abc import Iterator
 
@@ -14,6 +15,7 @@ from tests.real.watch import LOOK_SECONDS, Schedulers, repeated
 NAMES = ("cm1", "cm2", "cm3", "submit")
 CONFIG = "/etc/condor/config.d"
 USER = f"alice@{DOMAIN}"
+WRITE_SECONDS = 20  # HTCondor gives up a write to a collector after this time.
 
 EVERYWHERE = f"""
 CONDOR_HOST = cm1.{DOMAIN}
@@ -114,6 +116,11 @@ class Pool:
             return next((at for _, at in self.matches[seen:] if at is not besides), None)
 
         return until(found, seconds, lambda: f"no match; runs: {self.negotiators.running()}")
+
+    def startd_waited(self) -> int:
+        """Return for how many seconds the startd has freed no slot, as limits.md explains."""
+        logs = self.submit.sh("cat /var/log/condor/StartLog*")
+        return WRITE_SECONDS * len(re.findall("timed out writing .* to collector", logs))
 
     def fill_collectors(self) -> None:
         """By itself that takes minutes. A restarted collector refuses the first updates."""

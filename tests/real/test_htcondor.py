@@ -51,18 +51,20 @@ def story(
     for machine in pool.managers:  # A power cut may lose a change that is still on its way.
         machine.wait_for(f"grep 'PriorityFactor {factor}[.]' /var/spool/condor/Accountantnew.log")
     pool.next_match()
-    first, began = len(pool.matches) - 1, time.monotonic()
+    first, waited, began = len(pool.matches) - 1, pool.startd_waited(), time.monotonic()
     yield leader
     for _ in range(5):
         pool.next_match()
+    if waited := pool.startd_waited() - waited:
+        print(f"{name}: the startd has waited {waited} s for a dead collector")
     if elsewhere := [at for at, where in pool.matches[first:] if where is not leader]:
         print(f"{name}: {elsewhere[0] - began:.1f} s until another negotiator's match")
-        assert elsewhere[0] - began <= replaced_within
+        assert elsewhere[0] - began <= replaced_within + waited
     gap = max(b - a for (a, _), (b, _) in itertools.pairwise(pool.matches[first:]))
     print(f"{name}: at most {gap:.1f} s between matches")
     if gap > LATE:
         print(pool.negotiators.leader().sh("tail -n 200 /var/log/condor/NegotiatorLog"))
-    assert gap <= longest_gap
+    assert gap <= longest_gap + waited
     assert pool.factor() == factor
     pool.negotiators.never_two()
 

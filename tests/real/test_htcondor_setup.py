@@ -261,9 +261,8 @@ def test_a_schedd_is_set_up_and_removed(site: Site) -> None:
     on_all([first, second], "rm -r /var/lib/condor/.ha-spool.hadelect")
     on_all(site.machines, f"rm -f /etc/condor/ha-schedd.ad {CONFIG}/60-hadelect-schedd.config")
     assert not any(head.pids_of("condor_schedd") for head in (first, second))
-    assert (
-        on_all(site.machines, "find /etc /var/lib -name '*schedd*' ! -path '*/dpkg/*'") == [""] * 3
-    )
+    left = "find /etc /var/lib -name '*schedd*' ! -path '*/dpkg/*' ! -path '*/ha-spool/*'"
+    assert on_all(site.machines, left) == [""] * 3
     first.sh("test -s /var/lib/condor/ha-spool/history; ! ip address | grep 10.0.0.100")
     a_job_runs(site, "removed")
 
