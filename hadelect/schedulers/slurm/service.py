@@ -375,7 +375,9 @@ class SlurmService(Service):
     # --- A planned stop ---
 
     def harm_of_move(self) -> str:
-        return HANGS if has_accounting(self._last_conf()) and self._accounting.hangs() else ""
+        # sacctmgr also hangs while slurm.conf includes a missing file.
+        hangs = has_accounting(self._conf_or_none()) and self._accounting.hangs()
+        return HANGS if hangs else ""
 
     def before_stop(self) -> None:
         """Refuse new TCP connections to the service address, with a rule of nftables.
