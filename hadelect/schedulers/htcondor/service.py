@@ -99,7 +99,7 @@ def journal_obstacles(journal: Path, *, leads: bool) -> list[Obstacle]:
             f"the next start would fail, because {journal} is closed to {user}; run"
             f" `chown {user}: {shlex.quote(str(journal))}` on the leader"
         )
-        # The leader stays, because its daemon has the file open, and a successor's would not.
+        # The leader stays, because its scheduler has the file open already.
         severity = Severity.NOT_READY if leads else Severity.UNABLE
         found.append(Obstacle(severity, text, FaultName.STATE_NOT_WRITABLE))
     return found
