@@ -153,7 +153,7 @@ def test_an_upgraded_leader_hands_over_to_an_earlier_release_in_either_order(
     whole(site.log, site.current())
     site.lab.never_two()
     for host in site.lab.hosts:
-        typed(host, "status")
+        until(lambda host=host: host.cli("status").returncode == 0, END, host.tail)
 
 
 def changes_to(lab: Lab, host: Host, release: Path) -> None:
