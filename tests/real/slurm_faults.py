@@ -342,7 +342,10 @@ def state_is_read_only_for_slurm(judge, leader, standby):
     leader.sh(f"chmod u-w {STATE}/hash.*")
     is_degraded(judge, f"on {leader}.*cannot save its state")
     assert judge.cluster.controllers.leader() is leader
-    leader.sh(re.findall("`(chown [^`]*)`", leader.sh("hadelect status", code=1))[0])
+    advice = re.findall("`(chown [^`]*)`", leader.sh("hadelect status", code=1))[0]
+    # These commands complain if slurmctld renames a file meanwhile, but go on with the others.
+    complaints = leader.sh(f"set +e; {advice}", code=None).splitlines()
+    assert all(line.endswith("No such file or directory") for line in complaints), complaints
 
 
 @fault()
