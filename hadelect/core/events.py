@@ -302,6 +302,7 @@ class MakeWay:
     # `cannot_save` says that the leader's disk is full. The leader then hands over even if its last
     # changes cannot be copied.
     cannot_save: bool = False
+    unsaved_ms: Millis = Millis(0)  # For so long, the full disk has taken no save.
 
 
 @frozen_struct

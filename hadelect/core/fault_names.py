@@ -101,6 +101,7 @@ class FaultName(StrEnum):
     COPY_UNUSABLE = auto()
     COPY_TOO_OLD = auto()
     COPY_NOT_UPDATED = auto()
+    MOVE_WOULD_LOSE = auto()
     COPIES_CONFLICT = auto()
     STATE_MISSING = auto()
     SAVED_COPY_ALARM = auto()

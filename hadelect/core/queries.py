@@ -380,6 +380,7 @@ def mode_trouble(rules: Rules, state: State) -> str:
 # Example with a lease of 10 s: a peer reports 2 s at 20.0, so at 23.0 we show 5 s. Had it reported
 # 0, we would show 0 until 25.0 (half a lease), and 6 s at 26.0.
 
+CRASH_LAG_MS = 5_000  # A healthy standby is at most so far behind.
 UNKNOWN_LAG_SECONDS = 365 * 86_400  # A lag of a year or more stands for "unknown".
 
 

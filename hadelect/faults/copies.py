@@ -5,15 +5,15 @@ from dataclasses import replace
 from itertools import chain, combinations, repeat
 
 from hadelect.core.fault_names import FaultName
-from hadelect.core.queries import UNKNOWN_LAG_SECONDS
+from hadelect.core.queries import CRASH_LAG_MS, UNKNOWN_LAG_SECONDS
 from hadelect.core.texts.pool_name import HADELECT, REPLICATION_UNIT
 from hadelect.faults.fault import Effect, Fault, Severity
-from hadelect.faults.rows import is_held_back, leaders, named
+from hadelect.faults.rows import could_lead, is_held_back, leaders, named
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply
 
 
 def copy_faults(view: StatusReply) -> Iterator[Fault]:
-    for fault in chain(warned_too(view), _others(view)):
+    for fault in chain(warned_too(view), _others(view), _waiting_moves(view)):
         yield replace(fault, facts={**fault.facts, "of": "copy"})
 
 
@@ -29,6 +29,30 @@ def _others(view: StatusReply) -> Iterator[Fault]:
         for name, subject, text in named(row.replica.warnings, row.replica.warning_names):
             facts = {"because": text, "subject": subject}
             yield Fault(name, Severity.DEGRADED, f"{row.member}: {text}", row.member, facts=facts)
+
+
+def _waiting_moves(view: StatusReply) -> Iterator[Fault]:
+    """Yield a fault if hadelect would move the scheduler, but the successor is too far behind."""
+    leading = leaders(view)
+    if len(leading) != 1 or view.HasField("paused"):
+        return
+    leader = leading[0]
+    must_go = FaultName.LEADER_CANNOT_SERVE in leader.fault_names
+    able = [
+        row for row in view.members if could_lead(row) and row != leader and row.replica.version
+    ]
+    wanted = [row for row in able if not row.unready_because and (must_go or row.primary)]
+    best = min(wanted, key=lambda row: row.replica.lag_seconds, default=None)
+    if best is None or (lag := best.replica.lag_seconds) * 1000 <= CRASH_LAG_MS:
+        return
+    lost = "all" if lag >= UNKNOWN_LAG_SECONDS else f"the last {lag:.0f} s"
+    text = (
+        f"the scheduler stays on {leader.member}, because a move to {best.member} could lose {lost}"
+        f" of its changes; `{HADELECT} handover --to {best.member} --force --reason WHY` accepts"
+        " that"
+    )
+    severity = Severity.DEGRADED if must_go else Severity.WARNING
+    yield Fault(FaultName.MOVE_WOULD_LOSE, severity, text, best.member)
 
 
 def warned_too(view: StatusReply) -> Iterator[Fault]:

@@ -969,7 +969,13 @@ def test_the_primary_gets_its_place_back_with_current_state_only() -> None:
     """The leader looks, too."""
     rules = replace(RULES, me=B, use_primary=True)
     member, _ = elected_junior(rules)
-    for replica, gets in ((Replica(), False), (apart(B), False), (copy_of(5), True)):
+    behind = copy_of(4, lag_ms=Millis(41_000))
+    for replica, gets in (
+        (Replica(), False),
+        (apart(B), False),
+        (behind, False),
+        (copy_of(5), True),
+    ):
         member.hear(A, Report(peer_state(replica=replica)))
         member.hear(A, AskHandover(member.state.term, "the primary is back"))
         assert (member.state.leaving is not None) is gets

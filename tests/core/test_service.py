@@ -12,13 +12,13 @@ from hadelect.core.events import (
     ServiceChanged,
     ServiceLogged,
 )
-from hadelect.core.messages import Alive, JobIds, ServiceReport
+from hadelect.core.messages import Alive, JobIds, Report, ServiceReport
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.texts.sentences import happening
 from hadelect.core.vocabulary import ControlleeState, Term
 from tests.core import test_replica_gate as gate
-from tests.core.member import B, Member, leader_of, of, reasons, rules_of, sent
+from tests.core.member import B, C, Member, leader_of, of, peer_state, reasons, rules_of, sent
 
 STUCK = SchedulerStuck(Term(64), "it is stopped by a signal")
 
@@ -74,6 +74,29 @@ def test_only_a_full_disk_moves_without_the_last_changes(cannot_save):
     leader.feed(ReplicaChanged(gate.copy_of(5, problem="No space left on device")))
     refusals = of(leader.feed(MakeWay(1, B, "users are not served", cannot_save)), Answer)
     assert (leader.state.leaving is not None, not refusals) == (cannot_save, cannot_save)
+
+
+@pytest.mark.parametrize(
+    ("lag_ms", "unsaved_ms", "moves"),
+    [(5000, 0, True), (5001, 0, False), (295_000, 0, False), (40_000, 35_000, True)],
+)
+def test_hadelect_moves_by_itself_only_to_a_copy_as_recent_as_after_a_crash(
+    lag_ms, unsaved_ms, moves
+):
+    """An operator may still order the move."""
+    leader = gate.running(gate.copy_of(5), said=gate.copy_of(4, lag_ms=lag_ms))
+    assert of(leader.feed(Handover(1, B, "x", dry_run=True)), Answer)[0].ok
+    refusals = of(leader.feed(MakeWay(2, B, "the disk is full", True, unsaved_ms)), Answer)
+    assert (leader.state.leaving is not None, not refusals) == (moves, moves)
+
+
+@pytest.mark.parametrize(("lag_ms", "successor"), [(100, C), (41_000, None)])
+def test_nor_does_it_turn_to_an_old_copy_if_the_successor_drops_out(lag_ms, successor):
+    leader = gate.running(gate.copy_of(5), said=gate.copy_of(5))
+    leader.feed(MakeWay(1, B, "munge fails"))
+    leader.hear(C, Report(peer_state(replica=gate.copy_of(4, lag_ms=lag_ms))))
+    leader.hear(B, Report(peer_state(replica=gate.copy_of(5), drained=True)))
+    assert leader.state.leaving.successor == successor
 
 
 def test_each_event_has_its_words():

@@ -17,7 +17,7 @@ from hadelect.runtime.admin.status import status_of
 from hadelect.runtime.admin.status_json import reply_in, status_dict
 from hadelect.runtime.telemetry.metrics import Metrics
 from hadelect.schedulers.interface import Findings
-from tests.faults.pools import NOW, POOLS, A, B, C, paths, pool, view_of
+from tests.faults.pools import NOW, POOLS, A, B, C, copy, paths, pool, view_of
 
 HERE = Path(__file__).parent
 THEN = {
@@ -155,3 +155,20 @@ def test_the_same_from_a_paused_member_of_0_4_0():
 def test_other_json_is_refused(document):
     with pytest.raises(ValueError, match="something else"):
         reply_in(document)
+
+
+@pytest.mark.parametrize(("lag_ms", "is_named"), [(2000, False), (41_000, True)])
+def test_a_leader_that_must_stay_names_the_loss_and_the_consent(lag_ms, is_named):
+    unable = {"faults": ("its disk is full",), "fault_names": ("leader_cannot_serve",)}
+    health = judge_pool(view_of(cm1=unable, cm2=copy(lag_ms=lag_ms)))
+    texts = [fault.text for fault in health.degrading if fault.name == "move_would_lose"]
+    assert ["the last 41 s" in text and "--force" in text for text in texts] == [True] * is_named
+
+
+def test_a_primary_that_is_far_behind_causes_only_a_warning():
+    view = view_of(cm2=copy(lag_ms=41_000))
+    assert not judge_pool(view).all
+    view.members[1].primary = True
+    assert [(it.name, it.severity) for it in judge_pool(view).all] == [
+        ("move_would_lose", Severity.WARNING)
+    ]

@@ -154,6 +154,7 @@ def on_ask_handover(rules: Rules, state: Draft, sender: Name, asked: AskHandover
     if asked.term != state.term or not is_candidate_peer(rules, view, state.now):
         return
     refusal = why_declined(rules, state, sender) or move_refusal(rules, state, sender)
+    refusal = refusal or start_gate.unasked_refusal(state, sender)
     if state.now >= state.primary.waits_until and not refusal:
         cooldown.on_primary_served(state)
         begin_resign(rules, state, ResignState(sender, Cause.PRIMARY, asked.because))
@@ -170,7 +171,8 @@ def on_make_way(rules: Rules, state: Draft, asked: MakeWay) -> None:
     else:
         refusal = cooldown.make_way_refusal(rules, state, asked)
     harm = start_gate.copy_refusal if asked.cannot_save else move_refusal
-    if refusal := refusal or harm(rules, state, asked.to):
+    refusal = refusal or harm(rules, state, asked.to)
+    if refusal := refusal or start_gate.unasked_refusal(state, asked.to, asked.unsaved_ms):
         state.answer(asked.id, refusal, ok=False)
         return
     trouble = f"as leader: {asked.because}; once that is repaired: `{HADELECT} retry {rules.me}`"
@@ -193,7 +195,12 @@ def watch_successor(rules: Rules, state: Draft, leaving: ResignState) -> None:
     if not because:
         return
     other, stays = start_gate.successor(rules, state), may_stay(rules, state, leaving)
-    is_harmful = stays and (leaving.cause is Cause.PRIMARY or move_refusal(rules, state, other))
+    makes_way = bool(state.fitness.trouble)
+    is_harmful = stays and (
+        leaving.cause is Cause.PRIMARY
+        or move_refusal(rules, state, other)
+        or (makes_way and start_gate.unasked_refusal(state, other))
+    )
     if other is not None and not is_harmful and not why_declined(rules, state, other):
         state.leaving = replace(leaving, successor=other)
     elif stays:

@@ -22,6 +22,7 @@ from hadelect.core.effects import Cancel, Run
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.queries import (
+    CRASH_LAG_MS,
     best_successor,
     candidates,
     copy_of,
@@ -527,6 +528,18 @@ def copy_refusal(rules: Rules, state: State, to: Name | None) -> str:
     if theirs.version is None:
         return f"{to} has no copy yet; let it catch up, or --force"
     return f"{to}'s state is too old: {age(theirs)}; let it catch up, or --force"
+
+
+def unasked_refusal(state: State, to: Name | None, unsaved_ms: int = 0) -> str:
+    """Return why hadelect must not move the scheduler to `to` by itself, or "" if it may.
+
+    The copy of the last changes may fail, and must then cost no more than a crash. The scheduler
+    has saved nothing in the last `unsaved_ms`, so the copy can lack nothing from that time.
+    """
+    theirs = copy_of(state, state.peer(to), state.now) if to is not None else None
+    if theirs is None or theirs.version is None or theirs.lag_ms <= CRASH_LAG_MS + unsaved_ms:
+        return ""
+    return f"{to} has {age(theirs)}, so a move could lose more than a crash"
 
 
 def lacks_daemon(rules: Rules, state: State, to: Name | None) -> bool:

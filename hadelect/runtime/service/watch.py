@@ -28,7 +28,7 @@ from hadelect.core.queries import best_successor, reaches
 from hadelect.core.state import State
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.core.vocabulary import ActionKind, ControlleeState, Name, Outcome
+from hadelect.core.vocabulary import ActionKind, ControlleeState, Millis, Name, Outcome
 from hadelect.runtime.driver import Driver, Observer
 from hadelect.runtime.service.actions import ActionDeps, ServiceActions, Supervisor, call
 from hadelect.runtime.service.after_loss import AfterLoss
@@ -47,7 +47,7 @@ from hadelect.runtime.service.verdict import (
     verdict_on,
 )
 from hadelect.runtime.state_copy import save_before_upgrade
-from hadelect.schedulers.service import Answer, Obstacle, Service, Severity
+from hadelect.schedulers.service import Answer, Counter, Obstacle, Service, Severity
 
 CHECK_SECONDS = 5.0  # A query before a planned move may take this long.
 
@@ -373,9 +373,16 @@ class ServiceWatch(Observer):
         if (self._is_served() or served_peers(rules, state)) and await self._converts_at(to):
             return
         cannot_save = obstacle.severity is Severity.CANNOT_SAVE
+        unsaved_ms = await self._unsaved_ms() if cannot_save else Millis(0)
         await self._driver.ask(
-            lambda number: MakeWay(number, to, obstacle.text, cannot_save), "hadelect"
+            lambda number: MakeWay(number, to, obstacle.text, cannot_save, unsaved_ms), "hadelect"
         )
+
+    async def _unsaved_ms(self) -> Millis:
+        """Return how long ago the scheduler has last saved its queue, or 0 if that is unknown."""
+        counter = await call(self._service.counter, CHECK_SECONDS)
+        seconds = time.time() - counter.saved_at if isinstance(counter, Counter) else 0
+        return Millis(max(0, round(seconds * 1000)))
 
     async def _converts_at(self, to: Name) -> bool:
         """Return whether our scheduler could not read the state after a start on `to`."""
