@@ -18,9 +18,12 @@ from hadelect.schedulers.recipe import SYSTEM_PATH
 from hadelect.schedulers.service import Obstacle, Severity
 
 MB = 1024 * 1024
-# With less room or fewer free inodes than this, the next few jobs fill the disk.
-LEAST_ROOM, LEAST_FILES = 32 * MB, 200
-WARN_FACTOR = 8  # A warning comes when this many times the least room is left.
+# A disk is full unless it has room for one save and for a margin, which lets a planned move end.
+# The margin is another save, within these bounds.
+LEAST_MARGIN, MOST_MARGIN = 4 * MB, 32 * MB
+LEAST_FILES = 200
+# A warning comes with less than this room beside three saves, or with fewer inodes.
+AMPLE_ROOM, AMPLE_FILES = 256 * MB, 1600
 UNITS = Path("/etc/systemd/system")
 SOCKETS = Path("/proc/net")
 LISTENS = re.compile(r"^ *\d+: \w+:(\w+) \S+ 0A ", re.MULTILINE)
@@ -116,12 +119,12 @@ def disk_obstacles(state: Path, bytes_to_save: int) -> Iterator[Obstacle]:
     larger it is, the more room must be free.
     """
     disk = os.statvfs(state)
-    # A planned move needs room for the scheduler's last save, and for our copy of that save. The
-    # blocks that are reserved for root are not counted, because a scheduler has its own user.
-    free, needed = disk.f_bavail * disk.f_frsize, LEAST_ROOM + 3 * bytes_to_save
+    # The blocks that are reserved for root are not counted, because a scheduler has its own user.
+    free = disk.f_bavail * disk.f_frsize
+    needed = bytes_to_save + min(max(bytes_to_save, LEAST_MARGIN), MOST_MARGIN)
     # btrfs and CephFS have no limit on the number of files.
     has_limit = disk.f_files > 0 and 0 <= disk.f_favail <= disk.f_files
-    files = disk.f_favail if has_limit else WARN_FACTOR * LEAST_FILES
+    files = disk.f_favail if has_limit else AMPLE_FILES
     if disk.f_flag & os.ST_RDONLY:
         yield Obstacle(
             Severity.CANNOT_SAVE,
@@ -130,12 +133,13 @@ def disk_obstacles(state: Path, bytes_to_save: int) -> Iterator[Obstacle]:
         )
         return
     # The texts give the limit instead of the free room, so that they do not change at every write.
-    for factor, severity, what, name in (
-        (1, Severity.CANNOT_SAVE, "is full", FaultName.DISK_FULL),
-        (WARN_FACTOR, Severity.WARNING, "will soon be full", FaultName.DISK_FILLING),
+    ample = AMPLE_ROOM + 3 * bytes_to_save
+    for room, inodes, severity, what, name in (
+        (needed, LEAST_FILES, Severity.CANNOT_SAVE, "is full", FaultName.DISK_FULL),
+        (ample, AMPLE_FILES, Severity.WARNING, "will soon be full", FaultName.DISK_FILLING),
     ):
-        if free < factor * needed or files < factor * LEAST_FILES:
-            left = f"{factor * needed // MB} MB or {factor * LEAST_FILES} files"
+        if free < room or files < inodes:
+            left = f"{room // MB} MB or {inodes} files"
             yield Obstacle(
                 severity, f"the disk of {state} {what}: less than {left} are free; make room", name
             )

@@ -306,7 +306,7 @@ class Service(ABC):
         return ""
 
     def harm_of_move(self) -> str:
-        """Say why a planned move to any head node would leave users without a scheduler, or "".
+        """Say why a planned move to any head node would leave users unserved or lose jobs, or "".
 
         The leader calls this before a move or a restart that an operator has ordered, and waits
         10 s. An error is no reason to refuse.

@@ -5,6 +5,7 @@ import pwd
 import socket
 import subprocess
 import tempfile
+import time
 from pathlib import Path
 
 import pytest
@@ -15,12 +16,13 @@ from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Outcome
 from hadelect.runtime.net.wire import put_facts, take_facts
 from hadelect.schedulers import machine
-from hadelect.schedulers.service import Severity
+from hadelect.schedulers.service import Counter, Severity
 from hadelect.schedulers.slurm import service as slurm_service
 from hadelect.schedulers.slurm.repair import HEADER, MAGIC
 from hadelect.schedulers.slurm.service import can_read
 from hadelect.schedulers.table import advice_on, service_of, wrong_module
 from tests.configs import config_in
+from tests.replication.slurm_writer import SlurmWriter, directory_of
 
 ME = Address("cm1:1", "cm1", 1)
 CONF = "ClusterName=c\nSlurmctldHost=localhost\nStateSaveLocation=/\nInclude nodes.conf\n"
@@ -209,13 +211,45 @@ def test_a_slow_munge_is_a_fault_only_after_a_failed_query(head, monkeypatch):
     assert is_blamed()
 
 
-def test_the_warning_about_room_comes_long_before_the_disk_is_full(tmp_path):
-    free = machine.shutil.disk_usage(tmp_path).free
-    found = [
-        [one.severity for one in machine.disk_obstacles(tmp_path, free // part)]
-        for part in (10_000, 12, 2)
-    ]
-    assert found == [[], [Severity.WARNING], [Severity.CANNOT_SAVE]]
+def leave_free(monkeypatch, size):
+    disk = os.statvfs_result((1, 1, 1 << 40, size, size, 0, 0, 0, 0, 255))
+    monkeypatch.setattr(os, "statvfs", lambda _: disk)
+
+
+@pytest.mark.parametrize(
+    ("free", "save", "found"),
+    [
+        (300, 1, []),
+        (200, 1, [Severity.WARNING]),
+        (6, 1, [Severity.WARNING]),
+        (4, 1, [Severity.CANNOT_SAVE]),
+        (15_000, 1000, []),
+        (300, 100, [Severity.WARNING]),
+        (120, 100, [Severity.CANNOT_SAVE]),
+    ],
+)
+def test_a_disk_is_full_only_if_the_next_saves_may_not_fit(monkeypatch, free, save, found):
+    leave_free(monkeypatch, free * machine.MB)
+    assert [it.severity for it in machine.disk_obstacles(Path("/a"), save * machine.MB)] == found
+
+
+@pytest.mark.parametrize(("seconds", "stays"), [(10, False), (11, True)])
+def test_a_full_disk_moves_no_slurmctld_that_would_lose_more_than_in_a_crash(
+    head, monkeypatch, seconds, stays
+):
+    state = head.home / "state"
+    head.write("slurm.conf", CONF.replace("Location=/", f"Location={state}"))
+    slurm = SlurmWriter(state)
+    for second in range(seconds):
+        at = time.time() + second
+        os.utime(directory_of(state, slurm.submit()) / "script", (at, at))
+    monkeypatch.setattr(head.service, "counter", lambda: Counter(1, time.time()))
+    assert not head.service.harm_of_move()
+    leave_free(monkeypatch, 0)
+    found = head.service.obstacles(leads=True, in_doubt=False)
+    severities = [one.severity for one in found if one.name is FaultName.DISK_FULL]
+    assert severities == [Severity.NOT_READY if stays else Severity.CANNOT_SAVE]
+    assert ("the jobs from 1 on" in head.service.harm_of_move()) is stays
 
 
 def test_an_enabled_unit_is_found_unless_it_is_masked(tmp_path, monkeypatch):

@@ -89,7 +89,7 @@ def head_in(home, monkeypatch):
     head = Head(home)
     monkeypatch.setattr(fitness, "PROCESSES", home / "proc")
     monkeypatch.setattr(machine, "UNITS", home / "units")
-    monkeypatch.setattr(machine, "WARN_FACTOR", 1)
+    monkeypatch.setattr(machine, "AMPLE_ROOM", 0)
     fitness.destination_of.cache_clear()
     try:
         head.start("trqauthd", "pbs_sched", "pbs_server")

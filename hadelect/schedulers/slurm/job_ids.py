@@ -123,6 +123,15 @@ class Planner:
         found = self._jobs_after(Counter(void[0], saved_at - DAY), self.ids.steps(*void) + 1)
         return self._save(dict(found), math.inf)
 
+    def unsaved_seconds(self, counter: Counter) -> int:
+        """Return in how many different seconds jobs were accepted since job_state was saved."""
+        seconds = set()
+        for _, directory in self._jobs_after(counter, self.ids.margin):
+            with contextlib.suppress(OSError):
+                if (script := (directory / "script").lstat()).st_size:
+                    seconds.add(int(script.st_mtime))
+        return len(seconds)
+
     def _command(self, old_id: int, new_id: int) -> tuple[str, ...]:
         python = (sys.executable, "-I", "-S", repair.__file__)
         owner = () if self.owner is None else (str(self.owner),)

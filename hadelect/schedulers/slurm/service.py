@@ -20,7 +20,7 @@ from hadelect.config.model import Config
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Facts
-from hadelect.core.texts.pool_name import SUFFIX
+from hadelect.core.texts.pool_name import HADELECT, SUFFIX
 from hadelect.core.vocabulary import Outcome
 from hadelect.schedulers.machine import (
     NOT_STARTED,
@@ -60,6 +60,7 @@ from hadelect.schedulers.slurm.state_format import protocols_in, why_unreadable
 
 TOOL_SECONDS = 5.0
 PARSE_SECONDS = 2.0
+CRASH_SECONDS = 10  # A crash loses the jobs of so many seconds: Slurm's 5, and a standby's lag.
 SETTLE_SECONDS = 0.3  # Requests that are under way get this long to finish before a stop.
 LOST_JOBS = "lost-jobs"  # This directory in HAD_STATE_DIR gets the scripts of lost jobs.
 RARELY_SAVED = "part_state"  # slurmctld saves this file every five minutes, and at its end.
@@ -226,8 +227,9 @@ class SlurmService(Service):
         - The disk of the state is full or read-only. A nearly full disk is only a warning.
         - Slurm rejects slurm.conf, or munge does not work. Both are checked only if `in_doubt`.
 
-        A leader hands over because of the disk or munge. It hands over because it is not the
-        primary controller only if its slurmctld has never answered.
+        A leader hands over because of munge, and because of the disk unless many accepted jobs are
+        only in slurmctld's memory. It hands over because it is not the primary controller only if
+        its slurmctld has never answered.
         """
         found = list(enabled_unit_obstacles("slurmctld"))
         if self._config().witness:
@@ -261,12 +263,29 @@ class SlurmService(Service):
                     )
                 )
             if state.is_dir():
-                found += disk_obstacles(
-                    state, sum(one.stat().st_size for one in state.glob("*_state"))
-                )
+                disk = self._disk_obstacles(conf)
+                if leads and (harm := self._unsaved_jobs(conf, disk)):
+                    text = f"{harm}; `{HADELECT} handover --even-if-not-ready` accepts that"
+                    disk = [Obstacle(Severity.NOT_READY, text, disk[0].name)]
+                found += disk
         if leads and self.is_in_daemon and not in_doubt and has_accounting(conf):
             found += self._accounting.obstacles(time.monotonic())
         return [*found, *(self._munge(conf) if in_doubt else ())]
+
+    def _disk_obstacles(self, conf: SlurmConf) -> list[Obstacle]:
+        state = self._state(conf)
+        return list(disk_obstacles(state, sum(one.stat().st_size for one in state.glob("*_state"))))
+
+    def _unsaved_jobs(self, conf: SlurmConf, disk: list[Obstacle]) -> str:
+        """Say so if the faults of the `disk` would make a stop lose more jobs than a crash."""
+        counter = (
+            self.counter() if any(it.severity is Severity.CANNOT_SAVE for it in disk) else None
+        )
+        if counter is None or not counter.next_id:
+            return ""
+        if self._planner(conf, self._state(conf)).unsaved_seconds(counter) <= CRASH_SECONDS:
+            return ""
+        return f"{disk[0].text}; a stop of slurmctld would lose the jobs from {counter.next_id} on"
 
     def _mistake_in_conf(self) -> str:
         """Return why Slurm rejects slurmctld's slurm.conf, or ""."""
@@ -375,9 +394,10 @@ class SlurmService(Service):
     # --- A planned stop ---
 
     def harm_of_move(self) -> str:
-        # sacctmgr also hangs while slurm.conf includes a missing file.
-        hangs = has_accounting(self._conf_or_none()) and self._accounting.hangs()
-        return HANGS if hangs else ""
+        conf = self._conf_or_none()  # sacctmgr also hangs while slurm.conf includes a missing file.
+        if has_accounting(conf) and self._accounting.hangs():
+            return HANGS
+        return self._unsaved_jobs(conf, self._disk_obstacles(conf)) if conf else ""
 
     def before_stop(self) -> None:
         """Refuse new TCP connections to the service address, with a rule of nftables.
