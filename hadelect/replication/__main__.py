@@ -37,7 +37,7 @@ from hadelect.runtime.exits import BUG, CONFIGURATION, bug_in, end, refuse, to_s
 from hadelect.runtime.net.ports import PortError
 from hadelect.runtime.stand_in import HAD_PID
 from hadelect.runtime.startup_checks import Arguments, UsageError, is_passing, parse
-from hadelect.schedulers.table import append_only_of
+from hadelect.schedulers.table import habits_of
 from hadelect.supervisor.child_process import raise_fd_limit
 from hadelect.supervisor.linux import Notifier
 
@@ -159,7 +159,7 @@ class Process:
             self._systemd,
             self._read,
             self._read_scheduler,
-            append_only_of(self._prepared.config),
+            habits_of(self._prepared.config),
         )
         try:
             daemon = self._daemon = await Daemon.open(self._prepared, process)

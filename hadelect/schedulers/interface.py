@@ -25,6 +25,7 @@ from typing import Protocol
 
 from hadelect.config.model import ActionSpec, Address, CheckSpec, Config, ControlleeSpec, PoolView
 from hadelect.core.vocabulary import Rules
+from hadelect.schedulers.habits import NO_HABITS, Habits
 from hadelect.schedulers.recipe import Recipe
 from hadelect.schedulers.service import Service
 
@@ -389,10 +390,7 @@ class Module:
     # Without a `service`, HAD refuses a HAD_SCHEDULER that names this module.
     service: Callable[[Callable[[], Config]], Service] | None = None
     advertiser: Callable[[], Advertiser] | None = None
-    # `append_only` has the base names of the files that the scheduler keeps open and only appends
-    # to. The scheduler may replace such a file by a rename. With HAD_SCHEDULER, the replication
-    # daemon usually reads only the end of these files.
-    append_only: tuple[str, ...] = ()
+    habits: Habits = NO_HABITS  # They apply only with HAD_SCHEDULER.
 
 
 def is_path(text: str) -> bool:

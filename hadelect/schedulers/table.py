@@ -11,6 +11,7 @@ from hadelect.config.model import Config, ControlleeSpec, PoolView
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import ActionKind
 from hadelect.schedulers import htcondor, slurm, torque
+from hadelect.schedulers.habits import NO_HABITS, Habits
 from hadelect.schedulers.interface import Advertiser, Findings, Module, Program
 from hadelect.schedulers.recipe import Recipe, SetupError
 from hadelect.schedulers.service import Service
@@ -75,13 +76,9 @@ def service_of(config: Callable[[], Config]) -> Service | None:
     return module.service(config) if module and module.service else None
 
 
-def append_only_of(config: Config) -> tuple[str, ...]:
-    """Return the base names of the files to which the scheduler only appends.
-
-    The answer is empty unless HAD_SCHEDULER is set.
-    """
+def habits_of(config: Config) -> Habits:
     module = module_named(config.scheduler)
-    return module.append_only if module else ()
+    return module.habits if module else NO_HABITS
 
 
 def wrong_module(config: Config) -> Iterator[str]:

@@ -12,6 +12,7 @@ from hadelect.core.vocabulary import Term
 from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.store.version_store import Options, Store
 from hadelect.replication.watching.file_watcher import Watched
+from hadelect.schedulers.habits import Habits
 
 KEPT, ALARM = Save("on purpose", Concern.KEPT), Save("it forked", Concern.ALARM)
 LEFTOVER = Save("a failover", Concern.LEFTOVER)
@@ -21,17 +22,21 @@ class Member:
     """One machine: its state (a file and a directory), and its store."""
 
     def __init__(
-        self, path: Path, state: Path | None = None, journals: tuple[str, ...] = ()
+        self,
+        path: Path,
+        state: Path | None = None,
+        journals: tuple[str, ...] = (),
+        habits: Habits | None = None,
     ) -> None:
         """`state`: where its files are, if not in its directory."""
-        self.path, self.journals = path, journals
+        self.path, self.habits = path, habits or Habits(append_only=journals)
         path.mkdir(exist_ok=True)
         self.queue, self.spool = (state or path) / "job_queue", (state or path) / "spool"
         self.lock = path / "state.lock"
         self.store = self.open()
 
     def open(self) -> Store:
-        options = Options(self.lock, keep=3, append_only=self.journals)
+        options = Options(self.lock, keep=3, habits=self.habits)
         return Store.open(self.path / "replication", [self.queue, self.spool], options)
 
     def reopen(self) -> None:

@@ -18,7 +18,7 @@ from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.store import snapshot, store_parts
 from hadelect.replication.watching import inotify, watches
 from hadelect.replication.watching.file_watcher import SnapshotTrigger
-from hadelect.schedulers.table import MODULES, append_only_of
+from hadelect.schedulers.table import MODULES, habits_of
 from tests.replication.daemons import addresses, config
 from tests.replication.journal_writer import NAME, Writer, counted_reads, edit
 from tests.replication.machines import Member, compare, follow, replicate, same, tree
@@ -76,12 +76,12 @@ def pair(place: Path, request: pytest.FixtureRequest, monkeypatch) -> Iterator[P
 def test_there_are_journals_only_with_the_line_that_names_their_module(tmp_path: Path) -> None:
     members = addresses(1)
     without = config(members, 0, addresses(1), tmp_path)
-    assert not append_only_of(without)
+    assert not habits_of(without).append_only
     assert not rules_of(without).compares_in_background
     for module in MODULES:
         named = replace(without, scheduler=module.name)
-        assert append_only_of(named) == module.append_only
-        assert rules_of(named).compares_in_background == bool(module.append_only)
+        assert habits_of(named) == module.habits
+        assert rules_of(named).compares_in_background == (module.name != "torque")
 
 
 def test_a_line_reads_only_the_end_on_both_members(pair: Pair, monkeypatch) -> None:

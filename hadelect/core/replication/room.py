@@ -7,20 +7,27 @@ with job_queue.log at every start and stop.
 1. When the free room comes near the floor, the head node warns.
 2. Old versions and saved copies never take room below the floor. To stay above the floor, old
    versions are deleted first, and then saved copies without an alarm.
-3. The second copy of the state, in which the next version is built, may go below the floor, because
-   nothing is replicated without it. But it does not fill the disk completely either.
+3. On a standby, the second copy of the state may go below the floor, because nothing is received
+   without it. But it does not fill the disk completely either.
+4. A leader takes versions without its second copy if it must. A large second copy stops growing at
+   the floor, and is deleted when the room falls below the floor.
+
+The same holds for inodes.
 """
 
 from collections.abc import Sequence
 from enum import Enum
 
-from hadelect.core.frozen import frozen_struct
+from hadelect.core.frozen import frozen_struct, replace
 
 MIB = 1 << 20
 RESERVE_SHARE = 32  # The reserve is the size of the disk divided by this number.
 MOST_RESERVE = 128 * MIB  # The reserve is at most so many bytes.
 MOST_RESERVED_FILES = 10_000  # The reserve is at most so many inodes.
 LEAST_AFTER_COPY = 16 * MIB  # A saved copy leaves this much free even on a tiny disk.
+# A second copy with fewer bytes or entries would give the scheduler next to nothing.
+LARGE_BYTES, LARGE_ENTRIES = 16 * MIB, 1000
+GROWTH_SHARE = 4  # The inodes for a quarter more entries stay free.
 
 
 @frozen_struct
@@ -34,6 +41,9 @@ class Disk:
     largest_file: int = 0  # `largest_file` is 0 if no part of the state is on this disk.
     inodes: int = 0  # `inodes` is 0 if the file system has no limit.
     free_inodes: int = 0
+    # Of the part of the state that is on this disk.
+    state_bytes: int = 0
+    state_entries: int = 0
 
     @property
     def reserve(self) -> int:
@@ -54,6 +64,15 @@ class Disk:
         """Return the number of free bytes below which the head node warns that room is short."""
         return self.floor + max(self.reserve, self.largest_file)
 
+    @property
+    def inode_floor(self) -> int:
+        reserve = min(self.inodes // RESERVE_SHARE, MOST_RESERVED_FILES)
+        return max(reserve, self.state_entries // GROWTH_SHARE) if self.inodes else 0
+
+    @property
+    def ample_inodes(self) -> int:
+        return 2 * self.inode_floor
+
 
 def bytes_lacking(disk: Disk, size: int) -> int:
     """Return how many bytes must be freed so that `size` more bytes fit on the disk, without using
@@ -70,8 +89,21 @@ def bytes_lacking_for_copy(disk: Disk, size: int) -> int:
 
 
 def inodes_lacking(disk: Disk, entries: int) -> int:
-    reserve = min(disk.inodes // RESERVE_SHARE, MOST_RESERVED_FILES)
-    return max(0, entries + reserve - disk.free_inodes) if disk.inodes else 0
+    return max(0, entries + disk.inode_floor - disk.free_inodes) if disk.inodes else 0
+
+
+def is_ample(disk: Disk, size: int = 0, entries: int = 0) -> bool:
+    """Return whether so many more bytes and entries would fit without a warning."""
+    has_inodes = not disk.inodes or disk.free_inodes - entries >= disk.ample_inodes
+    return has_inodes and disk.free - size >= disk.ample
+
+
+def crowds_scheduler(disk: Disk, size: int = 0, entries: int = 0) -> bool:
+    """Return whether a second copy that grows by so much takes room that a scheduler here needs."""
+    needed = max(disk.floor, LEAST_AFTER_COPY + disk.largest_file)
+    return (disk.state_bytes >= LARGE_BYTES and disk.free - size < needed) or (
+        disk.state_entries >= LARGE_ENTRIES and inodes_lacking(disk, entries) > 0
+    )
 
 
 def is_small_pack(disk: Disk, size: int) -> bool:
@@ -84,16 +116,18 @@ def is_small_pack(disk: Disk, size: int) -> bool:
     return size <= min(disk.reserve // 8, disk.free // 2)
 
 
-def may_grow(disk: Disk, growth: int, *, is_own: bool) -> bool:
+def may_grow(disk: Disk, growth: int, entries: int = 0, *, is_own: bool) -> bool:
     """Return whether the disk has room for the shadow (the second copy of the state) to grow by
-    `growth` bytes.
+    `growth` bytes and by `entries`.
 
     It has if the reserve for other programs stays free, or else if at least `growth` bytes stay
     free. In the second case, 16 MiB must stay free, too, unless `is_own` says that the new data
-    comes from this head node's own scheduler.
+    comes from this head node's own scheduler. For inodes, the floor of a state without entries or
+    as many inodes as are added must stay free.
     """
-    # Small versions of our own scheduler are allowed until the disk is full, because they let the
-    # scheduler move to a head node with more room.
+    reserve = replace(disk, state_entries=0).inode_floor
+    if disk.inodes and entries > 0 and disk.free_inodes - entries < min(reserve, entries):
+        return False
     stays_free = growth if is_own else max(growth, LEAST_AFTER_COPY)
     return growth <= 0 or disk.free - growth >= min(disk.reserve, stays_free)
 

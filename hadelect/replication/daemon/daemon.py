@@ -77,7 +77,8 @@ from hadelect.runtime.reload import Outcome, Reloader
 from hadelect.runtime.startup_checks import Attempts, LogError, log_of
 from hadelect.runtime.telemetry.log import Log
 from hadelect.runtime.threads import in_a_thread
-from hadelect.schedulers.table import append_only_of
+from hadelect.schedulers.habits import NO_HABITS, Habits
+from hadelect.schedulers.table import habits_of
 from hadelect.supervisor.linux import Notifier, boot_id
 
 # --- The gRPC servers ---
@@ -193,7 +194,7 @@ def rules_of(config: Config) -> ReplicationRules:
         interval_ms=_millis(spec.interval),
         max_lag_ms=_millis(spec.max_lag),
         flush_ms=_millis(spec.flush_timeout),
-        compares_in_background=bool(append_only_of(config)),
+        compares_in_background=habits_of(config) != NO_HABITS,
     )
 
 
@@ -222,16 +223,14 @@ def local_member_of(prepared: Prepared) -> LocalMember:
 
 
 def options_of(
-    config: Config, append_only: tuple[str, ...] = ()
+    config: Config, habits: Habits = NO_HABITS
 ) -> tuple[Path, tuple[Path, ...], Options]:
     """Return the arguments for `Store.open`: the store's directory, the entries of STATE_FILE, and
     options such as the number of old versions to keep.
-
-    `append_only` has the names of the files to which the scheduler only appends.
     """
     spec = config.replication
     assert spec is not None
-    options = Options(config.state_dir / LOCK, spec.keep, append_only)
+    options = Options(config.state_dir / LOCK, spec.keep, habits)
     return config.state_dir / DIRECTORY, spec.roots, options
 
 
@@ -298,7 +297,7 @@ class MemberDeps:
     # `read_scheduler` reads only the settings of the scheduler again, and may raise ConfigError. If
     # it is None, the settings of the configuration in force are used.
     read_scheduler: Callable[[], ControlleeSpec] | None = None
-    append_only: tuple[str, ...] = ()  # The scheduler only appends to the files of these names.
+    habits: Habits = NO_HABITS
 
 
 class Daemon:
@@ -317,7 +316,7 @@ class Daemon:
         provides, such as the connection to systemd.
         """
         worker = Worker()
-        arguments = options_of(prepared.config, process.append_only)
+        arguments = options_of(prepared.config, process.habits)
         store = await worker.do(lambda: Store.open(*arguments))
         return cls(prepared, process, (worker, store))
 
@@ -459,7 +458,7 @@ class Daemon:
         self.comparison = ComparisonTask(
             ComparisonDeps(self.store, self._worker, self.metrics, self.trigger.touch, self._warn)
         )
-        told = self.driver.submit, self._warn, self.state_view.refresh, tools.restart
+        told = self.driver.submit, self._warn, self._on_work_done, tools.restart
         self.room_watch = RoomWatch(RoomDeps(self.store, self._worker, *told))
         self.downloads.changed = self.state_view.touch
         self.state_service = StateService(self.driver, self.state_view, sources, self._log_command)

@@ -24,7 +24,7 @@ class RoomDeps:
     worker: Worker
     submit: Callable[[Event], None]
     warn: Callable[[str], None]  # `warn` writes to the log.
-    deleted: Callable[[], None]  # `deleted` is called after versions or saved copies were deleted.
+    changed: Callable[[], None]  # Something was deleted, or the second copy may be made again.
     restart: Callable[[], None]
 
 
@@ -54,9 +54,10 @@ class RoomWatch:
 
     def _tell(self, report: RoomReport) -> None:
         deps = self._deps
-        if report.warnings != self._warnings:
+        has_news = report.warnings != self._warnings
+        if has_news:
             deps.submit(Warned(FaultName.ROOM_SHORT, report.warnings))
-            for text in () if self._warnings else report.warnings:
+            for text in report.warnings[len(self._warnings) :]:
                 deps.warn(text)
             self._warnings = report.warnings
         if report.dropped_versions and not self._has_told_of_versions:
@@ -65,5 +66,5 @@ class RoomWatch:
         self._has_told_of_versions = is_told or bool(report.dropped_versions)
         for name in report.deleted_copies:
             deps.warn(f"the saved copy {name} is deleted, because room is short; it had no alarm")
-        if report.dropped_versions or report.deleted_copies:
-            deps.deleted()
+        if has_news or report.dropped_versions or report.deleted_copies:
+            deps.changed()

@@ -620,11 +620,13 @@ def _keep_matching(found: list[bytes | None], data: bytes, wanted: bytes) -> Non
 # --- A snapshot's cache of the blocks of small files ---
 #
 # The blocks stay in the cache until they are in the shadow copy. So they are read only once, and
-# the snapshot succeeds even if the file is overwritten or deleted meanwhile.
+# the snapshot succeeds even if the file is overwritten or deleted meanwhile. A large file is only
+# kept open, which is enough if the scheduler replaces it by another file.
 
 MAX_CACHED_BLOCKS = 100_000
 MAX_CACHED_BYTES = 256 << 20  # Only the last IN_MEMORY bytes are in memory.
 IN_MEMORY = 1 << 20
+MAX_OPEN_FILES = 32
 
 
 class BlockCache:
@@ -642,12 +644,26 @@ class BlockCache:
         self._tail = bytearray()
         self._written = 0
         self._fd = -1
+        self._open: dict[EntryPath, int] = {}
 
     def close(self) -> None:
         """Empty the cache and delete its temporary file. The cache can be used again afterwards."""
         if self._fd >= 0:
             os.close(self._fd)
+        while self._open:
+            os.close(self._open.popitem()[1])
         self._at, self._tail, self._written, self._fd = {}, bytearray(), 0, -1
+
+    def keep_open(self, entry: EntryPath, fd: int) -> None:
+        if entry in self._open:
+            os.close(self._open.pop(entry))
+        if len(self._open) < MAX_OPEN_FILES:
+            self._open[entry] = os.dup(fd)
+
+    def read_open(self, ref: BlockRef, size: int) -> bytes:
+        """Return unverified blocks of a file of `size` bytes that was kept open, or no bytes."""
+        fd = self._open.get((ref.root, ref.path))
+        return b"" if fd is None else os.pread(fd, length_of(ref, size), ref.index * BLOCK)
 
     def put(self, digest: bytes, block: memoryview) -> None:
         end = self._written + len(self._tail)

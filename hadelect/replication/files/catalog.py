@@ -21,7 +21,7 @@ import time
 from array import array
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from functools import lru_cache
+from functools import lru_cache, partial
 from itertools import pairwise
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -31,6 +31,7 @@ from hadelect.core.replication.versions import Break, Lineage, Origin, TermEnd, 
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Term
 from hadelect.replication.files import disk
+from hadelect.replication.files.buckets import MOST_CHANGES, Buckets, Changes
 from hadelect.replication.files.disk import GoneError, NewerError, StoreError
 from hadelect.replication.files.manifest import (
     BUCKETS,
@@ -143,6 +144,7 @@ class Catalog:
         for other roots.
         """
         self.path = path
+        self.buckets = Buckets()
         try:
             self.db = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
             self._open(roots)
@@ -516,6 +518,11 @@ class Rows:
             (number, number),
         )
 
+    def large_files(self, number: int, least: int) -> Iterator[Row]:
+        """Yield the files of version `number` that have at least so many bytes."""
+        query = "SELECT id FROM entries WHERE size >= ?2 AND +born <= ?1 AND died > ?1"
+        yield from self._load(query, (number, least))
+
     def to_make(self, number: int, have: int) -> Iterator[Row]:
         """Yield the entries to write in order to turn the older version `have` into `number`.
 
@@ -767,7 +774,7 @@ class PendingVersion:
         self._head = catalog.head()
         self.entries, self.size = catalog.head_totals()
         self.number = catalog.new()
-        self._touched: set[int] = set()
+        self._touched: dict[int, Changes] = {}
         self._cached_key: tuple[int, bytes] | None = None
         self._cached_row: Row | None = None
         self._files = 0
@@ -817,7 +824,7 @@ class PendingVersion:
     ) -> None:
         parent = change.path.rpartition(b"/")[0] if change.path else None
         bucket = bucket_of(change.root, change.path)
-        self._touched.add(bucket)
+        self._touch(bucket, digest, is_added=True)
         self._cached_key = None
         self.entries += 1
         self.size += change.size
@@ -844,6 +851,11 @@ class PendingVersion:
             ),
         )
 
+    def _touch(self, bucket: int, digest: bytes, *, is_added: bool) -> None:
+        changes = self._touched.setdefault(bucket, [])
+        if len(changes) < MOST_CHANGES:
+            changes.append((digest, is_added))
+
     def sign(self, row: int, side: int, value: bytes | None) -> None:
         """Store a file's packed stat() result `value`, so that a later scan can notice a change.
 
@@ -861,7 +873,7 @@ class PendingVersion:
             self.end_chunks(row.file, 0)
 
     def _end(self, row: Row) -> None:
-        self._touched.add(bucket_of(row.root, row.path))
+        self._touch(bucket_of(row.root, row.path), row.digest, is_added=False)
         self._cached_key = None
         self.entries -= 1
         self.size -= row.size
@@ -934,17 +946,16 @@ class PendingVersion:
 
     def digest(self) -> str:
         """Return the digest of all entries of the version that is being built, in hexadecimal."""
-        for bucket in sorted(self._touched):
-            found = self.db.execute(
-                "SELECT digest FROM entries WHERE bucket = ? AND born <= ? AND died > ? "
-                "ORDER BY digest",
-                (bucket, self.number, self.number),
-            )
-            self.buckets[bucket * DIGEST : (bucket + 1) * DIGEST] = bucket_digest(
-                row[0] for row in found
-            )
+        for bucket, changes in self._touched.items():
+            place = slice(bucket * DIGEST, (bucket + 1) * DIGEST)
+            before, read = bytes(self.buckets[place]), partial(self._digests_in, bucket)
+            self.buckets[place] = self.catalog.buckets.digest(bucket, before, changes, read)
         self._touched.clear()
         return version_digest(bytes(self.buckets))
+
+    def _digests_in(self, bucket: int) -> list[bytes]:
+        query = "SELECT digest FROM entries WHERE bucket = ? AND died = ? ORDER BY digest"
+        return [digest for (digest,) in self.db.execute(query, (bucket, ALIVE))]
 
     def orphan(self) -> bytes | None:
         """Return the path of an entry whose parent directory is missing, or None if none is."""

@@ -339,17 +339,24 @@ class Scan:
     """A Scan finds the entries of a file tree that differ from a version, by one stat() of each."""
 
     def __init__(
-        self, view: View, *, exact: bool = False, notified: frozenset[bytes] = frozenset()
+        self,
+        view: View,
+        *,
+        exact: bool = False,
+        notified: frozenset[bytes] = frozenset(),
+        left_out: frozenset[bytes] = frozenset(),
     ) -> None:
         """Prepare to compare the files in `view.tree` with the catalog's version `view.number`.
 
         The scan yields each path that is new, is missing, or has another stat() than the catalog
         has recorded. It also yields the files in `notified`, which are known to have been written.
-        If `exact` is true, it yields every file.
+        If `exact` is true, it yields every file. It does not enter directories with the names
+        in `left_out`.
         """
         self.view = view
         self.exact = exact
-        self._notified = notified
+        self._notified, self._left_out = notified, left_out
+        self._asked: set[bytes] = set()  # The paths that among() has yet to compare.
         # `skipped` has the paths that are neither files, directories nor links.
         self.skipped: list[bytes] = []
         self.linked: list[bytes] = []  # `linked` has the files with several hard links.
@@ -367,8 +374,9 @@ class Scan:
         """
         if paths is None:
             yield from self.everything()
-        for root, path in sorted(paths or ()):
-            if root == self.view.root:
+        self._asked = {path for root, path in paths or () if root == self.view.root}
+        for path in sorted(self._asked):
+            if path in self._asked:
                 yield from self.at(path)
 
     def at(self, path: bytes) -> Iterator[Found]:
@@ -385,6 +393,8 @@ class Scan:
         waiting = [(first, deep)] if first is not None else []
         while waiting:
             entry, deep = waiting.pop()
+            if entry.path.rpartition(b"/")[2] in self._left_out:
+                continue
             try:
                 names = view.tree.names(entry.path) if _is_directory(entry.stat) else []
             except OSError as error:
@@ -394,6 +404,8 @@ class Scan:
                 yield entry
             deep = deep or _is_directory(entry.stat) != _was_directory(entry.row)
             for child in self._children(entry, names):
+                if not _is_directory(child.stat):
+                    self._asked.discard(child.path)
                 if self._must_enter(child, deep=deep):
                     waiting.append((child, deep))
                 elif self._differs(child):

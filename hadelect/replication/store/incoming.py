@@ -53,7 +53,7 @@ class LocalBlocks:
     """LocalBlocks finds blocks of a new version in the live files, so they need not be fetched.
 
     It looks at the same offset of the live file with the same path. For a large new file, it
-    searches all live files.
+    searches all live files that have a whole block.
     """
 
     def __init__(self, parts: StoreParts) -> None:
@@ -105,7 +105,7 @@ class LocalBlocks:
         if not self._filter:
             self._filter = bytearray(FILTER_SLOTS)
             db.execute("CREATE TEMP TABLE local(digest PRIMARY KEY, root, path, number)")
-            for row in self._rows.of(self._number):
+            for row in self._rows.large_files(self._number, BLOCK):
                 for start, digests in self._rows.digests(row.file, self._number):
                     for at in range(0, len(digests), DIGEST):
                         self._filter[_slot(digests, at)] = 1

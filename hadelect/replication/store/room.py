@@ -1,7 +1,7 @@
 """This file frees disk space for the store, and warns when a disk is nearly full.
 
-It deletes old versions first, and then saved copies without an alarm. core/replication/room.py says
-how much must stay free.
+It deletes old versions first, and then saved copies without an alarm. Last of all, a leader gives
+up its shadow copy. core/replication/room.py says how much must stay free.
 
 To delete an old version, only the files with its old content are removed (files/blocks.py). That
 needs neither room nor a transaction, so it works on a full disk and in the middle of other work.
@@ -31,6 +31,16 @@ from hadelect.replication.store.saved_copies import (
     room_for,
 )
 from hadelect.replication.store.shadow import PACK_STEP, Shadow
+
+NO_SHADOW = (
+    "the second copy of {} has given way to the scheduler, because its disk is short of bytes or"
+    " inodes. The standbys still get versions, but this head node can restore no recent one. Make"
+    " room for twice the state"
+)
+
+
+class NoRoomForShadowError(StoreError):
+    """The shadow copy may not grow as an update requires."""
 
 
 class Patch(Enum):
@@ -72,6 +82,9 @@ class Room:
         self.pins: Collection[int] = ()  # Peers are reading these versions.
         self.spared_versions: set[int] = set()  # The running work needs these versions.
         self.spared_copies: set[str] = set()  # The running work needs these saved copies.
+        self.is_shadow_stopped = False  # Snapshots leave the shadow copy as it is.
+        # The versions that were taken meanwhile. Each is whole only until the scheduler writes.
+        self.live_only: set[int] = set()
 
     # --- Before something is written ---
 
@@ -101,8 +114,10 @@ class Room:
         def lacking(found: Disk) -> int:
             return room.bytes_lacking_for_copy(found, source.size)
 
-        missing = lacking(self._measure(self._store))
-        if not missing or missing <= self._freeable(self._first_needed()):
+        found = self._measure(self._store)
+        if not lacking(found) or not lacking(
+            self._after_all_deletions(found, self._first_needed())
+        ):
             self._free(lacking, source.count)
         found = self._measure(self._store)
         if missing := lacking(found):
@@ -118,60 +133,96 @@ class Room:
 
         Old versions and saved copies without an alarm are deleted for that, but only if this can
         free enough. `patch` is the reason for the update. A snapshot or a restore may fill the disk
-        further than other updates. Raises StoreError if the update does not fit.
+        further than other updates. Raises NoRoomForShadowError if the update does not fit.
         """
         _, entries, size = self._newest()
-        most = size + entries * DISK_PAGE
-        is_own = patch in {Patch.SNAPSHOT, Patch.RESTORE}
+        most = size + entries * DISK_PAGE + room.LEAST_AFTER_COPY
         for device, root in {_device(root.parent): root for root in self._roots}.items():
-            if not room.bytes_lacking(replace(_statvfs(root.parent), largest_file=size), most):
+            at_worst = replace(_statvfs(root.parent), largest_file=size, state_entries=entries)
+            if not room.bytes_lacking(at_worst, most) and not room.inodes_lacking(
+                at_worst, entries
+            ):
                 continue
             shares = patch in {Patch.SNAPSHOT, Patch.CATCH_UP} and disk.can_clone(root.parent)
-            growth = self._growth(shadow, device, shares=shares)
-            fits = partial(room.may_grow, growth=growth, is_own=is_own)
+            growth, added = self._growth(shadow, device, shares=shares)
+            fits = partial(_fits, growth=growth, entries=added, patch=patch)
             if device == _device(self._store):
                 needed = self._first_needed() if patch is Patch.RESTORE else shadow.number
-                self._free_for_shadow(growth, fits, needed)
+                self._free_for_shadow(growth, added, fits, needed)
             if not fits(found := self._measure(root.parent)):
-                raise StoreError(
-                    f"the second copy of {root.path} needs {_megabytes(growth)} more, and its disk"
-                    f" has only {_megabytes(found.free)} free: make room there"
+                wanted, free = _megabytes(growth), _megabytes(found.free)
+                if fits(replace(found, inodes=0)):
+                    wanted, free = f"{added} inodes", str(found.free_inodes)
+                raise NoRoomForShadowError(
+                    f"the second copy of {root.path} needs {wanted} more, and its disk has only"
+                    f" {free} free: make room there"
                 )
+        self.is_shadow_stopped = False
 
-    def _free_for_shadow(self, growth: int, fits: Callable[[Disk], bool], needed: int) -> None:
-        """Delete old versions and saved copies, so that the shadow copy can grow by `growth` bytes.
+    def _free_for_shadow(
+        self, growth: int, entries: int, fits: Callable[[Disk], bool], needed: int
+    ) -> None:
+        """Delete old versions and saved copies, so that the shadow copy can grow by so much.
 
         Versions from number `needed` on stay, and so do saved copies with an alarm. `fits` returns
         whether a disk has room for the growth. Nothing is deleted if even all deletions would not
         make enough room.
         """
         lacking, found = partial(room.bytes_lacking, size=growth), self._measure(self._store)
-        if not fits(found) and not fits(replace(found, free=found.free + self._freeable(needed))):
+        if not fits(found) and not fits(self._after_all_deletions(found, needed)):
             return
-        if self._drop_versions(lacking):
-            return
-        found, packed = self._measure(self._store), self._packs.bytes_before(needed)
-        if packed and not room.is_small_pack(found, packed):
-            self._drop_before(needed)
-        self._free(lacking)
+        if not self._drop_versions(lacking):
+            found, packed = self._measure(self._store), self._packs.bytes_before(needed)
+            if packed and not room.is_small_pack(found, packed):
+                self._drop_before(needed)
+        self._free(lacking, max(0, entries))
 
-    def _growth(self, shadow: Shadow, device: int, *, shares: bool) -> int:
-        """Return by about how many bytes this update makes the shadow copy grow on `device`.
+    def _growth(self, shadow: Shadow, device: int, *, shares: bool) -> tuple[int, int]:
+        """Return by about how many bytes and entries this update makes the shadow copy grow.
 
         `shares` means that large files will share their disk blocks with the live files, and need
         no room.
         """
         here = [_device(root.parent) == device for root in self._roots]
-        growth = -sum(
-            bytes_on_disk(shadow.trees[root], path)
-            for root, path, _ in shadow.unwanted()
-            if here[root]
-        )
-        for row in shadow.wanted():
-            if here[row.root] and not (shares and row.size >= RUN * BLOCK):
+        growth = entries = 0
+        for root, path, _ in shadow.unwanted():
+            if here[root]:
+                growth, entries = growth - bytes_on_disk(shadow.trees[root], path), entries - 1
+        for row in filter(lambda row: here[row.root], shadow.wanted()):
+            entries += shadow.trees[row.root].stat(row.path) is None
+            if not (shares and row.size >= RUN * BLOCK):
                 needed = room_for(shadow.rows, shadow.number, row)
                 growth += max(0, needed - bytes_on_disk(shadow.trees[row.root], row.path))
-        return growth
+        return growth, entries
+
+    # --- A leader's shadow copy ---
+
+    def is_shadow_in_the_way(self) -> bool:
+        """Return whether the shadow copy takes room that a scheduler on this head node needs."""
+        return self._catalog.shadow_number != NOTHING and any(
+            room.crowds_scheduler(self._measure(root.parent)) for root in self._roots
+        )
+
+    def give_up_shadow(self) -> None:
+        """Delete the shadow copy. Call this only while the live files have the held version."""
+        self.is_shadow_stopped = True
+        self.live_only.add(held := self._catalog.live_number)
+        self._drop_before(held)
+        # The files go first, because a full disk takes no transaction.
+        for root in self._roots:
+            root.shadow.remove(b"")
+        with self._catalog.transaction():
+            self._catalog.lose_shadow()
+            self._catalog.db.execute("DELETE FROM doubtful")
+
+    def _may_resume_shadow(self) -> bool:
+        catalog, (_, entries, size) = self._catalog, self._newest()
+        if catalog.shadow_number >= catalog.live_number:
+            return True
+        if has := catalog.version(catalog.shadow_number):
+            entries, size = max(0, entries - has.entries), max(0, size - has.size)
+        size += entries * DISK_PAGE + room.LEAST_AFTER_COPY
+        return all(room.is_ample(self._measure(root.parent), size, entries) for root in self._roots)
 
     # --- From time to time: others fill the disk, too ---
 
@@ -185,7 +236,10 @@ class Room:
         places = [(root.parent, root.path.parent) for root in self._roots]
         places.append((self._store, self._copies.path.parent))
         disks = {_device(fd): (self._measure(fd), path) for fd, path in places}
-        warnings = [_warning(*one) for one in disks.values() if one[0].free < one[0].ample]
+        warnings = [_warning(*one) for one in disks.values() if not room.is_ample(one[0])]
+        self.is_shadow_stopped = self.is_shadow_stopped and not self._may_resume_shadow()
+        if self.is_shadow_stopped:
+            warnings.append(NO_SHADOW.format(self._roots[0].path))
         report = RoomReport(tuple(warnings), self._dropped_versions, tuple(self._deleted_copies))
         self._dropped_versions, self._deleted_copies = 0, []
         return report
@@ -201,7 +255,7 @@ class Room:
 
         def is_enough() -> bool:
             found = self._measure(self._store)
-            return not lacking(found) and not (entries and room.inodes_lacking(found, entries))
+            return not lacking(found) and not room.inodes_lacking(found, entries)
 
         self._drop_versions(lacking)
         for copy in () if is_enough() else self._deletable():
@@ -253,9 +307,12 @@ class Room:
         copies = [one for one in copies if one.name not in self.spared_copies]
         return sorted(copies, key=lambda copy: copy.series is None)
 
-    def _freeable(self, needed: int) -> int:
-        copies = sum(map(self._copies.bytes_on_disk, self._deletable()))
-        return copies + self._packs.bytes_before(needed)
+    def _after_all_deletions(self, found: Disk, needed: int) -> Disk:
+        """Return the disk without the deletable copies, and the versions before `needed`."""
+        copies = list(map(self._copies.room_taken, self._deletable()))
+        free = found.free + sum(size for size, _ in copies) + self._packs.bytes_before(needed)
+        inodes = found.free_inodes + sum(count for _, count in copies)
+        return replace(found, free=free, free_inodes=inodes)
 
     # --- Measuring ---
 
@@ -263,7 +320,15 @@ class Room:
         device = _device(fd)
         sizes = zip(self._roots, self._largest_files(), strict=True)
         largest = max((size for root, size in sizes if _device(root.parent) == device), default=0)
-        return replace(_statvfs(fd), largest_file=largest)
+        # With paths on several disks, each of these disks is reckoned with the whole state.
+        has_state = any(_device(root.parent) == device for root in self._roots)
+        _, entries, size = self._newest() if has_state else (NOTHING, 0, 0)
+        return replace(
+            _statvfs(fd),
+            largest_file=largest,
+            state_bytes=size + entries * DISK_PAGE,
+            state_entries=entries,
+        )
 
     def _largest_files(self) -> list[int]:
         """Return the disk space of the largest file below each path in STATE_FILE, without holes.
@@ -294,6 +359,12 @@ class Room:
         return room_for(rows, number, row) if row is not None else 0
 
 
+def _fits(found: Disk, growth: int, entries: int, patch: Patch) -> bool:
+    if patch is Patch.SNAPSHOT and room.crowds_scheduler(found, growth, entries):
+        return False
+    return room.may_grow(found, growth, entries, is_own=patch in {Patch.SNAPSHOT, Patch.RESTORE})
+
+
 def _statvfs(fd: int) -> Disk:
     found = os.fstatvfs(fd)
     size, free = found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize
@@ -315,6 +386,11 @@ def _warning(found: Disk, path: Path) -> str:
 
     The text leaves out how much is free, because it would then change all the time.
     """
+    if found.free >= found.ample:
+        return (
+            f"inodes are short on the disk of {path}; see `df -i`, and delete files there or use"
+            " a larger disk. Otherwise hadelect drops saved copies without an alarm"
+        )
     wanted = float(f"{found.ample / MIB:.2g}")
     return (
         f"room is short on the disk of {path}: less than about {wanted:.10g} MiB are free. Make"

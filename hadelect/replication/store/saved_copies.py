@@ -307,14 +307,15 @@ class SavedCopies:
         except OSError:
             return False
 
-    def bytes_on_disk(self, copy: SavedCopy) -> int:
-        """Return the disk space that a saved copy takes.
+    def room_taken(self, copy: SavedCopy) -> tuple[int, int]:
+        """Return how many bytes and inodes a saved copy takes.
 
         If the copy cannot be read, return the size that was recorded when it was made.
         """
         with contextlib.suppress(OSError), self.trees_of(copy.path) as trees:
-            return files_in(trees, copy.name).size
-        return copy.size
+            files = files_in(trees, copy.name)
+            return files.size, files.count
+        return copy.size, 0
 
     def save(self, source: Source, how: Save, cause: BreakCause | None = None) -> SavedCopy:
         """Write a new saved copy of `source`, sync it to disk, and return its description.

@@ -17,6 +17,7 @@ import stat
 from array import array
 from bisect import bisect_left
 from collections.abc import Callable, Generator, Iterable, Iterator
+from itertools import islice
 
 from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import NOTHING_KNOWN, EarlyCopies, OpenFile, Packs, pieces
@@ -228,8 +229,8 @@ class Shadow:
             ):
                 tree.remove(path)
             yield
-        for count, row in enumerate(self.wanted()):
-            self._is_many = count >= FEW
+        self._is_many = any(islice(self.wanted(), FEW, None))
+        for row in self.wanted():
             with self.trees[row.root].path_in_errors(row.path):
                 yield from self._make(row, fill, copies)
             yield

@@ -5,6 +5,7 @@ entries into the pending version, which is the next version in the catalog. Then
 entries that were written meanwhile (watching/watches.py), until a round finds no change. So if a
 scheduler writes one file and then another, no version has the second write without the first. Files
 that only grow need not stop growing. They are taken at the length that they had at that instant.
+Nor need the files of single jobs stand still, if the scheduler's module names them (job_files.py).
 
 Then the snapshot copies the changed blocks to the shadow copy (shadow.py). Small files and large
 new files come from the caches in files/blocks.py, and other blocks from the live files. Each block
@@ -25,6 +26,7 @@ from hadelect.core.replication.versions import Lineage
 from hadelect.replication.files import disk
 from hadelect.replication.files.blocks import (
     NOTHING_KNOWN,
+    PIECE,
     EarlyCopies,
     ExpectedBlocks,
     KnownBlocks,
@@ -57,13 +59,16 @@ from hadelect.replication.files.manifest import (
     blocks_of,
     digests_of,
     header_hash,
+    length_of,
     nearest_time,
 )
-from hadelect.replication.store.room import Patch
+from hadelect.replication.store.job_files import JobFiles
+from hadelect.replication.store.room import NoRoomForShadowError, Patch
 from hadelect.replication.store.shadow import Fill, Shadow
 from hadelect.replication.store.store_parts import StoreParts
 from hadelect.replication.watching.journals import Journal
 from hadelect.replication.watching.watches import EVERYWHERE, Watches, is_small
+from hadelect.schedulers.habits import NO_HABITS, Habits
 
 # --- Collect: each live entry whose stat() signature has changed goes into the pending version ---
 #
@@ -114,6 +119,7 @@ class Collector:
         self._fresh = fresh
         # If `early_copies` is None, files are only compared, and not copied.
         self.early_copies: EarlyCopies | None = None
+        self.keep_open: Callable[[EntryPath, int], None] = lambda *_: None
         # If `watches` is None, journals are read whole, like other files.
         self.watches: Watches | None = None
         self._seed: int = pending.catalog.get("seed")
@@ -276,6 +282,8 @@ class Collector:
         entry = found.root, found.path
         if not blocks.fresh:
             known = self._known(blocks.file)
+        if stat.st_size > PIECE:
+            self.keep_open(entry, fd)
         if self.early_copies is not None:
             self.early_copies.drop(entry)
             # A file without a trusted signature will be read again, so an early copy is useless.
@@ -403,6 +411,7 @@ class PathsToCheck:
     # stat() may miss a write, because the kernel sets the time when the write begins, while inotify
     # reports the write when it has ended.
     notified: frozenset[EntryPath] = frozenset()
+    left_out: frozenset[bytes] = frozenset()  # Directories with these names are not entered.
 
 
 def has_content(tree: Tree) -> bool:
@@ -454,13 +463,17 @@ class Snapshot:
         self._linked = False
         # `growing` has the files that have grown since the instant of the snapshot.
         self.growing: frozenset[EntryPath] = frozenset()
+        self._jobs = JobFiles(NO_HABITS)
+        self._vanished: set[EntryPath] = set()  # Jobs' files that were deleted after that instant.
 
-    def read_only_ends(self) -> None:
-        """Let this snapshot read only the end of an append-only file that has just grown.
+    def prepare_copy(self, habits: Habits) -> None:
+        """Make this the snapshot of a version that will be copied, and not a mere comparison.
 
-        The file must have been read whole before. watching/journals.py lists all conditions.
+        It may then read only the end of a journal. watching/journals.py lists the conditions.
         """
         self._collector.watches = self.parts.watches
+        self._collector.keep_open = self.parts.block_cache.keep_open
+        self._jobs = JobFiles(habits)
 
     def collect(self, to_check: PathsToCheck) -> bool:
         """Read the entries of `to_check` that have changed into the version that is being built.
@@ -469,7 +482,8 @@ class Snapshot:
         """
         changed = False
         self._linked = False
-        for found in self._found(to_check):
+        for seen in self._found(to_check):
+            found = self._jobs.without_draft(seen, self.trees[seen.root])
             changed |= self._collector.collect(found)
             self._linked |= found.stat is not None and _is_linked(found.stat)
         return changed
@@ -480,7 +494,7 @@ class Snapshot:
             tree.forget()
             view = View(rows, self.pending.number, self.side, index, tree)
             notified = frozenset(path for root, path in to_check.notified if root == index)
-            scan = Scan(view, exact=to_check.exact, notified=notified)
+            scan = Scan(view, exact=to_check.exact, notified=notified, left_out=to_check.left_out)
             yield from scan.among(to_check.paths)
             self.skipped |= {(index, path) for path in scan.skipped}
             for path, why in scan.unreadable.items():
@@ -505,6 +519,7 @@ class Snapshot:
             moved = self.collect(self._next_paths())
             self.growing = frozenset(self._collector.growing)
             if not moved and self.growing <= taken:
+                self._add_jobs()
                 # A scan may have seen an entry, but not its directory.
                 if self.pending.orphan() is not None:
                     self._collector.drop_orphans()
@@ -523,10 +538,22 @@ class Snapshot:
         """
         written = self.parts.watches.poll()
         again, self._collector.unproven = self._collector.unproven, set()
-        notified = self.parts.watches.unseen.mapped.union(written or (), again)
+        suspects = self.parts.watches.unseen.mapped.union(written or (), again, self._jobs.drafts)
+        notified = self._jobs.postpone(suspects, everywhere=written is EVERYWHERE)
         if written is EVERYWHERE or self._linked:
-            return PathsToCheck(notified=notified)
+            return PathsToCheck(notified=notified, left_out=self._jobs.directories)
         return PathsToCheck(tuple(sorted(notified)), notified=notified)
+
+    def _add_jobs(self) -> None:
+        """Read the jobs' files that were postponed, now that the other files have stood still."""
+        postponed = self._jobs.postponed
+        paths = EVERYWHERE if postponed is EVERYWHERE else tuple(postponed)
+        self._collector.first_round_is_over = False  # A file that has grown is read to its end.
+        for found in self._found(PathsToCheck(paths, notified=frozenset(postponed or ()))):
+            if found.stat is None:
+                self._vanished.add((found.root, found.path))
+            elif self._jobs.has(found.path):
+                self._collector.collect(found)
 
     def _read_growing_files(self) -> None:
         """Read all files that are still growing, up to the sizes that they had at one instant.
@@ -555,6 +582,11 @@ class Snapshot:
         unseen = self.parts.watches.unseen.take()
         found = self._found(replace(to_check, notified=to_check.notified | unseen))
         return any(map(self._collector.collect, found)) or self._collector.drop_orphans()
+
+    def has_held_version(self) -> bool:
+        """Return whether the live files still have every entry of the held version unchanged."""
+        known = (found for found in self._found(PathsToCheck()) if found.row is not None)
+        return not any(map(self._collector.collect, known)) and not self._collector.unreadable
 
     def missing_root(self) -> str:
         """Return a message if a path in STATE_FILE has vanished since the held version.
@@ -609,7 +641,7 @@ class Snapshot:
         return disk.printable(self.trees[entry[0]].full_path(entry[1]))
 
     def result(self, lineage: Lineage | None, shadow: Shadow | None = None) -> "SnapshotResult":
-        again = self.growing | frozenset(self._collector.unreadable)
+        again = self.growing.union(self._collector.unreadable, self._jobs.drafts, self._vanished)
         return SnapshotResult(lineage, self.warnings(), self.not_copied(), again, shadow)
 
 
@@ -630,8 +662,8 @@ class SnapshotResult:
     lineage: Lineage | None  # `lineage` is that of the new version, or None if nothing has changed.
     warnings: tuple[str, ...]
     not_copied: tuple[str, ...]  # `not_copied` has the warnings that mean a loss at a failover.
-    # `again` has the entries that the next snapshot must read, because they have grown since or
-    # could not be read.
+    # `again` has the entries that the next snapshot must read, because they have grown since,
+    # could not be read, or were left out.
     again: frozenset[EntryPath]
     shadow: Shadow | None = None  # `shadow` updates the shadow copy to the new version.
 
@@ -651,6 +683,7 @@ class Order:
     exact: bool
     accept_empty: bool
     always: bool = False  # `always` asks for a version even if nothing has changed.
+    habits: Habits = NO_HABITS  # Those of a scheduler that runs and has job directories.
 
 
 def take_snapshot(parts: StoreParts, order: Order) -> SnapshotResult:
@@ -683,30 +716,48 @@ def _attempt(parts: StoreParts, order: Order) -> SnapshotResult | None:
         result = _make_pending_version(parts, order)
     shadow = result.shadow
     if shadow is None:
+        if result.lineage is not None:
+            _finish_without_shadow(parts)
         return result
     parts.watches.surveyed()
-    parts.room.for_patch(shadow, Patch.SNAPSHOT)
+    # A busy scheduler deletes some job's files during every long copy, so a retry would not help.
+    missed: set[EntryPath] | None = set() if order.habits.job_directories else None
     try:
+        parts.room.for_patch(shadow, Patch.SNAPSHOT)
         with parts.catalog.reading():
-            shadow.patch(_blocks(parts), parts.early_copies)
+            shadow.patch(_blocks(parts, missed), parts.early_copies)
+    except NoRoomForShadowError:
+        parts.room.is_shadow_stopped = True
+        _finish_without_shadow(parts)
+        return result
     except _BlockChanged:
         parts.abandon(shadow.number)
         return None
     with parts.catalog.transaction():
         shadow.finish()
         parts.catalog.finish(shadow.number, (0, 1))
+        shadow.doubt(missed or ())
     return result
+
+
+def _finish_without_shadow(parts: StoreParts) -> None:
+    """Complete the pending version. Peers get its content from the live files, while that lasts."""
+    for root in parts.roots:
+        disk.sync_all(root.parent)
+    with parts.catalog.transaction():
+        parts.catalog.mark_complete(parts.catalog.head(), (parts.catalog.live,))
 
 
 def _make_pending_version(parts: StoreParts, order: Order) -> SnapshotResult:
     """List the live files in the catalog as a new version, but do not copy them yet.
 
     The result has the version's lineage, and in `shadow` an object that copies the version to the
-    shadow copy. Both are None if nothing has changed and `order.always` is false. The content that
-    the copying will overwrite is put aside first, because older versions need it.
+    shadow copy. Both are None if nothing has changed and `order.always` is false. There is no
+    `shadow` either while room is short. The content that the copying will overwrite is put aside
+    first, because older versions need it.
     """
     snapshot = Snapshot(parts, parts.early_copies)
-    snapshot.read_only_ends()
+    snapshot.prepare_copy(order.habits)
     if order.exact:
         parts.watches.journals.suspect_all()
     pending = snapshot.pending
@@ -731,16 +782,19 @@ def _make_pending_version(parts: StoreParts, order: Order) -> SnapshotResult:
         snapshot.refuse_empty()
     lineage = order.name(pending)
     pending.set_lineage(lineage)
+    if parts.room.is_shadow_stopped:
+        return snapshot.result(lineage)
     shadow = parts.survey(pending.number, everywhere=where.paths is EVERYWHERE)
     shadow.preserve(parts.packs, parts.room.for_pack)
     return snapshot.result(lineage, shadow)
 
 
-def _blocks(parts: StoreParts) -> Fill:
+def _blocks(parts: StoreParts, missed: set[EntryPath] | None) -> Fill:
     """Return a function that supplies the content which a snapshot writes to the shadow copy.
 
-    The function takes each block from the snapshot's cache, or else from the live file. It raises
-    _BlockChanged if the live file has changed since it was hashed.
+    The function takes each block from the snapshot's cache, or else from the live file. If
+    that file has changed since it was hashed, the function supplies zeros and adds the file to
+    `missed`. If `missed` is None, it raises _BlockChanged instead.
     """
 
     def fill(row: Row, first: int, wanted: bytes, into: int) -> Iterator[tuple[int, bytes]]:
@@ -750,12 +804,17 @@ def _blocks(parts: StoreParts) -> Fill:
             return
         ref = BlockRef(row.root, row.path, first, len(wanted) // DIGEST)
         data, is_there = parts.reader.read_and_clone(ref, row.size, into)
-        if digests_of(data) != wanted:
-            if not parts.reader.may_read_live(row):
-                yield first, parts.reader.read(parts.catalog.live_number, ref)
-                return
-            raise _BlockChanged
-        if not is_there:
+        if digests_of(data) == wanted:
+            if not is_there:
+                yield first, data
+        elif digests_of(data := parts.block_cache.read_open(ref, row.size)) == wanted:
             yield first, data
+        elif not parts.reader.may_read_live(row):
+            yield first, parts.reader.read(parts.catalog.live_number, ref)
+        elif missed is None:
+            raise _BlockChanged
+        else:
+            missed.add((row.root, row.path))
+            yield first, bytes(length_of(ref, row.size))
 
     return fill

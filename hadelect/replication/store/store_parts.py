@@ -155,8 +155,9 @@ class StoreParts:
 
     def whole_versions(self) -> list[VersionRow]:
         """Return the versions whose blocks were not deleted for lack of room, newest first."""
-        first = min(self.packs.restorable_from, self.catalog.live_number)
-        return [version for version in self.catalog.versions() if version.id >= first]
+        held = self.catalog.live_number
+        first, lost = min(self.packs.restorable_from, held), self.room.live_only - {held}
+        return [one for one in self.catalog.versions() if one.id >= first and one.id not in lost]
 
     def prune(self, keep: int, pinned: Iterable[int]) -> None:
         """Delete old versions and free their disk space, so that about `keep` versions remain.
@@ -175,15 +176,15 @@ class StoreParts:
         # version before an accident (losses.py).
         young = {number for number, at in replaced if abs(now - at) < self._least_seconds(number)}
         sides = self.catalog.version_of(0), self.catalog.version_of(1)
-        wanted = {*versions_to_keep(self.whole_versions(), keep, now), *young, *pinned}
-        # A version whose blocks were deleted for lack of room stays only while a side has it.
-        wanted = {number for number in wanted if number >= self.packs.restorable_from} | {*sides}
+        # Even without its blocks, a version spares a peer that has it the list of all entries.
+        wanted = {*versions_to_keep(self.whole_versions(), keep, now), *young, *pinned, *sides}
         kept = sorted(number for number, _ in taken if number in wanted)
         if len(kept) == len(taken):
             return
         with self.catalog.transaction():
             self.catalog.drop_others(kept)
         self.extended.intersection_update(kept)
+        self.room.live_only.intersection_update(kept)
         self.packs.drop_before(kept[0])
         same = self.catalog.version_of(0) == self.catalog.version_of(1)
         if same and not self.catalog.has_doubtful() and self.packs.needs_cleanup():
@@ -275,6 +276,7 @@ class CatchUp:
             self._shadow.finish()
             catalog.finish(self.number, (self._shadow.side,))
             catalog.put("catching_up", None)
+        self._parts.room.live_only.discard(self.number)
         self._parts.reader.forget()
         return False
 

@@ -80,6 +80,7 @@ from hadelect.replication.store.switch import (
     restore_version,
 )
 from hadelect.replication.watching.watches import EVERYWHERE, Watches, is_slow_to_scan
+from hadelect.schedulers.habits import NO_HABITS, Habits
 from hadelect.supervisor import state_lock
 
 # --- Options and answers of the store ---
@@ -91,8 +92,7 @@ class Options:
     lock: Path
     # `keep` is REPLICATION_KEEP: so many versions can be restored, including the newest.
     keep: int = 10
-    # `append_only` has the base names of the files to which the scheduler only appends.
-    append_only: tuple[str, ...] = ()
+    habits: Habits = NO_HABITS
 
 
 @frozen_struct
@@ -153,7 +153,7 @@ def open_parts(directory: Path, roots: Sequence[Path], options: Options) -> tupl
     with ExitStack() as held:
         held.callback(os.close, lock)
         catalog = Catalog(directory / "catalog.sqlite", [str(root) for root in roots])
-        if options.append_only:
+        if options.habits != NO_HABITS:
             catalog.expect_many_versions()
         trees = [Root(root) for root in roots]
         packs = Packs(directory / "packs", catalog)
@@ -161,7 +161,7 @@ def open_parts(directory: Path, roots: Sequence[Path], options: Options) -> tupl
         caches = BlockCache(directory), EarlyCopies(trees)
         copies = SavedCopies(directory / "aside", trees)
         room = Room(catalog, trees, packs, copies)
-        watches = Watches(trees, options.append_only)
+        watches = Watches(trees, options.habits.append_only)
         parts = StoreParts(
             catalog, trees, packs, reader, RotCheck(), watches, *caches, copies, room, set()
         )
@@ -381,7 +381,33 @@ class Store:
         """
         self._refuse_deleted_store()
         with store_errors(self._directory):
-            return self._parts.room.check()
+            report = self._parts.room.check()
+            if self._is_shadow_in_the_way() and self._has_held_version():
+                self._give_up_shadow()
+            return report
+
+    def _is_shadow_in_the_way(self) -> bool:
+        is_in_the_way = self._incoming is None and self._parts.room.is_shadow_in_the_way()
+        return is_in_the_way and self.is_in_use() and not self.obstacle(True)
+
+    def _has_held_version(self) -> bool:
+        """Return whether the shadow copy could be made again from the live files.
+
+        After an `rm -rf` it could not. This works on a full disk, because it commits nothing.
+        """
+        catalog = self._parts.catalog
+        if catalog.unfinished() or catalog.shadow_number > catalog.live_number:
+            return False
+        try:
+            catalog.begin()
+            return Snapshot(self._parts).has_held_version()
+        finally:
+            catalog.rollback()
+
+    def _give_up_shadow(self) -> None:
+        self._end_unfinished_work()
+        self._parts.room.give_up_shadow()
+        self._read_held()
 
     def _refuse_obstacle(self, *, replaces: bool) -> None:
         if because := self.obstacle(replaces):
@@ -407,6 +433,8 @@ class Store:
         self.expected_files.write(seen=seen)
         if seen:
             self._note_directory()
+        if self._parts.room.is_shadow_stopped:
+            self._parts.room.live_only.add(self._parts.catalog.live_number)
         self._parts.prune(self.keep, tuple(self.read_only.pins))
 
     def _note_directory(self, *, for_good: bool = False) -> None:
@@ -496,7 +524,11 @@ class Store:
             if gap is BreakCause.OTHER_DIRECTORY:
                 self._refuse_unused_directory()
             name = partial(self._saver.before_version, lineage_of=lineage_of, gap=gap)
-            return self._take(Order(name, exact, accept_empty))
+            habits = self._options.habits
+            is_busy = bool(habits.job_directories) and self.is_in_use()
+            return self._take(
+                Order(name, exact, accept_empty, habits=habits if is_busy else NO_HABITS)
+            )
 
     def after_deletion(self) -> Version | None:
         """Make a saved copy of the last whole version, after somebody has deleted the live files.
@@ -556,6 +588,8 @@ class Store:
             self._last_writes.mark_content_known(gaps)
         self.warnings, self.not_copied = taken.warnings, taken.not_copied
         self._after_new_version()
+        if self._is_shadow_in_the_way():
+            self._give_up_shadow()
         return taken.lineage
 
     def mark(self, lineage_of: LineageOf) -> Lineage:
@@ -592,7 +626,8 @@ class Store:
         StoreError.
         """
         behind = is_behind(self._parts) and self._incoming is None
-        if not behind or self._lost == self._parts.catalog.live_number:
+        is_lost = self._lost == self._parts.catalog.live_number
+        if not behind or is_lost or self._parts.room.is_shadow_stopped:
             return False
         if self.obstacle(True):  # This raises no error, because a new leader's mark() must go on.
             return False

@@ -2,6 +2,7 @@
 queue).
 """
 
+from hadelect.schedulers.habits import Habits
 from hadelect.schedulers.htcondor.collector_ad import CollectorAd
 from hadelect.schedulers.htcondor.negotiator import NegotiatorService
 from hadelect.schedulers.htcondor.program import JOB_LOG, NEGOTIATOR, SCHEDD, CondorDaemon, Schedd
@@ -16,8 +17,8 @@ MODULE = Module(
     NegotiatorRecipe,
     NegotiatorService,
     CollectorAd,
-    append_only=("Accountantnew.log",),
+    Habits(append_only=("Accountantnew.log",)),
 )
 SCHEDD_MODULE = Module(
-    "schedd", SCHEDD, Schedd, ScheddRecipe, ScheddService, append_only=(JOB_LOG,)
+    "schedd", SCHEDD, Schedd, ScheddRecipe, ScheddService, habits=Habits(append_only=(JOB_LOG,))
 )

@@ -1,0 +1,44 @@
+"""Lets a snapshot end although the running scheduler never stops writing the files of new jobs.
+
+Only the other files, such as Slurm's job_state, must stand still for an instant. The jobs' files
+that were written until then are read afterwards, so each job that the version names has its files.
+A job's files that have vanished by then stay in the version, because it may still name that job.
+"""
+
+import os
+from collections.abc import Iterable
+
+from hadelect.replication.files.file_tree import EntryPath, Found, Tree
+from hadelect.replication.watching.watches import EVERYWHERE, Paths, union
+from hadelect.schedulers.habits import Habits
+
+
+class JobFiles:
+    """What one snapshot postpones or leaves out. Without habits, that is nothing."""
+
+    def __init__(self, habits: Habits) -> None:
+        self.directories = frozenset(map(os.fsencode, habits.job_directories))
+        self._suffix = os.fsencode(habits.draft_suffix)
+        self.postponed: Paths = set()
+        self.drafts: set[EntryPath] = set()
+
+    def has(self, path: bytes) -> bool:
+        return not self.directories.isdisjoint(path.split(b"/"))
+
+    def postpone(self, entries: Iterable[EntryPath], *, everywhere: bool) -> frozenset[EntryPath]:
+        """Remember the jobs' files among `entries` for later, and return the other entries."""
+        every = frozenset(entries)
+        jobs = {entry for entry in every if self.has(entry[1])} if self.directories else set()
+        self.postponed = union(self.postponed, jobs)
+        if everywhere and self.directories:
+            self.postponed = EVERYWHERE
+        return every - jobs
+
+    def without_draft(self, found: Found, tree: Tree) -> Found:
+        """Present a draft as missing, so that a large file is not copied under two names."""
+        if found.stat is None or not self._suffix or not found.path.endswith(self._suffix):
+            return found
+        if tree.stat(found.path.removesuffix(self._suffix)) is None:
+            return found
+        self.drafts.add((found.root, found.path))
+        return Found(found.root, found.path, None, found.row)

@@ -1,0 +1,20 @@
+"""What the replication daemon may assume about the way in which a scheduler writes its files."""
+
+from hadelect.core.frozen import frozen_struct
+
+
+@frozen_struct
+class Habits:
+    """All names are without their directory. A program without a module has no known habits."""
+
+    # Files that the scheduler keeps open and only appends to, or replaces by a rename.
+    append_only: tuple[str, ...] = ()
+    # Directories with the files of single jobs. The scheduler completes a job's files before any
+    # other file names the job, never changes them, and ignores those of a job that nothing names.
+    job_directories: tuple[str, ...] = ()
+    # The scheduler writes a file's next content under its name with this suffix. Nothing reads such
+    # a draft while the file itself exists.
+    draft_suffix: str = ""
+
+
+NO_HABITS = Habits()

@@ -1,0 +1,111 @@
+"""A leader's second copy stops growing, and is deleted, before the scheduler runs out of room."""
+
+import contextlib
+import os
+import shutil
+
+import pytest
+
+from hadelect.core.replication.room import LARGE_BYTES, MIB
+from hadelect.replication.files.disk import EmptyStateError, StoreError
+from hadelect.schedulers.slurm import HABITS
+from tests.replication.machines import ALARM, Member, concerns, follow, replace_files, same, tree
+from tests.replication.test_job_files import running, with_slurm
+from tests.replication.test_room import leave_free, names, needs_root
+from tests.replication.test_small_disks import in_a_namespace, mount
+
+pytestmark = needs_root
+INODES = 3000
+JOBS = 800  # Their 2,400 inodes fit once, but not twice.
+
+
+def with_few_inodes(place):
+    return Member(mount(place / "small", options=b"nr_inodes=%d" % INODES), habits=HABITS)
+
+
+def shadow_of(member):
+    return member.spool.with_name(".spool.hadelect")
+
+
+def burst(slurm, each_round):
+    for _ in range(JOBS // 50):
+        for _ in range(50):
+            slurm.submit()
+        slurm.save()
+        each_round()
+
+
+@pytest.mark.full
+def test_every_job_finds_room_and_reaches_a_standby_that_has_room(place):
+    """The second copy returns with the room, and only whole versions are offered meanwhile."""
+
+    def story():
+        leader, standby = with_few_inodes(place), Member(place / "standby")
+        with with_slurm(leader) as slurm:
+            burst(slurm, lambda: follow(leader, standby))
+            assert same(leader, standby)
+            assert not shadow_of(leader).exists()
+            assert "second copy" in leader.store.check_room().warnings[-1]
+            assert names(leader) == [str(leader.store.held.version)]
+            for number in sorted(slurm.queue)[50:]:
+                slurm.purge(number)
+            follow(leader, standby)
+            assert not leader.store.check_room().warnings
+            while leader.store.catch_up():
+                pass
+            assert tree(shadow_of(leader)) == tree(leader.spool) == tree(standby.spool)
+
+    in_a_namespace(story)
+
+
+@pytest.mark.full
+def test_a_standby_stops_and_keeps_its_newest_version(place):
+    def story():
+        leader, standby, refusals = Member(place / "leader"), with_few_inodes(place), []
+
+        def try_to_follow():
+            try:
+                follow(leader, standby)
+            except StoreError as error:
+                refusals.append(str(error))
+
+        with with_slurm(leader) as slurm:
+            burst(slurm, try_to_follow)
+        assert "inodes more" in refusals[-1]
+        assert "inodes are short" in standby.store.check_room().warnings[0]
+        assert not standby.store.look().dirty
+        assert os.statvfs(standby.path).f_favail > 0
+
+    in_a_namespace(story)
+
+
+def with_a_large_state(place):
+    """Return a head node that has a saved copy with an alarm."""
+    leader = Member(mount(place / "small", options=b"size=%d" % (128 * MIB)))
+    other = Member(place / "other")
+    other.queue.write_bytes(b"the pool's")
+    other.snap()
+    leader.queue.write_bytes(b"ours")
+    replace_files(other, leader, live=ALARM)
+    leader.spool.mkdir()
+    for number in range(LARGE_BYTES // MIB):
+        (leader.spool / str(number)).write_bytes(os.urandom(MIB))
+    leader.snap()
+    return leader
+
+
+@pytest.mark.parametrize("case", ["runs", "is stopped", "has lost its files"])
+def test_a_disk_that_others_have_filled_gets_back_only_what_can_be_made_again(place, case):
+    def story():
+        leader = with_a_large_state(place)
+        with contextlib.nullcontext() if case == "is stopped" else running(leader):
+            if case == "has lost its files":
+                shutil.rmtree(leader.spool)
+                with pytest.raises(EmptyStateError):
+                    leader.snap()
+            leave_free(leader, 0)
+            leader.store.check_room()
+            assert shadow_of(leader).exists() is (case != "runs")
+            assert list(concerns(leader).values()) == ["alarm"]
+
+    in_a_namespace(story)

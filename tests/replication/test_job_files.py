@@ -1,0 +1,207 @@
+"""A running Slurm gets versions, however fast it takes jobs, and each job in them has its files."""
+
+import contextlib
+import fcntl
+import itertools
+import os
+import random
+from collections.abc import Iterator
+
+import pytest
+
+from hadelect.replication.files import blocks, disk
+from hadelect.replication.files.disk import GoneError, UnstableError
+from hadelect.replication.files.file_tree import Tree
+from hadelect.replication.store import snapshot
+from hadelect.replication.watching import inotify, watches
+from hadelect.schedulers.habits import NO_HABITS
+from hadelect.schedulers.slurm import HABITS
+from tests.replication.machines import Member, follow, replicate, same, tree
+from tests.replication.slurm_writer import SlurmWriter, directory_of, listed_in, script_of
+
+
+@contextlib.contextmanager
+def running(member: Member) -> Iterator[None]:
+    with member.lock.open("a") as lock:
+        fcntl.flock(lock, fcntl.LOCK_SH)
+        yield
+
+
+@contextlib.contextmanager
+def with_slurm(member: Member, jobs: int = 5) -> Iterator[SlurmWriter]:
+    member.spool.mkdir()
+    slurm = SlurmWriter(member.spool)
+    for _ in range(jobs):
+        slurm.submit()
+    slurm.save()
+    with contextlib.closing(member.store), running(member):
+        yield slurm
+
+
+@pytest.fixture
+def leader(place):
+    return Member(place / "leader", habits=HABITS)
+
+
+@pytest.fixture
+def slurm(leader):
+    with with_slurm(leader) as writer:
+        yield writer
+
+
+@contextlib.contextmanager
+def meanwhile(monkeypatch, member, work):
+    """The scheduler does `work` before each stat() of the store in its files."""
+    stat, live = Tree.stat, os.fsencode(member.spool)
+
+    def late(self, path):
+        if path and self.full_path(b"") == live:
+            work()
+        return stat(self, path)
+
+    with monkeypatch.context() as patched:
+        patched.setattr(Tree, "stat", late)
+        yield
+
+
+@pytest.mark.parametrize("habits", [HABITS, NO_HABITS], ids=["Slurm", "no module"])
+def test_only_a_module_lets_a_snapshot_end_under_endless_submissions(place, monkeypatch, habits):
+    leader, poll = Member(place / "leader", habits=habits), watches.Watches.poll
+    monkeypatch.setattr(snapshot, "SETTLE_CPU_SECONDS", 0)
+    with with_slurm(leader) as slurm:
+        monkeypatch.setattr(watches.Watches, "poll", lambda self: (slurm.submit(), poll(self))[1])
+        if habits is HABITS:
+            assert leader.snap()
+        else:
+            with pytest.raises(UnstableError):
+                leader.snap()
+
+
+def steps_of(slurm, dice, purged):
+    """Yield after each deed. `purged` gets the job_state that was on disk at each job's purge."""
+    for _ in range(40):
+        deed = dice.random()
+        if deed < 0.5:
+            slurm.submit()
+        elif deed < 0.8 and slurm.queue:
+            number = dice.choice(sorted(slurm.queue))
+            purged[number] = save_number(slurm.state)
+            slurm.purge(number)
+        else:
+            slurm.begin_save()
+            yield
+            slurm.end_save()
+        yield from itertools.repeat(None, dice.randrange(1, 6))
+
+
+def save_number(state):
+    return int((state / "job_state").read_bytes().split()[1])
+
+
+def has_script(state, number):
+    script = directory_of(state, number) / "script"
+    return script.exists() and script.read_bytes() == script_of(number)
+
+
+@pytest.mark.parametrize(
+    "case", list(itertools.product(["both", "events", "scans"], range(4))), ids=str
+)
+def test_a_version_is_no_worse_than_a_crash(leader, slurm, target, monkeypatch, case):
+    """A job lacks its script only if it was purged while that job_state was on disk.
+
+    The other exception is a job that came and went within the snapshot.
+    """
+    found_by, seed = case
+    if found_by == "events":
+        monkeypatch.setattr(watches, "FEW", 0)
+    if found_by == "scans":
+        monkeypatch.setattr(inotify, "create", lambda: os.open("/", os.O_WRONLY))
+    purged, before = {}, set(slurm.queue)
+    steps = steps_of(slurm, random.Random(seed), purged)
+    follow(leader, target)
+    for _ in steps:
+        known, next_id = before & set(slurm.queue), slurm.next_id
+        with meanwhile(monkeypatch, leader, lambda: next(steps, None)):
+            if leader.snap() is None:
+                continue
+        replicate(leader, target)
+        saved, listed = save_number(target.spool), listed_in(target.spool)
+        before = {one for one in range(slurm.next_id) if has_script(target.spool, one)}
+        assert {one for one in (*listed, *range(1, next_id)) if one not in purged} <= before
+        assert {one for one in known.intersection(listed) if purged.get(one, 0) > saved} <= before
+    if leader.snap():
+        replicate(leader, target)
+    assert same(leader, target)
+
+
+def test_a_draft_is_copied_only_if_a_start_would_need_it(leader, slurm, target):
+    follow(leader, target)
+    slurm.begin_save()
+    assert leader.snap() is None
+    (leader.spool / "job_state").rename(leader.spool / "job_state.old")
+    follow(leader, target)
+    assert same(leader, target)
+
+
+def test_a_draft_that_a_stopped_scheduler_has_left_is_copied(leader, target, monkeypatch):
+    monkeypatch.setattr(watches, "FEW", 0)
+    leader.spool.mkdir()
+    slurm = SlurmWriter(leader.spool)
+    slurm.save()
+    follow(leader, target)
+    with running(leader):
+        slurm.begin_save()
+        leader.snap()
+    follow(leader, target)
+    assert (target.spool / "job_state.new").exists()
+    leader.store.close()
+
+
+@contextlib.contextmanager
+def after_the_reading(monkeypatch, work):
+    """The scheduler does `work` after each commit, so also between the hashing and the copy."""
+    with monkeypatch.context() as patched:
+        patched.setattr(disk, "before", lambda step: step == "committed" and work())
+        yield
+
+
+def test_a_large_file_is_copied_although_it_is_replaced_each_time(
+    leader, slurm, target, monkeypatch
+):
+    def save():
+        slurm.queue[1] = b"%010d" % 1 + os.urandom(blocks.PIECE // 2).hex().encode()
+        slurm.save()
+
+    follow(leader, target)
+    save()
+    wanted = tree(leader.spool)
+    with after_the_reading(monkeypatch, save):
+        leader.snap()
+    replicate(leader, target)
+    assert tree(target.spool) == wanted
+
+
+def test_jobs_that_vanish_during_a_long_copy_cost_one_version(leader, slurm, target, monkeypatch):
+    monkeypatch.setattr(blocks, "MAX_CACHED_BLOCKS", 0)
+    with after_the_reading(monkeypatch, lambda: slurm.purge(min(slurm.queue))):
+        assert leader.snap()
+    with pytest.raises(GoneError):
+        replicate(leader, target)
+    follow(leader, target)
+    assert same(leader, target)
+    assert tree(leader.spool.with_name(".spool.hadelect")) == tree(leader.spool)
+
+
+def test_a_store_that_remembers_its_buckets_agrees_with_one_that_reads_them(leader, slurm, target):
+    dice = random.Random(1)
+    for _ in range(6):
+        for _ in range(100):
+            slurm.submit()
+        for number in dice.sample(sorted(slurm.queue), 30):
+            slurm.purge(number)
+        with pytest.raises(ZeroDivisionError):
+            leader.store.snapshot(lambda _: 1 / 0)
+        slurm.submit()
+        follow(leader, target)
+        target.reopen()
+    assert same(leader, target)
