@@ -16,6 +16,7 @@ from tempfile import TemporaryDirectory
 import pytest
 
 from tests.bench import (
+    bench_burst,
     bench_busy,
     bench_config,
     bench_failover,
@@ -55,6 +56,7 @@ class Effort:
     days: tuple[int, int] = (3, 80)  # Runs of the simulator, days in each.
     state: bench_replication.Amount = bench_replication.Amount()
     queue: bench_queue.Amount = bench_queue.Amount()
+    burst: bench_burst.Amount = bench_burst.Amount()
     journal: bench_journal.Amount = bench_journal.Amount()
 
 
@@ -71,6 +73,7 @@ QUICK = Effort(
         size=128, appends=3, files=5000, jobs=2000, busy=6, full_speed=6.0
     ),
     queue=bench_queue.Amount(jobs=(10_000,), changes=10, stream_seconds=10, moves=2),
+    burst=bench_burst.Amount(jobs=4000),
     journal=bench_journal.Amount(lines=100, files=10_000, interval=5),
 )
 
@@ -135,6 +138,10 @@ def queue(effort: Effort, found: Found) -> None:
     found.rows += bench_queue.measure(effort.queue)
 
 
+def burst(effort: Effort, found: Found) -> None:
+    found.rows += bench_burst.measure(effort.burst)
+
+
 def journal(effort: Effort, found: Found) -> None:
     found.rows += bench_journal.measure(effort.journal)
 
@@ -158,6 +165,7 @@ PARTS: tuple[Part, ...] = (
     busy,
     replication,
     queue,
+    burst,
     journal,
     configuration,
     simulator,

@@ -81,7 +81,16 @@ class Machine:
         }
         for name, text in files.items():
             (content / "upper/etc" / name).write_text(text + "\n")
-        run("mkfs.ext4", "-q", "-i", 8192, "-d", content, self.home / "disk.img", "2G")
+        run(
+            "mkfs.ext4",
+            "-q",
+            "-i",
+            8192,
+            "-d",
+            content,
+            self.home / "disk.img",
+            f"{self.site.gigabytes}G",
+        )
         run("rm", "-rf", content)
 
     # -- power and cable -------------------------------------------------------------------------
@@ -229,7 +238,8 @@ def _name_of(pid: int) -> str:
 class Site:
     """Some machines, and a directory /shared that all of them mount."""
 
-    def __init__(self, home: Path, root: Path, names: Sequence[str]) -> None:
+    def __init__(self, home: Path, root: Path, names: Sequence[str], gigabytes: int = 2) -> None:
+        self.gigabytes = gigabytes  # Of each machine's disk.
         self.home, self.root, self.shared = home, root, home / "shared"
         self.prefix = f"hadelect-{os.getpid()}-{secrets.token_hex(2)}"
         self.cgroup = Path(run("findmnt", "-nt", "cgroup2", "-o", "TARGET").split()[0], self.prefix)

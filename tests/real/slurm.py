@@ -2,8 +2,10 @@
 
 import time
 from collections.abc import Collection, Sequence
+from pathlib import Path
 
 from tests.e2e.lab import until
+from tests.real import manual
 from tests.real.batch import Batch
 from tests.real.machines import Site, on_all
 
@@ -11,6 +13,8 @@ NAMES = ("cm1", "cm2", "login")  # The last one is also the compute node and the
 STATE = "/var/lib/slurm/slurmctld"
 SHARED_STATE = "/shared/slurmctld"
 GHOST_SECONDS = 120
+SAVE_SECONDS = 6  # Between two saves of a busy slurmctld.
+INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
 
 POOL_CONF = """
 ProctrackType=proctrack/linuxproc
@@ -72,6 +76,32 @@ class Cluster(Batch):
         on_all(self.heads[:controllers], "systemctl enable --now slurmctld")
         self.login.sh("systemctl enable --now munge slurmd")
         self.answers()
+
+    def install(self, package: Path, pool_conf: str = POOL_CONF) -> None:
+        manual.install(self.machines, package)
+        for machine in self.machines:
+            machine.write("/etc/slurm/pool.conf", pool_conf)
+            machine.write("/etc/slurm/cgroup.conf", "CgroupPlugin=disabled\n")
+        on_all(self.machines, "systemctl enable --now munge; systemctl mask slurmctld")
+
+    def set_up(self, state: str = STATE) -> None:
+        """Make a new cluster under hadelect, by the steps of `init`."""
+        heads, login, is_shared = self.heads, self.login, state == SHARED_STATE
+        edit = f"sed 's/,cm3(/(/; s,{STATE},{state},' {manual.DEPLOY}/slurm/slurm.conf"
+        on_all(self.machines, f"{edit} > /etc/slurm/slurm.conf")
+        login.sh("chmod 755 /shared")
+        on_all(heads, f"install -d -o slurm -g slurm -m 700 {state}")
+        manual.init(
+            heads[0], {"cm2": heads[1], "login": login}, INIT + " --state-is shared" * is_shared
+        )
+        on_all(self.machines, "systemctl daemon-reload")
+        on_all(
+            heads,
+            f"systemctl enable --now {'' if is_shared else 'hadelect-replication'} hadelect-had",
+        )
+        login.sh("systemctl enable --now hadelect-had slurmd")
+        self.answers()
+        on_all(self.machines, "sync")
 
     def answers(self) -> None:
         self.login.wait_for("timeout 5 squeue")

@@ -12,12 +12,10 @@ from tests.real.judge import Judge, judged
 from tests.real.machines import Machine, Site, on_all, power_cut
 from tests.real.manual import DEPLOY, all_ok
 from tests.real.packages import CHECKOUT
-from tests.real.slurm import NAMES, OLD_CONF, SHARED_STATE, STATE, Cluster
+from tests.real.slurm import INIT, NAMES, OLD_CONF, SAVE_SECONDS, SHARED_STATE, STATE, Cluster
 
 PROBE = f"{DEPLOY}/slurm/slurmctld-answers /tmp/answered"
-INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
 PLUGINS = "/usr/lib/*/slurm-wlm"
-SAVE_SECONDS = 6  # Between two saves of a busy slurmctld.
 
 
 def typed(command: str) -> str:

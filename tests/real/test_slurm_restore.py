@@ -10,10 +10,9 @@ import pytest
 from tests.real import manual
 from tests.real.judge import Judge, judged
 from tests.real.machines import Machine, Site, on_all
-from tests.real.manual import DEPLOY, all_ok
-from tests.real.slurm import NAMES, POOL_CONF, SHARED_STATE, STATE, Cluster
+from tests.real.manual import all_ok
+from tests.real.slurm import NAMES, SHARED_STATE, STATE, Cluster
 
-INIT = "hadelect init --scheduler slurm --members cm1,cm2 --witness login --address 10.0.0.100/24"
 BACKUP = "/backup/state.tar"
 HIDDEN = "/var/lib/slurm/.slurmctld.hadelect"
 JAIL = f"""
@@ -34,31 +33,10 @@ def cluster(
     site = Site(tmp_path_factory.mktemp("restore"), root, NAMES)
     cluster = Cluster(site)
     with site.running():
-        manual.install(site.machines, package)
-        for machine in site.machines:
-            machine.write("/etc/slurm/pool.conf", POOL_CONF)
-            machine.write("/etc/slurm/cgroup.conf", "CgroupPlugin=disabled\n")
-        on_all(site.machines, "systemctl enable --now munge; systemctl mask slurmctld")
-        set_up(cluster)
+        cluster.install(package)
+        cluster.set_up()
         cluster.submit(30)
         yield cluster
-
-
-def set_up(cluster: Cluster, state: str = STATE) -> None:
-    heads, login, is_shared = cluster.heads, cluster.login, state == SHARED_STATE
-    edit = f"sed 's/,cm3(/(/; s,{STATE},{state},' {DEPLOY}/slurm/slurm.conf"
-    on_all(cluster.machines, f"{edit} > /etc/slurm/slurm.conf")
-    login.sh("chmod 755 /shared")
-    on_all(heads, f"install -d -o slurm -g slurm -m 700 {state}")
-    manual.init(
-        heads[0], {"cm2": heads[1], "login": login}, INIT + " --state-is shared" * is_shared
-    )
-    on_all(cluster.machines, "systemctl daemon-reload")
-    on_all(
-        heads, f"systemctl enable --now {'' if is_shared else 'hadelect-replication'} hadelect-had"
-    )
-    login.sh("systemctl enable --now hadelect-had slurmd")
-    cluster.answers()
 
 
 def set_up_anew(cluster: Cluster, state: str = STATE) -> None:
@@ -68,7 +46,7 @@ def set_up_anew(cluster: Cluster, state: str = STATE) -> None:
     cluster.login.sh("systemctl stop slurmd")
     old = f"/var/lib/hadelect /etc/hadelect/* {STATE}* /var/lib/slurm/.slurmctld*"
     on_all(cluster.machines, f"rm -rf {old} /etc/systemd/system/hadelect-had.service.d")
-    set_up(cluster, state)
+    cluster.set_up(state)
     all_ok(cluster.login)
 
 

@@ -1,0 +1,87 @@
+"""A burst of submissions to a state that is written as slurmctld writes it."""
+
+import time
+from collections import deque
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+from tests.bench.bench_queue import cpu_ms, with_own_watches
+from tests.bench.bench_replication import MEMORY, PATIENCE, peak_mb, state_of
+from tests.bench.system import SETTLING
+from tests.bench.system_hadelect import AS_SHIPPED, built
+from tests.bench.table import Goal, Row, main_goal, row
+from tests.e2e.host import Host
+from tests.e2e.journals import with_module
+from tests.e2e.lab import Pool, until
+from tests.e2e.replicas import replicating
+from tests.replication.slurm_writer import SlurmWriter, directory_of
+
+SAVE_SECONDS = 5
+SHARES = 4  # The costs of the first and of the last such share of the jobs are compared.
+
+
+@dataclass(frozen=True, slots=True)
+class Amount:
+    jobs: int = 20_000
+    rate: int = 150  # Jobs a second.
+
+
+def measure(amount: Amount) -> list[Row]:
+    lags, costs, count = list[float](), list[list[float]](), amount.jobs // SHARES
+    with pool() as (writer, heads):
+        for _ in range(SHARES):
+            before = list(map(cpu_ms, heads))
+            lags += burst(writer, heads[1], count, amount.rate)
+            costs.append(
+                [(cpu_ms(one) - was) / count for one, was in zip(heads, before, strict=True)]
+            )
+        memory = list(map(peak_mb, heads))
+    name = f"burst of {amount.jobs:,} jobs"
+    leader, standby = zip(*costs, strict=True)
+    growth = f"{name}: the leader's CPU for a late job, against an early one"
+    return [
+        main_goal(f"{name}: a job -> live there", "ms", lags, Goal(p99=1000)),
+        main_goal(growth, "x", [leader[-1] / leader[0]], Goal(median=1.3)),
+        row("  the leader's CPU for a job", "ms", leader),
+        row("  the standby's CPU for a job", "ms", standby),
+        row(f"{name}: peak memory", "MB", memory, MEMORY),
+    ]
+
+
+@contextmanager
+def pool() -> Iterator[tuple[SlurmWriter, tuple[Host, Host]]]:
+    with built(Pool("majority", witnesses=1, preset="", more=AS_SHIPPED)) as lab:
+        leader, standby, witness = lab.hosts
+        for host in lab.hosts:
+            state_of(host).mkdir(parents=True)
+            host.configure({**lab.settings(host), **replicating(lab.hosts[:2], state_of(host))})
+        writer = SlurmWriter(state_of(leader))
+        writer.save()
+        leader.start_replication(*with_own_watches(leader), *with_module("slurm"))
+        lab.start(leader, witness)
+        lab.settled(leader, witness, within=SETTLING)
+        standby.start_replication(*with_own_watches(standby), *with_module("slurm"))
+        lab.start(standby)
+        until((state_of(standby) / "job_state").exists, PATIENCE, standby.tail)
+        yield writer, (leader, standby)
+
+
+def burst(writer: SlurmWriter, standby: Host, jobs: int, rate: int) -> list[float]:
+    """Return for each job the milliseconds until the standby has its directory."""
+    began, lags, waiting = time.monotonic(), list[float](), deque[tuple[int, float]]()
+    with ThreadPoolExecutor(1) as saver:
+        saved_at = began
+        while len(lags) < jobs:
+            now = time.monotonic()
+            assert now - began < jobs / rate + PATIENCE, f"{len(waiting)} jobs never came"
+            while len(lags) + len(waiting) < min((now - began) * rate, jobs):
+                waiting.append((writer.submit(), time.monotonic()))
+            if now - saved_at >= SAVE_SECONDS:
+                saver.submit(writer.save)
+                saved_at = now
+            while waiting and directory_of(state_of(standby), waiting[0][0]).exists():
+                lags.append((time.monotonic() - waiting.popleft()[1]) * 1e3)
+            time.sleep(0.005)
+    return lags
