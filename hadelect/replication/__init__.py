@@ -19,7 +19,7 @@ The package uses these words:
     live files    the roots at their own paths, where the scheduler uses them
     shadow        the second copy beside each root, in which the next version is built
     side          0 or 1: one side is live, the other is the shadow, and a switch swaps them
-    version       the content of all roots at one instant, numbered TERM.SEQUENCE
+    version       a content of all roots on which the scheduler can start, numbered TERM.SEQUENCE
     lineage       a version with its ancestry, which tells whether it contains another version
     held version  the last version that was installed in the live files, or taken of them
     scan          a comparison of the live files with the held version

@@ -6,7 +6,8 @@ HAD_SCHEDULER selects the subclass. Its methods answer these questions:
 |---|---|
 | Are users served now? | `ask`, `patience`, `tend` |
 | Could this member take over? | `obstacles`, `facts`, `difference`, `conversion` |
-| How is the scheduler stopped? | `harm_of_move`, `before_stop`, `shut_down`, `after_stop` |
+| Would a move do harm? | `harm_of_move`, `last_saved` |
+| How is the scheduler stopped? | `before_stop`, `shut_down`, `after_stop` |
 | Which job ids were given? | `counter`, `confirms_counter`, `later_id` |
 | What must be repaired after an unplanned end? | `plan_start`, `clean_up` |
 | Which jobs were lost? | `plan_start`, `lost_in`, `note_loss`, `survey` |
@@ -312,6 +313,14 @@ class Service(ABC):
         10 s. An error is no reason to refuse.
         """
         return ""
+
+    def last_saved(self) -> float | None:
+        """Return when the scheduler has last saved a part of its queue, in seconds since 1970.
+
+        A full disk may stop the replication, too. The standby's lag since this time is then no
+        reason to stay. The leader waits 5 s for the answer.
+        """
+        return None
 
     def before_stop(self) -> None:  # noqa: B027 - Most schedulers need nothing.
         """Prepare for a planned stop, while the scheduler still runs. The default does nothing.

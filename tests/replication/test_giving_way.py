@@ -7,9 +7,18 @@ import shutil
 import pytest
 
 from hadelect.core.replication.room import LARGE_BYTES, MIB
-from hadelect.replication.files.disk import EmptyStateError, StoreError
+from hadelect.replication.files.disk import StoreError
 from hadelect.schedulers.slurm import HABITS
-from tests.replication.machines import ALARM, Member, concerns, follow, replace_files, same, tree
+from tests.replication.machines import (
+    ALARM,
+    Member,
+    concerns,
+    follow,
+    replace_files,
+    replicate,
+    same,
+    tree,
+)
 from tests.replication.test_job_files import running, with_slurm
 from tests.replication.test_room import leave_free, names, needs_root
 from tests.replication.test_small_disks import in_a_namespace, mount
@@ -79,6 +88,21 @@ def test_a_standby_stops_and_keeps_its_newest_version(place):
     in_a_namespace(story)
 
 
+@pytest.mark.full
+def test_without_a_second_copy_a_transfer_outlasts_the_next_saves(place):
+    def story():
+        leader, standby = with_few_inodes(place), Member(place / "standby")
+        with with_slurm(leader, JOBS) as slurm:
+            version, wanted = leader.snap().version, tree(leader.spool)
+            assert not shadow_of(leader).exists()
+            leader.store.read_only.pin(version)
+            slurm.save()
+            replicate(leader, standby)
+            assert tree(standby.spool) == wanted
+
+    in_a_namespace(story)
+
+
 def with_a_large_state(place):
     """Return a head node that has a saved copy with an alarm."""
     leader = Member(mount(place / "small", options=b"size=%d" % (128 * MIB)))
@@ -88,21 +112,26 @@ def with_a_large_state(place):
     leader.queue.write_bytes(b"ours")
     replace_files(other, leader, live=ALARM)
     leader.spool.mkdir()
-    for number in range(LARGE_BYTES // MIB):
+    for number in range(LARGE_BYTES // MIB + 1):
         (leader.spool / str(number)).write_bytes(os.urandom(MIB))
     leader.snap()
     return leader
 
 
-@pytest.mark.parametrize("case", ["runs", "is stopped", "has lost its files"])
+@pytest.mark.parametrize(
+    "case", ["runs", "is stopped", "has lost its directory", "has emptied files"]
+)
 def test_a_disk_that_others_have_filled_gets_back_only_what_can_be_made_again(place, case):
     def story():
         leader = with_a_large_state(place)
         with contextlib.nullcontext() if case == "is stopped" else running(leader):
-            if case == "has lost its files":
+            leader.queue.write_bytes(b"a save that no version has")
+            (leader.spool / "0").unlink()
+            if case == "has lost its directory":
                 shutil.rmtree(leader.spool)
-                with pytest.raises(EmptyStateError):
-                    leader.snap()
+            if case == "has emptied files":
+                for path in leader.spool.iterdir():
+                    path.write_bytes(b"")
             leave_free(leader, 0)
             leader.store.check_room()
             assert shadow_of(leader).exists() is (case != "runs")

@@ -18,7 +18,7 @@ The same holds for inodes.
 from collections.abc import Sequence
 from enum import Enum
 
-from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.frozen import frozen_struct
 
 MIB = 1 << 20
 RESERVE_SHARE = 32  # The reserve is the size of the disk divided by this number.
@@ -65,9 +65,12 @@ class Disk:
         return self.floor + max(self.reserve, self.largest_file)
 
     @property
+    def inode_reserve(self) -> int:
+        return min(self.inodes // RESERVE_SHARE, MOST_RESERVED_FILES)
+
+    @property
     def inode_floor(self) -> int:
-        reserve = min(self.inodes // RESERVE_SHARE, MOST_RESERVED_FILES)
-        return max(reserve, self.state_entries // GROWTH_SHARE) if self.inodes else 0
+        return max(self.inode_reserve, self.state_entries // GROWTH_SHARE) if self.inodes else 0
 
     @property
     def ample_inodes(self) -> int:
@@ -122,10 +125,10 @@ def may_grow(disk: Disk, growth: int, entries: int = 0, *, is_own: bool) -> bool
 
     It has if the reserve for other programs stays free, or else if at least `growth` bytes stay
     free. In the second case, 16 MiB must stay free, too, unless `is_own` says that the new data
-    comes from this head node's own scheduler. For inodes, the floor of a state without entries or
-    as many inodes as are added must stay free.
+    comes from this head node's own scheduler. Likewise, the reserve of inodes must stay free,
+    or else at least `entries` inodes.
     """
-    reserve = replace(disk, state_entries=0).inode_floor
+    reserve = disk.inode_reserve
     if disk.inodes and entries > 0 and disk.free_inodes - entries < min(reserve, entries):
         return False
     stays_free = growth if is_own else max(growth, LEAST_AFTER_COPY)

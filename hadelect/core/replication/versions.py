@@ -28,8 +28,7 @@ ENDS_KEPT = 64
 
 @frozen_struct
 class Version:
-    """A Version identifies the content that all of the scheduler's files had at one instant, such
-    as version 64.42.
+    """A Version identifies one content of all of the scheduler's files, such as version 64.42.
 
     The leader of `term` has recorded it, and `sequence` numbers the versions of that term from 1.
     `digest` is a hash of the content. Versions are ordered only by term and sequence.

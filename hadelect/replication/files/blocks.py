@@ -626,7 +626,7 @@ def _keep_matching(found: list[bytes | None], data: bytes, wanted: bytes) -> Non
 MAX_CACHED_BLOCKS = 100_000
 MAX_CACHED_BYTES = 256 << 20  # Only the last IN_MEMORY bytes are in memory.
 IN_MEMORY = 1 << 20
-MAX_OPEN_FILES = 32
+MAX_OPEN_FILES = 64
 
 
 class BlockCache:

@@ -5,18 +5,30 @@ peer. The files may change at any instant, so only blocks that match their diges
 (files/blocks.py).
 """
 
+import contextlib
+import os
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import lru_cache
+from itertools import islice
 from pathlib import Path
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication.versions import Lineage, Version
-from hadelect.replication.files.blocks import Packs, Reader
+from hadelect.replication.files import disk
+from hadelect.replication.files.blocks import MAX_OPEN_FILES, Packs, Reader
 from hadelect.replication.files.catalog import CHUNK, NOTHING, Catalog, Row, Rows, change_of, runs
 from hadelect.replication.files.disk import GoneError, store_errors
-from hadelect.replication.files.file_tree import Root
-from hadelect.replication.files.manifest import DIGEST, PART, BlockRef, EntryChange, Kind
+from hadelect.replication.files.file_tree import EntryPath, Root
+from hadelect.replication.files.manifest import (
+    BLOCK,
+    DIGEST,
+    PART,
+    BlockRef,
+    EntryChange,
+    Kind,
+    length_of,
+)
 
 
 class ServedRows(Rows):
@@ -86,8 +98,12 @@ class ReadOnlyStore:
         self._packs = Packs(directory / "packs", self._catalog)
         self._reader = Reader(self._catalog, self._roots, self._packs)
         self._reader.rows = ServedRows(self._catalog)
+        self.keeps_files_open: Callable[[], bool] = lambda: False
+        self._open: dict[int, dict[EntryPath, int]] = {}  # The open files of pinned versions.
 
     def close(self) -> None:
+        for number in list(self._open):
+            self._close_files(number)
         self._reader.forget()
         self._packs.close()
         for root in self._roots:
@@ -105,13 +121,34 @@ class ReadOnlyStore:
         Raises GoneError if the version is not stored here.
         """
         number = self._catalog.need(version).id
+        if self.keeps_files_open() and number not in self._open:
+            self._open[number] = dict(self._open_top_files(number))
         self.pins[number] += 1
         return number
+
+    def _open_top_files(self, number: int) -> Iterator[tuple[EntryPath, int]]:
+        """Open the uppermost live files of a version that the shadow copy lacks.
+
+        The scheduler replaces these files every few seconds, so a long transfer would never end.
+        """
+        for index, root in enumerate(self._roots):
+            root.forget()
+            rows = (
+                row for top in (None, b"") for row in self._reader.rows.below(number, index, top)
+            )
+            for row in islice((row for row in rows if row.kind == Kind.FILE), MAX_OPEN_FILES):
+                with contextlib.suppress(OSError):
+                    yield (index, row.path), root.live.open(row.path, disk.READ)
+
+    def _close_files(self, number: int) -> None:
+        for fd in self._open.pop(number, {}).values():
+            os.close(fd)
 
     def unpin(self, number: int) -> None:
         self.pins[number] -= 1
         if not self.pins[number]:
             del self.pins[number]
+            self._close_files(number)
         self._reader.forget()  # A deleted file takes space while it is open.
 
     def changes(self, version: Version, base: Version | None) -> Iterator[EntryChange]:
@@ -144,6 +181,12 @@ class ReadOnlyStore:
             yield piece
 
     def _read(self, number: int, ref: BlockRef) -> bytes:
+        if (fd := self._open.get(number, {}).get((ref.root, ref.path))) is not None:
+            row = self._reader.rows.at(number, ref.root, ref.path)
+            if row and (wanted := self._reader.wanted(row, number, ref)):
+                data = os.pread(fd, length_of(ref, row.size), ref.index * BLOCK)
+                if wanted.matches(data):
+                    return data
         try:
             return self._reader.read(number, ref)
         # Perhaps the live files and the shadow copy were exchanged between the two reads.

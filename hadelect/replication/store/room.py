@@ -34,8 +34,7 @@ from hadelect.replication.store.shadow import PACK_STEP, Shadow
 
 NO_SHADOW = (
     "the second copy of {} has given way to the scheduler, because its disk is short of bytes or"
-    " inodes. The standbys still get versions, but this head node can restore no recent one. Make"
-    " room for twice the state"
+    " inodes. So this head node cannot restore recent versions. Make room for twice the state"
 )
 
 
@@ -199,12 +198,13 @@ class Room:
 
     def is_shadow_in_the_way(self) -> bool:
         """Return whether the shadow copy takes room that a scheduler on this head node needs."""
-        return self._catalog.shadow_number != NOTHING and any(
-            room.crowds_scheduler(self._measure(root.parent)) for root in self._roots
+        return any(
+            root.shadow.stat(b"") and room.crowds_scheduler(self._measure(root.parent))
+            for root in self._roots
         )
 
     def give_up_shadow(self) -> None:
-        """Delete the shadow copy. Call this only while the live files have the held version."""
+        """Delete the shadow copy. Call this only if no accident has damaged the live files."""
         self.is_shadow_stopped = True
         self.live_only.add(held := self._catalog.live_number)
         self._drop_before(held)
@@ -221,8 +221,14 @@ class Room:
             return True
         if has := catalog.version(catalog.shadow_number):
             entries, size = max(0, entries - has.entries), max(0, size - has.size)
-        size += entries * DISK_PAGE + room.LEAST_AFTER_COPY
-        return all(room.is_ample(self._measure(root.parent), size, entries) for root in self._roots)
+        size += entries * DISK_PAGE
+        # A copy of sparse files needs no more than all that is on their disk.
+        return all(
+            room.is_ample(
+                found, min(size, found.size - found.free) + room.LEAST_AFTER_COPY, entries
+            )
+            for found in (self._measure(root.parent) for root in self._roots)
+        )
 
     # --- From time to time: others fill the disk, too ---
 
@@ -370,7 +376,8 @@ def _statvfs(fd: int) -> Disk:
     size, free = found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize
     if not size:  # The file system has no limit, or does not tell it.
         size = free = 1 << 62
-    return Disk(size, free, 0, found.f_files, found.f_favail)
+    has_limit = 0 <= found.f_favail <= found.f_files  # CephFS has none.
+    return Disk(size, free, 0, found.f_files * has_limit, found.f_favail)
 
 
 def _device(fd: int) -> int:

@@ -178,6 +178,10 @@ class Saver:
             self._precaution(fullest_recent(self._parts), saving.DRAINED)
         return cause
 
+    def suspects_accident(self, pending: PendingVersion) -> bool:
+        losses = LossFinder(self._parts, pending, self._inodes).losses()
+        return accidents.accident_in(losses) is not None
+
     def after_deletion(self) -> Version | None:
         """Make a saved copy of the last whole version, after somebody has deleted the live files.
 

@@ -9,7 +9,8 @@ Nor need the files of single jobs stand still, if the scheduler's module names t
 
 Then the snapshot copies the changed blocks to the shadow copy (shadow.py). Small files and large
 new files come from the caches in files/blocks.py, and other blocks from the live files. Each block
-is verified. If a block has changed meanwhile, the attempt is repeated.
+is verified. If a block has changed meanwhile, the attempt is repeated, except under a scheduler
+with such directories of jobs.
 """
 
 import contextlib
@@ -503,8 +504,9 @@ class Snapshot:
     def settle(self, to_check: PathsToCheck) -> bool:
         """Read the changed files again and again, until none has changed during the last round.
 
-        The version that is being built then shows the files as they all were at one instant. The
-        first round checks `to_check`, and each later round checks what was written meanwhile.
+        The version that is being built then shows the files as they all were at one instant, apart
+        from the jobs' files. The first round checks `to_check`, and each later round checks what
+        was written meanwhile.
 
         Return False if the first round found no change, and otherwise True. Raises UnstableError if
         the files do not stop changing.
@@ -582,11 +584,6 @@ class Snapshot:
         unseen = self.parts.watches.unseen.take()
         found = self._found(replace(to_check, notified=to_check.notified | unseen))
         return any(map(self._collector.collect, found)) or self._collector.drop_orphans()
-
-    def has_held_version(self) -> bool:
-        """Return whether the live files still have every entry of the held version unchanged."""
-        known = (found for found in self._found(PathsToCheck()) if found.row is not None)
-        return not any(map(self._collector.collect, known)) and not self._collector.unreadable
 
     def missing_root(self) -> str:
         """Return a message if a path in STATE_FILE has vanished since the held version.

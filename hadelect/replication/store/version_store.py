@@ -306,6 +306,8 @@ class Store:
         self._last_writes = LastWrites(parts)
         self.read_only = ReadOnlyStore(directory, [root.path for root in parts.roots])
         parts.room.pins = self.read_only.pins
+        if options.habits.job_directories:
+            self.read_only.keeps_files_open = lambda: parts.room.is_shadow_stopped
         self._directory = directory
         self._incoming: IncomingVersion | None = None
         self._catch_up: CatchUp | None = None
@@ -382,7 +384,7 @@ class Store:
         self._refuse_deleted_store()
         with store_errors(self._directory):
             report = self._parts.room.check()
-            if self._is_shadow_in_the_way() and self._has_held_version():
+            if self._is_shadow_in_the_way() and self._is_held_version_expendable():
                 self._give_up_shadow()
             return report
 
@@ -390,19 +392,25 @@ class Store:
         is_in_the_way = self._incoming is None and self._parts.room.is_shadow_in_the_way()
         return is_in_the_way and self.is_in_use() and not self.obstacle(True)
 
-    def _has_held_version(self) -> bool:
-        """Return whether the shadow copy could be made again from the live files.
+    def _is_held_version_expendable(self) -> bool:
+        """Return whether a snapshot would replace the held version without saving a copy of it.
 
-        After an `rm -rf` it could not. This works on a full disk, because it commits nothing.
+        After an `rm -rf`, only the shadow copy has that version. This works on a full disk, because
+        it commits nothing.
         """
         catalog = self._parts.catalog
-        if catalog.unfinished() or catalog.shadow_number > catalog.live_number:
+        is_pending = catalog.unfinished() or catalog.shadow_number > catalog.live_number
+        if self.held is None or is_pending or self.provenance_file.stored.gap:
             return False
         try:
             catalog.begin()
-            return Snapshot(self._parts).has_held_version()
+            snapshot = Snapshot(self._parts)
+            snapshot.collect(PathsToCheck())
+            is_gone = snapshot.missing_root() or snapshot.emptied() or snapshot.not_copied()
+            return not is_gone and not self._saver.suspects_accident(snapshot.pending)
         finally:
             catalog.rollback()
+            self._parts.block_cache.close()
 
     def _give_up_shadow(self) -> None:
         self._end_unfinished_work()
@@ -588,7 +596,7 @@ class Store:
             self._last_writes.mark_content_known(gaps)
         self.warnings, self.not_copied = taken.warnings, taken.not_copied
         self._after_new_version()
-        if self._is_shadow_in_the_way():
+        if not order.always and self._is_shadow_in_the_way():  # adopt() has the lock itself.
             self._give_up_shadow()
         return taken.lineage
 

@@ -35,9 +35,13 @@ UNPROVED = Obstacle(
     "it has had no answer from the scheduler since its start",
     FaultName.NOT_CHECKED_YET,
 )
-# This keeps the primary from taking the scheduler back.
+# These two keep the primary from taking the scheduler back, and the leader from making way.
 START_WOULD_HANG = Obstacle(
     Severity.NOT_READY, "a new scheduler would wait for the accounting", FaultName.ACCOUNTING_HANGS
+)
+# A leader reports its disk as a fault of this name only while it stays because of unsaved jobs.
+STOP_WOULD_LOSE = Obstacle(
+    Severity.NOT_READY, "the leader has jobs that it cannot save", FaultName.MOVE_WOULD_LOSE
 )
 
 
@@ -186,6 +190,10 @@ def _standby_obstacles(rules: Rules, state: State, confirmed: ConfirmedFindings)
     leaders = report_of(rules, state, state.leader)
     if leaders and FaultName.ACCOUNTING_HANGS in leaders.fault_names:
         found.append(START_WOULD_HANG)
+    if leaders and {FaultName.DISK_FULL, FaultName.DISK_READ_ONLY}.intersection(
+        leaders.fault_names
+    ):
+        found.append(STOP_WOULD_LOSE)
     agreeing = bool(confirmed.unserved) + len(unserved_peers(rules, state))
     if (leaders and leaders.unserved) or agreeing >= AGREEING:
         return found

@@ -24,7 +24,7 @@ from hadelect.core.events import (
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Facts, ServiceReport
-from hadelect.core.queries import best_successor, reaches
+from hadelect.core.queries import candidates, reaches, turn_of
 from hadelect.core.state import State
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.texts.pool_name import HADELECT
@@ -47,7 +47,7 @@ from hadelect.runtime.service.verdict import (
     verdict_on,
 )
 from hadelect.runtime.state_copy import save_before_upgrade
-from hadelect.schedulers.service import Answer, Counter, Obstacle, Service, Severity
+from hadelect.schedulers.service import Answer, Obstacle, Service, Severity
 
 CHECK_SECONDS = 5.0  # A query before a planned move may take this long.
 
@@ -351,37 +351,37 @@ class ServiceWatch(Observer):
         gravest = verdict.gravest
         self._deps.readiness(_readiness(gravest) if gravest else ReadinessChanged(""))
         if gravest and self._leads and not state.leaving and gravest.severity >= Severity.UNABLE:
-            await self._make_way(gravest)
+            for peer in sorted(candidates(rules, state, state.now), key=partial(turn_of, rules)):
+                if await self._make_way(gravest, peer.name):
+                    break
 
-    async def _make_way(self, obstacle: Obstacle) -> None:
-        """Ask the core to hand over to the best standby, because this leader cannot serve users.
+    async def _make_way(self, obstacle: Obstacle, to: Name) -> bool:
+        """Ask the core to hand over to the standby `to`, and return whether it has agreed.
 
-        `obstacle` is the leader's fault, such as a full disk. Do nothing if no standby could lead,
-        or if the best standby's set-up, such as its slurm.conf, differs from the leader's.
+        `obstacle` is the leader's fault, such as a full disk. Do nothing if the standby's set-up,
+        such as its slurm.conf, differs from the leader's.
         """
         rules, state = self._driver.rules, self._driver.state
-        to = best_successor(rules, state, state.now)
-        if to is None:
-            return
         # The set-ups are compared here, too, because the standby may not have reported a new
         # difference yet.
         if theirs := report_of(rules, state, to):
             compare = partial(self._service.difference, theirs.facts, self._report.facts, rules.me)
             if await call(compare, CHECK_SECONDS):
-                return
+                return False
         # A standby of release 0.4.0 does not report that its scheduler is newer.
         if (self._is_served() or served_peers(rules, state)) and await self._converts_at(to):
-            return
+            return False
         cannot_save = obstacle.severity is Severity.CANNOT_SAVE
         unsaved_ms = await self._unsaved_ms() if cannot_save else Millis(0)
-        await self._driver.ask(
+        answer = await self._driver.ask(
             lambda number: MakeWay(number, to, obstacle.text, cannot_save, unsaved_ms), "hadelect"
         )
+        return answer.ok
 
     async def _unsaved_ms(self) -> Millis:
-        """Return how long ago the scheduler has last saved its queue, or 0 if that is unknown."""
-        counter = await call(self._service.counter, CHECK_SECONDS)
-        seconds = time.time() - counter.saved_at if isinstance(counter, Counter) else 0
+        """Return how long ago the scheduler has last saved anything, or 0 if that is unknown."""
+        saved_at = await call(self._service.last_saved, CHECK_SECONDS)
+        seconds = time.time() - saved_at if isinstance(saved_at, float) else 0
         return Millis(max(0, round(seconds * 1000)))
 
     async def _converts_at(self, to: Name) -> bool:

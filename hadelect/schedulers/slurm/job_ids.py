@@ -151,7 +151,7 @@ class Planner:
                 is_ahead = (
                     digits.isdecimal() and self.ids.steps(counter.next_id, int(digits)) < count
                 )
-                if is_ahead and (bucket / name).lstat().st_mtime > counter.saved_at - CLOCKS_APART:
+                if is_ahead and _changed_at(bucket / name) > counter.saved_at - CLOCKS_APART:
                     yield int(digits), bucket / name
 
     def _save(self, jobs: Mapping[int, Path], deadline: float) -> tuple[LostJob, ...]:
@@ -181,6 +181,13 @@ class Planner:
             script = str(copy)
         user = environ.get("USER") or environ.get("LOGNAME", "")
         return LostJob(number, user, environ.get("SLURM_SUBMIT_DIR", ""), script)
+
+
+def _changed_at(path: Path) -> float:
+    try:
+        return path.lstat().st_mtime
+    except FileNotFoundError:  # A running slurmctld has purged the job.
+        return -math.inf
 
 
 def _until(deadline: float, items: Iterable[T]) -> Iterator[T]:

@@ -343,6 +343,10 @@ class TorqueService(Service):
 
     # --- After an unplanned end ---
 
+    def last_saved(self) -> float:
+        state = self._home / STATE
+        return max(one.stat().st_mtime for one in (state / SERVERDB, *state.glob("jobs/**/*.JB")))
+
     def counter(self) -> Counter | None:
         try:
             return job_ids.counter_in(self._home / STATE)
