@@ -201,7 +201,7 @@ def _silent(host: str, ran: ToolResult) -> str:
     because = f" ({ran.complaint})" if ran.code == 127 else ""
     return (
         f"the collector on {host} does not answer{because}; after `condor_off`, run `condor_on` on"
-        " each machine that it has reached; otherwise see `systemctl status condor` there"
+        " each machine that was switched off; otherwise see `systemctl status condor` there"
     )
 
 

@@ -42,8 +42,9 @@ def test_a_standby_without_an_answer(leaders, witnesses, found):
     assert fault.name == ("no_answer_here" if is_alone else "users_not_served")
 
 
-def test_no_standby_is_ready_while_the_leaders_accounting_hangs():
-    leaders = ServiceReport(faults=("it hangs",), fault_names=("accounting_hangs",))
+@pytest.mark.parametrize("name", ["accounting_hangs", "disk_full", "disk_read_only"])
+def test_no_standby_is_ready_while_a_stop_of_the_leaders_scheduler_would_do_harm(name):
+    leaders = ServiceReport(faults=("so it stays",), fault_names=(name,))
     assert severity(follower(B, leaders, WELL), ConfirmedFindings()) is Severity.NOT_READY
     assert severity(follower(B, WELL, WELL), ConfirmedFindings()) is None
 
