@@ -351,7 +351,10 @@ class Daemon:
         self._backups = Backups(lambda: self.config, self.driver, self.local, self._finder, deps)
         self.view = ViewWatch(self._view_deps())
         watched = Watched(
-            self.spec.roots, self.store.watches, lambda: self.local.controllee_may_run
+            self.spec.roots,
+            self.store.watches,
+            lambda: self.local.controllee_may_run,
+            bool(process.habits.job_directories),
         )
         self.trigger = SnapshotTrigger(
             watched, lambda: self.spec.settle, self.driver.submit, self._warn

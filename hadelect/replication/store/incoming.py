@@ -401,8 +401,7 @@ class IncomingVersion:
             raise StoreError(f"{self.bytes_missing} bytes of {self.lineage.version} are missing")
         try:
             with self._parts.catalog.transaction():
-                self._shadow.finish()
-                self._parts.catalog.finish(self._pending.number, (self._shadow.side,))
+                self._parts.finish(self._shadow, (self._shadow.side,))
         except OSError as error:
             raise store_error("the second copy of STATE_FILE", error) from error
         self._closed = True

@@ -78,9 +78,9 @@ class Shadow:
         self._live = [root.live for root in roots]
         self.parents = [root.parent for root in roots]
         self._intact = array("q")  # `_intact` has the ids of doubtful rows that proved intact.
-        # `_is_many` means that the whole file system will be synced, so no file is opened to sync
+        # `is_many` means that the whole file system will be synced, so no file is opened to sync
         # it.
-        self._is_many = False
+        self.is_many = False
         # `_made` has the ids of the rows that create_small() has written, and `_signatures` has
         # their signatures in the same order.
         self._made = array("q")
@@ -229,7 +229,7 @@ class Shadow:
             ):
                 tree.remove(path)
             yield
-        self._is_many = any(islice(self.wanted(), FEW, None))
+        self.is_many = any(islice(self.wanted(), FEW, None))
         for row in self.wanted():
             with self.trees[row.root].path_in_errors(row.path):
                 yield from self._make(row, fill, copies)
@@ -249,7 +249,7 @@ class Shadow:
                 yield from self._file(row, fill)
 
     def _is_small(self, row: Row) -> bool:
-        return self._is_many and row.size <= BLOCK and bool(row.path)
+        return self.is_many and row.size <= BLOCK and bool(row.path)
 
     def create_small(self, row: Row, content: bytes | memoryview) -> bool:
         """Create a file of at most one block in the shadow copy, with content and metadata at once.
@@ -401,7 +401,7 @@ class Shadow:
                     self._set(row, fd)
             is_locked = self._lock_directories()
             # An intact file may be one that our scheduler wrote and never synced.
-            is_many = self._is_many or names + sum(1 for _ in self.unwanted()) > FEW
+            is_many = self.is_many or names + sum(1 for _ in self.unwanted()) > FEW
             if is_locked or self._intact or is_many:
                 for parent in {os.fstat(fd).st_dev: fd for fd in self.parents}.values():
                     disk.sync_all(parent)

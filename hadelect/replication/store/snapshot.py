@@ -288,7 +288,7 @@ class Collector:
         if self.early_copies is not None:
             self.early_copies.drop(entry)
             # A file without a trusted signature will be read again, so an early copy is useless.
-            if blocks.fresh and sign is not None and sign[1] is not None:
+            if stat.st_size > PIECE and blocks.fresh and sign is not None and sign[1] is not None:
                 known = replace(known, copy=self.early_copies.begin(entry, fd))
         size = _put_pieces(blocks, 0, pieces(fd, stat.st_size, known))
         if known.copy is not None and self.early_copies is not None:
@@ -731,8 +731,7 @@ def _attempt(parts: StoreParts, order: Order) -> SnapshotResult | None:
         parts.abandon(shadow.number)
         return None
     with parts.catalog.transaction():
-        shadow.finish()
-        parts.catalog.finish(shadow.number, (0, 1))
+        parts.finish(shadow, (0, 1))
         shadow.doubt(missed or ())
     return result
 

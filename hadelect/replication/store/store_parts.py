@@ -124,6 +124,18 @@ class StoreParts:
         self.rot_check.doubt_added(shadow)
         return shadow
 
+    def finish(self, shadow: Shadow, sides: tuple[int, ...]) -> None:
+        """End an update of the shadow copy, and record that `sides` have its version.
+
+        The next survey skips what a large update has written, because that would cost nearly as
+        much as the update. A stranger's write during that update waits for the periodic
+        comparison. Call this within a transaction.
+        """
+        shadow.finish()
+        if shadow.is_many:
+            self.watches.forget_in_shadow((row.root, row.path) for row in shadow.wanted())
+        self.catalog.finish(shadow.number, sides)
+
     def differences(self, paths: Paths, *, shadow: bool = False) -> Iterator[Found]:
         """Yield the entries at `paths` whose stat() differs from what their version has recorded.
 
@@ -273,8 +285,7 @@ class CatchUp:
             if any(time.monotonic() >= until for _ in self._steps):
                 return True
         with catalog.transaction():
-            self._shadow.finish()
-            catalog.finish(self.number, (self._shadow.side,))
+            self._parts.finish(self._shadow, (self._shadow.side,))
             catalog.put("catching_up", None)
         self._parts.room.live_only.discard(self.number)
         self._parts.reader.forget()

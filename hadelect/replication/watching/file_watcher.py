@@ -46,6 +46,8 @@ MAX_DELAY = 1.0
 PAUSE_FACTOR = 4  # The pause after a snapshot is so many times as long as the snapshot took.
 # The pause is limited to so many seconds, because small snapshots usually follow a large one.
 MAX_PAUSE = 5.0
+# A snapshot of new jobs takes as long as there are new jobs, so a longer pause would save no work.
+MAX_PAUSE_WITH_JOBS = 0.25
 # After a snapshot, a journal's line waits at most so many seconds. If the snapshot took longer, the
 # line waits as long as the snapshot took.
 JOURNAL_PAUSE = 0.05
@@ -65,6 +67,7 @@ class Watched:
     watches: Watches
     # `may_run` returns whether a scheduler may be running on the roots.
     may_run: Callable[[], bool]
+    has_job_files: bool = False
 
 
 class SnapshotTrigger:
@@ -80,7 +83,7 @@ class SnapshotTrigger:
         submit: Callable[[Changed | Checked | Warned], None],
         warn: Callable[[str], None],
     ) -> None:
-        self._may_run = watched.may_run
+        self._watched, self._may_run = watched, watched.may_run
         self._settle = settle
         self._submit = submit
         self._warn = warn
@@ -115,9 +118,11 @@ class SnapshotTrigger:
         """Record that the last snapshot took `seconds`, and make a pause before the next one.
 
         The pause is four times as long, but at most 5 s. So snapshots leave time for other work.
-        After a write to an append-only file, the pause is shorter.
+        With the files of jobs, or after a write to an append-only file, the pause is shorter.
         """
-        now, pause = self._loop.time(), min(PAUSE_FACTOR * seconds, MAX_PAUSE)
+        reads_only_jobs = self._watched.has_job_files and self._watched.watches.are_complete
+        longest = MAX_PAUSE_WITH_JOBS if reads_only_jobs else MAX_PAUSE
+        now, pause = self._loop.time(), min(PAUSE_FACTOR * seconds, longest)
         self._not_before = now + pause
         self._line_not_before = now + min(pause, max(seconds, JOURNAL_PAUSE))
         if self._has_line:

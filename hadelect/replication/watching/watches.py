@@ -295,6 +295,11 @@ class Watches:
                 os.close(self._parents_fd)
             self._parents_fd, self._names = -1, {}
 
+    @property
+    def are_complete(self) -> bool:
+        """Return whether both sides are watched, so that no version needs a scan of all files."""
+        return self._live.fd >= 0 and self._shadow.fd >= 0
+
     # --- The live files ---
 
     def read(self) -> None:
@@ -405,6 +410,13 @@ class Watches:
         """Make the next update of the shadow copy check whether this path was changed."""
         with self._lock:
             self._shadow.fresh = union(self._shadow.fresh, {entry})
+
+    def forget_in_shadow(self, entries: Iterable[EntryPath]) -> None:
+        """Keep since_survey() from returning these paths for the writes so far."""
+        with self._lock:
+            self._read_shadow()
+            if self._shadow.fresh is not EVERYWHERE:
+                self._shadow.fresh.difference_update(entries)
 
     def surveyed(self) -> None:
         """Forget the paths that since_survey() has returned, because the store has checked them."""
