@@ -107,7 +107,7 @@ def cut_power_in_a_burst(cluster: Cluster, survivors: set[int]) -> None:
 
 def has_script(head: Machine, number: int) -> bool:
     with contextlib.suppress(FileNotFoundError):  # A short job may have been purged meanwhile.
-        return script_on(head, number).read_bytes().endswith(b"true\n")
+        return b"\ntrue\n" in script_on(head, number).read_bytes()
     return False
 
 
