@@ -25,6 +25,7 @@ RESERVE_SHARE = 32  # The reserve is the size of the disk divided by this number
 MOST_RESERVE = 128 * MIB  # The reserve is at most so many bytes.
 MOST_RESERVED_FILES = 10_000  # The reserve is at most so many inodes.
 LEAST_AFTER_COPY = 16 * MIB  # A saved copy leaves this much free even on a tiny disk.
+LEAST_INODES = 2000  # Enough for a scheduler's start and its first jobs.
 # A second copy with fewer bytes or entries would give the scheduler next to nothing.
 LARGE_BYTES, LARGE_ENTRIES = 16 * MIB, 1000
 GROWTH_SHARE = 4  # The inodes for a quarter more entries stay free.
@@ -120,19 +121,16 @@ def is_small_pack(disk: Disk, size: int) -> bool:
 
 
 def may_grow(disk: Disk, growth: int, entries: int = 0, *, is_own: bool) -> bool:
-    """Return whether the disk has room for the shadow (the second copy of the state) to grow by
-    `growth` bytes and by `entries`.
+    """Return whether the second copy of the state may grow by so many bytes and entries.
 
-    It has if the reserve for other programs stays free, or else if at least `growth` bytes stay
-    free. In the second case, 16 MiB must stay free, too, unless `is_own` says that the new data
-    comes from this head node's own scheduler. Likewise, the reserve of inodes must stay free,
-    or else at least `entries` inodes.
+    It may if the disk's reserve stays free, or else if as much stays free as is added. In the
+    second case, LEAST_AFTER_COPY and LEAST_INODES must stay free, too, unless the new data comes from
+    this head node's own scheduler (`is_own`).
     """
-    reserve = disk.inode_reserve
-    if disk.inodes and entries > 0 and disk.free_inodes - entries < min(reserve, entries):
-        return False
-    stays_free = growth if is_own else max(growth, LEAST_AFTER_COPY)
-    return growth <= 0 or disk.free - growth >= min(disk.reserve, stays_free)
+    free_bytes = min(disk.reserve, growth if is_own else max(growth, LEAST_AFTER_COPY))
+    free_inodes = min(disk.inode_reserve, entries if is_own else max(entries, LEAST_INODES))
+    has_inodes = not disk.inodes or entries <= 0 or disk.free_inodes - entries >= free_inodes
+    return has_inodes and (growth <= 0 or disk.free - growth >= free_bytes)
 
 
 # --- Saved copies that hadelect deletes although there is room ---

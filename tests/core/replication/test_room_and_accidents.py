@@ -103,3 +103,29 @@ def test_the_second_copy_never_takes_the_last_room(
 def test_precautions_are_limited_by_their_room(sizes: list[int], kept: int) -> None:
     assert room.count_kept(Series.PRECAUTION, sizes) == kept
     assert room.count_kept(Series.LEFTOVER, sizes) == room.NEWEST_KEPT
+
+
+BUSY = Disk(2048 * MIB, 1000 * MIB, 20 * MIB, 320_000, 30_000, 300 * MIB, state_entries=60_000)
+
+
+def test_the_floor_of_inodes_grows_with_the_state() -> None:
+    assert (BUSY.inode_floor, replace(BUSY, state_entries=9).inode_floor) == (15_000, 10_000)
+    assert room.is_ample(BUSY)
+    assert not room.is_ample(BUSY, entries=1)
+    assert not room.is_ample(BUSY, size=900 * MIB)
+    assert room.is_ample(replace(BUSY, inodes=0, free_inodes=0))
+
+
+def test_only_a_large_second_copy_crowds_the_scheduler() -> None:
+    assert not room.crowds_scheduler(BUSY, 916 * MIB, 15_000)
+    assert room.crowds_scheduler(BUSY, 917 * MIB)
+    assert room.crowds_scheduler(BUSY, entries=15_001)
+    assert not room.crowds_scheduler(Disk(2048 * MIB, 0, 0, 320_000, 0, MIB, state_entries=999))
+
+
+@pytest.mark.parametrize(
+    ("free", "is_own", "may"),
+    [(2100, False, True), (2099, False, False), (200, True, True), (199, True, False)],
+)
+def test_a_standby_leaves_inodes_for_a_start(free: int, is_own: bool, may: bool) -> None:
+    assert room.may_grow(replace(BUSY, free_inodes=free), 0, 100, is_own=is_own) is may
