@@ -81,6 +81,7 @@ def stated_lag(machine: Machine, standby: Machine) -> float:
 
 def cut_power_in_a_burst(cluster: Cluster, survivors: set[int]) -> None:
     leader, (standby,) = cluster.controllers.leader(), cluster.controllers.standbys()
+    until(lambda: stated_lag(cluster.login, standby) < 1, 300, lambda: "it does not catch up")
     burst = Burst(cluster.login, JOBS, with_short_jobs=True)
     try:
         until(lambda: len(burst.accepted()) > JOBS_BEFORE_CUT, 300, lambda: "no job is accepted")

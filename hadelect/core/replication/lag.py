@@ -23,6 +23,7 @@ leader's message. And it is 0 for up to FRESH_MS after an idle leader has checke
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication import hearsay, lineages, provenance, terms
+from hadelect.core.replication.effects import Fetch, Install
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, Found
 from hadelect.core.replication.records import (
     LONG_AGO,
@@ -349,7 +350,11 @@ def on_advert(rules: ReplicationRules, state: Draft, peer: Peer, advert: Advert)
         apply(state, proof)
         return
     others = [one for one in state.proofs if one.peer != proof.peer or one.lineage != proof.lineage]
-    state.proofs = (*others, proof)[-PROOFS_KEPT:]
+    proofs, work = (*others, proof), state.job.work
+    # A busy leader takes more versions than are remembered while one slow fetch runs.
+    coming = work.lineage if isinstance(work, Fetch | Install) else state.received
+    awaited = [one for one in proofs[:-PROOFS_KEPT] if one.lineage == coming]
+    state.proofs = (*awaited, *proofs[-PROOFS_KEPT:])
 
 
 def proof_of(

@@ -124,8 +124,8 @@ def may_grow(disk: Disk, growth: int, entries: int = 0, *, is_own: bool) -> bool
     """Return whether the second copy of the state may grow by so many bytes and entries.
 
     It may if the disk's reserve stays free, or else if as much stays free as is added. In the
-    second case, LEAST_AFTER_COPY and LEAST_INODES must stay free, too, unless the new data comes from
-    this head node's own scheduler (`is_own`).
+    second case, LEAST_AFTER_COPY and LEAST_INODES must stay free, too, unless the new data comes
+    from this head node's own scheduler (`is_own`).
     """
     free_bytes = min(disk.reserve, growth if is_own else max(growth, LEAST_AFTER_COPY))
     free_inodes = min(disk.inode_reserve, entries if is_own else max(entries, LEAST_INODES))

@@ -6,7 +6,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication import events
 from hadelect.core.replication.effects import Announce, Fetch, Install, Note, OpenTerm, Snapshot
 from hadelect.core.replication.events import UNKNOWN_MS, Advert, Failure
-from hadelect.core.replication.lag import FRESH_MS, age_ms, lag_ms
+from hadelect.core.replication.lag import FRESH_MS, PROOFS_KEPT, age_ms, lag_ms
 from hadelect.core.replication.policy import lag_at
 from hadelect.core.replication.records import Confirmation, LagRecord, Match, shifted
 from hadelect.core.replication.versions import Replica, TermEnd, Version
@@ -1057,3 +1057,22 @@ def test_another_leaders_confirmation_is_not_about_our_break() -> None:
     pool.wait(6_000)
     assert pool.version(A) == f"{FIRST}.3"
     assert lag(pool, A) == UNKNOWN_MS
+
+
+def test_a_slow_fetch_of_one_among_many_versions_shortens_the_lag() -> None:
+    pool = leading()
+    leader, standby = pool.daemons[A], pool.daemons[B]
+    pool.wait(10_000)
+    pool.cut(A, B)
+    pool.write(A, 2)
+    pool.wait(60_000)
+    pool.connect(A, B)
+    pool.run(work=False)
+    for number in range(3, 3 + 2 * PROOFS_KEPT):
+        leader.write(number)
+        leader.do_work()
+        pool.wait(100, work=False)
+    standby.do_work()
+    standby.do_work()
+    assert max(pool.live(B)) == 3
+    assert lag(pool, B) < 10_000
