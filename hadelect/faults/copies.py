@@ -48,8 +48,8 @@ def _waiting_moves(view: StatusReply) -> Iterator[Fault]:
     lost = "all" if lag >= UNKNOWN_LAG_SECONDS else f"the last {lag:.0f} s"
     text = (
         f"the scheduler stays on {leader.member}, because a move to {best.member} could lose {lost}"
-        f" of its changes; `{HADELECT} handover --to {best.member} --force --reason WHY` accepts"
-        " that"
+        " of its changes; let that copy catch up, or accept the loss:"
+        f" `{HADELECT} handover --to {best.member} --force --reason WHY`"
     )
     severity = Severity.DEGRADED if must_go else Severity.WARNING
     yield Fault(FaultName.MOVE_WOULD_LOSE, severity, text, best.member)

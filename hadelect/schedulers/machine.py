@@ -139,7 +139,7 @@ def disk_obstacles(state: Path, bytes_to_save: int) -> Iterator[Obstacle]:
         (ample, AMPLE_FILES, Severity.WARNING, "will soon be full", FaultName.DISK_FILLING),
     ):
         if free < room or files < inodes:
-            left = f"{room // MB} MB or {inodes} files"
+            left = f"{room // MB} MB" if free < room else f"{inodes} inodes"
             yield Obstacle(
                 severity, f"the disk of {state} {what}: less than {left} are free; make room", name
             )

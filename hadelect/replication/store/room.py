@@ -34,7 +34,8 @@ from hadelect.replication.store.shadow import PACK_STEP, Shadow
 
 NO_SHADOW = (
     "the second copy of {} has given way to the scheduler, because its disk is short of bytes or"
-    " inodes. So this head node cannot restore recent versions. Make room for twice the state"
+    " inodes. So this head node cannot restore recent versions. Make room until that copy fits"
+    " without a warning"
 )
 
 
@@ -153,8 +154,8 @@ class Room:
                 if fits(replace(found, inodes=0)):
                     wanted, free = f"{added} inodes", str(found.free_inodes)
                 raise NoRoomForShadowError(
-                    f"the second copy of {root.path} needs {wanted} more, and its disk has only"
-                    f" {free} free: make room there"
+                    f"this head node's second copy of {root.path} needs {wanted} more, and its disk"
+                    f" has only {free} free: make room on that disk"
                 )
         self.is_shadow_stopped = False
 

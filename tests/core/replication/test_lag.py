@@ -1063,6 +1063,7 @@ def test_a_slow_fetch_of_one_among_many_versions_shortens_the_lag() -> None:
     pool = leading()
     leader, standby = pool.daemons[A], pool.daemons[B]
     pool.wait(10_000)
+    pool.stop(C)
     pool.cut(A, B)
     pool.write(A, 2)
     pool.wait(60_000)
@@ -1074,5 +1075,5 @@ def test_a_slow_fetch_of_one_among_many_versions_shortens_the_lag() -> None:
         pool.wait(100, work=False)
     standby.do_work()
     standby.do_work()
-    assert max(pool.live(B)) == 3
+    assert pool.live(B) == [1, 2]
     assert lag(pool, B) < 10_000
