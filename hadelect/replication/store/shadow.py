@@ -46,6 +46,7 @@ from hadelect.replication.watching.watches import Paths
 WRITEBACK_BYTES = 8 << 20  # Start the writeback of a file after so many bytes.
 PACK_STEP = 4 * BLOCK  # The room is measured again after a pack has grown by so many bytes.
 FEW = 64  # Up to so many files are synced one by one. With more, the whole file system is synced.
+REMEMBERED = 5000  # Fewer rows to write are loaded only once.
 _NO_FILE = {errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENXIO}
 _READ_AND_ENTER = stat.S_IRUSR | stat.S_IXUSR
 
@@ -85,6 +86,7 @@ class Shadow:
         # their signatures in the same order.
         self._made = array("q")
         self._signatures = bytearray()
+        self._wanted: list[Row] = []  # The result of wanted() once the patch has begun, if short.
 
     def survey(self, paths: Paths) -> None:
         """Compare these paths of the shadow copy with the catalog by stat().
@@ -119,7 +121,7 @@ class Shadow:
 
         They are new, changed or possibly damaged. Each directory comes before its content.
         """
-        yield from self.rows.to_make(self.number, self.have)
+        return iter(self._wanted) if self._wanted else self.rows.to_make(self.number, self.have)
 
     def unwanted(self) -> Iterator[Gone]:
         """Yield the entries to remove from the shadow copy, each directory after its content.
@@ -169,21 +171,15 @@ class Shadow:
                 packs.add(self.number, digest, data)
         packs.sync()
 
-    def _replaced(self) -> Iterator[tuple[Row | None, Row | None]]:
-        """Yield each entry that the update changes, as a pair of its old row and its new row.
-
-        The old row is None for a new entry, and the new row is None for a removed entry.
-        """
-        for row in self.wanted():
-            if row.born > self.have:  # Any other row is doubtful, but is the same in both versions.
-                yield self.rows.at(self.have, row.root, row.path), row
-        for _, _, old in self.unwanted():
-            yield old, None
+    def _replaced(self) -> Iterator[tuple[Row, Row | None]]:
+        """Yield the old row of each entry that the update changes or removes, and its new row."""
+        for old in self.rows.only_in(self.have, self.number):
+            yield old, self.rows.at(self.number, old.root, old.path)
 
     def _to_preserve(
-        self, packs: Packs, file: OpenFile, old: Row | None, new: Row | None
+        self, packs: Packs, file: OpenFile, old: Row, new: Row | None
     ) -> Iterator[tuple[bytes, bytes]]:
-        if old is None or old.kind != Kind.FILE:
+        if old.kind != Kind.FILE:
             return
         tree = self.trees[old.root]
         packed = b""  # Remembering the last packed digest saves a query for each block of a hole.
@@ -229,7 +225,8 @@ class Shadow:
             ):
                 tree.remove(path)
             yield
-        self.is_many = any(islice(self.wanted(), FEW, None))
+        first = list(islice(self.wanted(), REMEMBERED))
+        self.is_many, self._wanted = len(first) > FEW, first if len(first) < REMEMBERED else []
         for row in self.wanted():
             with self.trees[row.root].path_in_errors(row.path):
                 yield from self._make(row, fill, copies)
@@ -277,8 +274,9 @@ class Shadow:
         found = tree.stat(row.path)
         if found is not None and stat.S_ISDIR(found.st_mode):
             return
-        tree.remove(row.path)
-        place = tree.place(row.path)
+        if found is not None:
+            tree.remove(row.path)
+        place = tree.place_to_change(row.path)
         disk.make_directory(place.directory, place.name)
         if not row.path:
             self._label(row.root, tree.directory(b""))

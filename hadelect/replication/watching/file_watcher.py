@@ -39,6 +39,7 @@ from hadelect.runtime.clock import boottime_ms
 # looks for all other writes. Only after that does the policy get the event Checked.
 
 GROUP_SECONDS = 0.02  # Writes within this time are reported as one.
+GROUP_SECONDS_WITH_JOBS = 0.1
 # Under steady writes, a snapshot waits at most MAX_SETTLES times REPLICATION_SETTLE, and at most
 # MAX_DELAY seconds.
 MAX_SETTLES = 5
@@ -47,7 +48,7 @@ PAUSE_FACTOR = 4  # The pause after a snapshot is so many times as long as the s
 # The pause is limited to so many seconds, because small snapshots usually follow a large one.
 MAX_PAUSE = 5.0
 # A snapshot of new jobs takes as long as there are new jobs, so a longer pause would save no work.
-MAX_PAUSE_WITH_JOBS = 0.25
+MAX_PAUSE_WITH_JOBS = 0.7
 # After a snapshot, a journal's line waits at most so many seconds. If the snapshot took longer, the
 # line waits as long as the snapshot took.
 JOURNAL_PAUSE = 0.05
@@ -89,7 +90,7 @@ class SnapshotTrigger:
         self._warn = warn
         self._loop = asyncio.get_running_loop()
         self._watch = LiveWatch(watched.roots, watched.watches, self._seen)
-        self._watch.appended = self._appended
+        self._watch.appended, self._watch.has_job_files = self._appended, watched.has_job_files
         self._closed = False
         # `_reported` means that a write was reported since the last comparison or snapshot began.
         self._reported = False
@@ -249,6 +250,8 @@ class LiveWatch:
         self._watches = watches
         self._seen = seen
         self.appended = seen  # `appended` is called instead of `seen` if a journal was written.
+        # Nobody changes a job's files, so their hard links are not searched at once.
+        self.has_job_files = False
         self._paths = LivePaths(roots)
         self._silent = SilentFiles(self._paths, watches.unseen)
         self._switches = watches.switches
@@ -290,7 +293,7 @@ class LiveWatch:
         while stop not in dict(waiting.poll()):
             if self._watches.journals.names:  # The first line does not wait for further ones.
                 self._watches.read()
-            time.sleep(GROUP_SECONDS)
+            time.sleep(GROUP_SECONDS_WITH_JOBS if self.has_job_files else GROUP_SECONDS)
             self._watches.read()
             if self._watches.error:
                 self._seen()
@@ -298,11 +301,12 @@ class LiveWatch:
 
     def _on_events(self, events: Events) -> None:
         silent, absolute = self._silent, self._paths.absolute
-        written = set(map(absolute, events.written))
+        jobs = events.directories if self.has_job_files else set()
+        written = set(map(absolute, events.written - jobs))
         try:
             closed = map(absolute, events.closed - events.written)
             written.update(filter(silent.was_written_while_open, closed))
-            silent.were_reported(written, map(absolute, events.directories & events.written))
+            silent.were_reported(written, map(absolute, events.directories & events.written - jobs))
         except OSError:  # The next check reports the error.
             events.lost = True
         if events.lost:
