@@ -113,8 +113,8 @@ def test_when_it_is_copied_later(
             shutil.copytree(leader.spool, leader.path / ".spool.hadelect")
         case _:
 
-            def and_changed(self: EarlyCopies, spot: EntryPath, source: int) -> Copy | None:
-                copy = begin(self, spot, source)
+            def and_changed(self: EarlyCopies, spot: EntryPath, *file: int) -> Copy | None:
+                copy = begin(self, spot, *file)
                 os.truncate(large, 3 * BLOCK)
                 return copy
 

@@ -192,6 +192,7 @@ def test_jobs_that_vanish_during_a_long_copy_cost_one_version(leader, slurm, tar
     assert tree(leader.spool.with_name(".spool.hadelect")) == tree(leader.spool)
 
 
+@pytest.mark.full
 def test_a_store_that_remembers_its_buckets_agrees_with_one_that_reads_them(leader, slurm, target):
     dice = random.Random(1)
     for _ in range(6):

@@ -737,14 +737,13 @@ class EarlyCopies:
         self.close()
         self._needed = needed
 
-    def begin(self, entry: EntryPath, source: int) -> Copy | None:
+    def begin(self, entry: EntryPath, source: int, size: int) -> Copy | None:
         """Return an empty temporary file, into which a large new file is copied while it is hashed.
 
         `entry` is the new file's path in the state, and `source` is its descriptor. Return None if
         the file should be copied later instead, for example because it is small, because room is
         short, or because the file system has reflinks.
         """
-        size = os.fstat(source).st_size
         root, path = self._roots[entry[0]], entry[1]
         if (
             size <= EARLY_COPY_BYTES

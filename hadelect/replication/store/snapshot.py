@@ -288,8 +288,8 @@ class Collector:
         if self.early_copies is not None:
             self.early_copies.drop(entry)
             # A file without a trusted signature will be read again, so an early copy is useless.
-            if stat.st_size > PIECE and blocks.fresh and sign is not None and sign[1] is not None:
-                known = replace(known, copy=self.early_copies.begin(entry, fd))
+            if blocks.fresh and sign is not None and sign[1] is not None:
+                known = replace(known, copy=self.early_copies.begin(entry, fd, stat.st_size))
         size = _put_pieces(blocks, 0, pieces(fd, stat.st_size, known))
         if known.copy is not None and self.early_copies is not None:
             changed = signature(os.fstat(fd)) != signature(stat)

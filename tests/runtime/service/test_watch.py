@@ -266,7 +266,8 @@ async def test_only_an_operator_moves_a_scheduler_that_serves_to_a_newer_release
 
         await until(lambda: ("release", "new") in standby().service.facts)
         await until(lambda: not standby().unready_because)
-        await watch._make_way(Obstacle(Severity.UNABLE, "the disk is full", "disk_full"))
+        full = Obstacle(Severity.UNABLE, "the disk is full", "disk_full")
+        assert not await watch._make_way(full, second.name)
         assert driver.state.leading is not None
         assert driver.state.leaving is None
         assert await watch.harm_at(second.name, examine) == ""
