@@ -19,8 +19,8 @@ from hadelect.schedulers.service import Obstacle, Severity
 
 MB = 1024 * 1024
 # A disk is full unless it has room for one save and for a margin, which lets a planned move end.
-# The margin is another save, within these bounds.
-LEAST_MARGIN, MOST_MARGIN = 4 * MB, 32 * MB
+# The margin is another save, within these bounds. Our catalog alone may take 4 MB of it.
+LEAST_MARGIN, MOST_MARGIN = 16 * MB, 32 * MB
 LEAST_FILES = 200
 # A warning comes with less than this room beside three saves, or with fewer inodes.
 AMPLE_ROOM, AMPLE_FILES = 256 * MB, 1600

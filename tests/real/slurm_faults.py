@@ -197,7 +197,7 @@ def disk_fills_up(judge, leader, standby):
     """First `status` warns. Then the scheduler moves while its last save still fits."""
     leader.sh(LEAVE.format(150))
     leader.wait_for("hadelect status | grep '^warning.*will soon be full'", 30)
-    fill_disk(judge, leader, standby, LEAVE.format(3))
+    fill_disk(judge, leader, standby, LEAVE.format(15))
 
 
 @fault(may_lose=True, within=60)

@@ -238,7 +238,7 @@ def disk_fills_up(judge, leader, standby):
     """First `status` warns. Then the scheduler moves while its last save still fits."""
     leader.sh(LEAVE.format(150))
     leader.wait_for("hadelect status | grep '^warning.*will soon be full'", 30)
-    leader.wait_for(f"{{ {LEAVE.format(3)}; }} 2>/dev/null; ! pgrep -x pbs_server", 75)
+    leader.wait_for(f"{{ {LEAVE.format(15)}; }} 2>/dev/null; ! pgrep -x pbs_server", 75)
     takes_over(judge, standby)
     is_degraded(judge, "[Mm]ake room")
     leader.sh("rm /var/fill*")

@@ -221,8 +221,8 @@ def leave_free(monkeypatch, size):
     [
         (300, 1, []),
         (200, 1, [Severity.WARNING]),
-        (6, 1, [Severity.WARNING]),
-        (4, 1, [Severity.CANNOT_SAVE]),
+        (18, 1, [Severity.WARNING]),
+        (16, 1, [Severity.CANNOT_SAVE]),
         (15_000, 1000, []),
         (300, 100, [Severity.WARNING]),
         (120, 100, [Severity.CANNOT_SAVE]),

@@ -153,7 +153,7 @@ def open_parts(directory: Path, roots: Sequence[Path], options: Options) -> tupl
     with ExitStack() as held:
         held.callback(os.close, lock)
         catalog = Catalog(directory / "catalog.sqlite", [str(root) for root in roots])
-        if options.habits != NO_HABITS:
+        if options.habits.append_only:
             catalog.expect_many_versions()
         trees = [Root(root) for root in roots]
         packs = Packs(directory / "packs", catalog)
