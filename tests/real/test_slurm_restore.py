@@ -73,7 +73,7 @@ def judge(cluster: Cluster) -> Iterator[Judge]:
     after = cluster.queue()
     print(f"pending jobs: {len(before)} before the accident, {len(after)} after the repair")
     assert before.items() <= after.items()
-    cluster.runs(next(iter(before)))
+    cluster.runs(next(name for name in before if name != "next"))
 
 
 def advice(machine: Machine, about: str) -> str:
@@ -331,7 +331,7 @@ def test_a_backup_is_restored_on_a_pool_that_was_set_up_anew(cluster: Cluster) -
     all_ok(cluster.login)
     with judged(cluster, "a handover on the new pool"):
         cluster.login.sh("hadelect handover")
-    cluster.runs(next(iter(before)))
+    cluster.runs(next(name for name in before if name != "next"))
 
 
 def test_restoring_a_backup_on_a_shared_disk(cluster: Cluster) -> None:
@@ -353,5 +353,5 @@ def test_restoring_a_backup_on_a_shared_disk(cluster: Cluster) -> None:
     while_stopped(typed(f"{aside}\ncp -a /backup/slurmctld {SHARED_STATE}"))
     assert cluster.queue() == before
     assert next_job(cluster) > highest
-    cluster.runs(next(iter(before)))
+    cluster.runs(next(name for name in before if name != "next"))
     all_ok(cluster.login)
