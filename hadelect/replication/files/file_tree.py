@@ -356,7 +356,7 @@ class Scan:
         self.view = view
         self.exact = exact
         self._notified, self._left_out = notified, left_out
-        self._asked: set[bytes] = set()  # The paths that among() has yet to compare.
+        self._compared: set[bytes] = set()  # Notified files that were found in their directory.
         # `skipped` has the paths that are neither files, directories nor links.
         self.skipped: list[bytes] = []
         self.linked: list[bytes] = []  # `linked` has the files with several hard links.
@@ -374,9 +374,8 @@ class Scan:
         """
         if paths is None:
             yield from self.everything()
-        self._asked = {path for root, path in paths or () if root == self.view.root}
-        for path in sorted(self._asked):
-            if path in self._asked:
+        for root, path in sorted(paths or ()):
+            if root == self.view.root and path not in self._compared:
                 yield from self.at(path)
 
     def at(self, path: bytes) -> Iterator[Found]:
@@ -404,8 +403,8 @@ class Scan:
                 yield entry
             deep = deep or _is_directory(entry.stat) != _was_directory(entry.row)
             for child in self._children(entry, names):
-                if not _is_directory(child.stat):
-                    self._asked.discard(child.path)
+                if child.path in self._notified and not _is_directory(child.stat):
+                    self._compared.add(child.path)
                 if self._must_enter(child, deep=deep):
                     waiting.append((child, deep))
                 elif self._differs(child):

@@ -65,7 +65,7 @@ SETTLE_SECONDS = 0.3  # Requests that are under way get this long to finish befo
 LOST_JOBS = "lost-jobs"  # This directory in HAD_STATE_DIR gets the scripts of lost jobs.
 RARELY_SAVED = "part_state"  # slurmctld saves this file every five minutes, and at its end.
 NOT_INSTALLED = "none"
-CONSENT = f"`{HADELECT} handover --even-if-not-ready --force --reason WHY` accepts that"
+CONSENT = "handover --even-if-not-ready --force --reason WHY"
 # These variables change what a command prints, or which cluster it asks.
 DEFAULT_OPTIONS = ("SQUEUE_", "SCONTROL_", "SACCT_", "SLURM_CLUSTERS")
 # Without --local, `squeue` waits for every cluster of a federation.
@@ -266,7 +266,8 @@ class SlurmService(Service):
             if state.is_dir():
                 disk = self._disk_obstacles(conf)
                 if leads and (harm := self._unsaved_jobs(conf, disk)):
-                    disk = [Obstacle(Severity.NOT_READY, f"{harm}; {CONSENT}", disk[0].name)]
+                    text = f"{harm}; `{HADELECT} {CONSENT}` accepts that"
+                    disk = [Obstacle(Severity.NOT_READY, text, disk[0].name)]
                 found += disk
         if leads and self.is_in_daemon and not in_doubt and has_accounting(conf):
             found += self._accounting.obstacles(time.monotonic())
