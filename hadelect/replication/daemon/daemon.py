@@ -541,6 +541,7 @@ class Daemon:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
         await self.view.close()
+        await self.downloads.channels.close()
         servers = (self._port_server, self._socket_server)
         await asyncio.gather(*(server.stop(STOP_GRACE_SECONDS) for server in servers))
         if self._http is not None:

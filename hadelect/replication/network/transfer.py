@@ -22,6 +22,7 @@ from hadelect.replication.files.disk import GoneError, StoreError, Worker
 from hadelect.replication.files.manifest import BlockRef, Refused
 from hadelect.replication.metrics import Metrics
 from hadelect.replication.network import wire
+from hadelect.replication.network.channels import Channels
 from hadelect.replication.network.peers import HandshakeRefused, LocalMember, Peers
 from hadelect.replication.store.incoming import IncomingVersion
 from hadelect.replication.store.version_store import Store
@@ -376,6 +377,7 @@ class Downloads:
     def __init__(self, ours: LocalMember, peers: Peers, deps: TransferDeps) -> None:
         self._local = ours
         self._peers = peers
+        self.channels = Channels(peers.channel)
         self._deps = deps
         self.progress: Progress | None = None
         self.changed: Callable[[], None] = lambda: None
@@ -434,7 +436,7 @@ class Downloads:
         with contextlib.suppress(StoreError):  # CatchUpTask reports such an error.
             while await worker.do(self._deps.store.catch_up):
                 pass
-        async with await self._peers.channel(source) as channel:
+        async with self.channels.to(source, life) as channel:
             incoming = await self._entries(channel, asker, lineage)
             try:
                 await self._fetch_missing_blocks(channel, asker, incoming, lineage)
