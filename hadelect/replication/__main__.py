@@ -16,6 +16,7 @@ the exit codes.
 import asyncio
 import contextlib
 import ctypes
+import gc
 import os
 import signal
 import sqlite3
@@ -169,6 +170,7 @@ class Process:
             self._prepared.log.close()
             refuse(str(error).splitlines(), TRANSIENT if is_transient(error) else CONFIGURATION)
         started()
+        gc.freeze()  # Imported modules stay in memory anyway, and need no search for garbage.
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, self._on_stop)
         loop.add_signal_handler(signal.SIGHUP, daemon.reload, "SIGHUP")

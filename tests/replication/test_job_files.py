@@ -9,10 +9,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from hadelect.replication.files import blocks, disk
+from hadelect.replication.files import blocks, disk, small_files
 from hadelect.replication.files.disk import GoneError, UnstableError
 from hadelect.replication.files.file_tree import Tree
-from hadelect.replication.store import snapshot
+from hadelect.replication.store import shadow, snapshot
 from hadelect.replication.watching import inotify, watches
 from hadelect.schedulers.habits import NO_HABITS
 from hadelect.schedulers.slurm import HABITS
@@ -183,6 +183,7 @@ def test_a_large_file_is_copied_although_it_is_replaced_each_time(
 
 def test_jobs_that_vanish_during_a_long_copy_cost_one_version(leader, slurm, target, monkeypatch):
     monkeypatch.setattr(blocks, "MAX_CACHED_BLOCKS", 0)
+    monkeypatch.setattr(small_files, "MOST_BYTES", 0)
     with after_the_reading(monkeypatch, lambda: slurm.purge(min(slurm.queue))):
         assert leader.snap()
     with pytest.raises(GoneError):
@@ -206,3 +207,50 @@ def test_a_store_that_remembers_its_buckets_agrees_with_one_that_reads_them(lead
         follow(leader, target)
         target.reopen()
     assert same(leader, target)
+
+
+def submit_many(slurm):
+    """Enough for the shortcuts of a large update."""
+    return [slurm.submit() for _ in range(shadow.FEW // 2)]
+
+
+@pytest.mark.parametrize("mode", [0o700, 0o2750, 0o500], ids=oct)
+def test_many_new_jobs_are_copied_with_their_modes(leader, slurm, target, mode):
+    follow(leader, target)
+    for number in submit_many(slurm):
+        directory_of(slurm.state, number).chmod(mode)
+    follow(leader, target)
+    assert same(leader, target)
+    assert tree(leader.spool.with_name(".spool.hadelect")) == tree(leader.spool)
+
+
+def test_a_peer_gets_the_jobs_that_the_leader_no_longer_remembers(
+    leader, slurm, target, monkeypatch
+):
+    monkeypatch.setattr(small_files, "MOST_BYTES", 10_000)
+    follow(leader, target)
+    submit_many(slurm)
+    follow(leader, target)
+    assert same(leader, target)
+
+
+def test_a_former_leader_notices_a_script_that_its_second_copy_has_lost(
+    leader, target, monkeypatch
+):
+    """That directory had no watch, and neither may it lack one among the live files."""
+    monkeypatch.setattr(watches, "FEW", 0)
+    monkeypatch.setattr(shadow, "FILES", 0)  # The search for rot would find the loss by chance.
+    leader.spool.mkdir()
+    slurm = SlurmWriter(leader.spool)
+    with running(leader):
+        submit_many(slurm)
+        follow(leader, target)
+        lost, *_, edited = submit_many(slurm)
+        follow(leader, target)
+    (directory_of(leader.spool.with_name(".spool.hadelect"), lost) / "script").unlink()
+    (target.spool / "job_state").write_bytes(b"of the next leader")
+    follow(target, leader)
+    assert same(leader, target)
+    (directory_of(leader.spool, edited) / "script").write_bytes(b"edited")
+    assert leader.snap()
+    leader.store.close()

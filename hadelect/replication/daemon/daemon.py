@@ -64,6 +64,7 @@ from hadelect.replication.network.copy_exchange import CopyExchange
 from hadelect.replication.network.peers import LocalMember, Peers, Seal, read_key
 from hadelect.replication.network.transfer import Downloads, RateLimit, TransferDeps, Uploads
 from hadelect.replication.network.wire import Members
+from hadelect.replication.store.job_files import JobFiles
 from hadelect.replication.store.json_files import NoteFile, UnsentMessages
 from hadelect.replication.store.version_store import Options, Store
 from hadelect.replication.watching.file_watcher import SnapshotTrigger, Watched
@@ -354,7 +355,7 @@ class Daemon:
             self.spec.roots,
             self.store.watches,
             lambda: self.local.controllee_may_run,
-            bool(process.habits.job_directories),
+            JobFiles(process.habits).directories,
         )
         self.trigger = SnapshotTrigger(
             watched, lambda: self.spec.settle, self.driver.submit, self._warn

@@ -3,10 +3,10 @@
 A version with a few hundred changes touches every bucket, so its cost would grow with the state.
 """
 
-from bisect import bisect_left
-from collections.abc import Callable, Iterable
+from bisect import bisect_left, insort
+from collections.abc import Callable
 
-from hadelect.replication.files.manifest import DIGEST, bucket_digest
+from hadelect.replication.files.manifest import bucket_digest
 
 MOST_CHANGES = 256  # A bucket with more changes is read again, so that they need no memory.
 
@@ -17,27 +17,24 @@ class Buckets:
     """The sorted digests of the entries in each bucket, as they were last hashed."""
 
     def __init__(self) -> None:
-        self._known: dict[int, tuple[bytes, bytearray]] = {}
+        self._known: dict[int, tuple[bytes, list[bytes]]] = {}
 
     def digest(
-        self, bucket: int, before: bytes, changes: Changes, read: Callable[[], Iterable[bytes]]
+        self, bucket: int, before: bytes, changes: Changes, read: Callable[[], list[bytes]]
     ) -> bytes:
         """Return the digest after `changes` to a bucket whose digest was `before`.
 
         `read` supplies the sorted entries if another content is known, as after a rollback.
         """
-        digest, entries = self._known.pop(bucket, (b"", bytearray()))
+        digest, entries = self._known.pop(bucket, (b"", []))
         if digest == before and len(changes) < MOST_CHANGES:
             for entry, is_added in changes:
-                at = _place_of(entry, entries)
-                entries[at : at if is_added else at + DIGEST] = entry if is_added else b""
+                if is_added:
+                    insort(entries, entry)
+                else:
+                    del entries[bisect_left(entries, entry)]
         else:
-            entries = bytearray().join(read())
-        digest = bucket_digest([bytes(entries)])
+            entries = read()
+        digest = bucket_digest(entries)
         self._known[bucket] = digest, entries
         return digest
-
-
-def _place_of(entry: bytes, entries: bytearray) -> int:
-    places = range(0, len(entries), DIGEST)
-    return DIGEST * bisect_left(places, entry, key=lambda at: bytes(entries[at : at + DIGEST]))

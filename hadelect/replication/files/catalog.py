@@ -47,6 +47,7 @@ from hadelect.replication.files.manifest import (
     header_hash,
     version_digest,
 )
+from hadelect.replication.files.small_files import SmallFiles
 
 ALIVE = 1 << 62  # A row that is still valid has this value in `died`.
 DEAD = f"died < {ALIVE}"  # SQLite uses the partial indexes only for exactly this condition.
@@ -58,6 +59,7 @@ NOTHING = 0  # NOTHING is the number of an imaginary version that has no entry a
 FORMAT = 3
 
 EMPTY_BUCKETS = bucket_digest([]) * BUCKETS
+_KINDS = {int(kind): kind for kind in Kind}  # Calling the enum is slow.
 
 _SCHEMA = f"""
 CREATE TABLE state(format, roots, live, side0, side1, switching, catching_up, seed);
@@ -144,10 +146,11 @@ class Catalog:
         for other roots.
         """
         self.path = path
-        self.buckets = Buckets()
+        self.buckets, self.small_files = Buckets(), SmallFiles()
         try:
             self.db = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
             self._open(roots)
+            self.last_with_empty_file = self.head()  # No later version has added an empty file.
         except StoreError:
             self.db.close()
             raise
@@ -523,6 +526,15 @@ class Rows:
         query = "SELECT id FROM entries WHERE size >= ?2 AND +born <= ?1 AND died > ?1"
         yield from self._load(query, (number, least))
 
+    def largest(self, number: int, root: int, since: int) -> Row | None:
+        """Return the largest entry of version `number` that is from version `since` or later."""
+        path, _ = self.db.execute(
+            "SELECT path, max(size) FROM entries "
+            "WHERE +root = ?1 AND born BETWEEN ?2 AND ?3 AND died > ?3",
+            (root, since, number),
+        ).fetchone()
+        return None if path is None else self.at(number, root, path)
+
     def to_make(self, number: int, have: int) -> Iterator[Row]:
         """Yield the entries to write in order to turn the older version `have` into `number`.
 
@@ -788,8 +800,12 @@ class PendingVersion:
         result is cached, because each entry is looked up several times in a row.
         """
         if self._cached_key != (root, path):
-            self._cached_key, self._cached_row = (root, path), self.rows.at(self.number, root, path)
+            self.remember(root, path, self.rows.at(self.number, root, path))
         return self._cached_row
+
+    def remember(self, root: int, path: bytes, row: Row | None) -> None:
+        """Spare at() the query for an entry that the caller has looked up since its last change."""
+        self._cached_key, self._cached_row = (root, path), row
 
     def put(self, change: EntryChange, digest: bytes, file: int, sign: Sign) -> bool:
         """Add or replace a file, directory or link in the version that is being built.
@@ -828,6 +844,8 @@ class PendingVersion:
         self._cached_key = None
         self.entries += 1
         self.size += change.size
+        if change.kind == Kind.FILE and not change.size:
+            self.catalog.last_with_empty_file = self.number
         self.db.execute(
             "INSERT INTO entries(root, path, parent, kind, mode, uid, gid, size, mtime_ns, target,"
             "bucket, digest, file, born, sign0, sign1) "
@@ -1084,7 +1102,7 @@ def change_of(row: Row) -> EntryChange:
     return EntryChange(
         row.root,
         row.path,
-        Kind(row.kind),
+        _KINDS[row.kind],
         row.mode,
         row.uid,
         row.gid,

@@ -182,7 +182,8 @@ def set_mode(fd: int, mode: int, uid: int, gid: int) -> None:
             if error.errno not in _NOT_OUR_OWNER:
                 raise
             mode &= 0o1777
-        found = os.fstat(fd)  # chown clears setuid.
+        if found.st_mode & (stat.S_ISUID | stat.S_ISGID):  # chown clears these.
+            found = os.fstat(fd)
     if stat.S_IMODE(found.st_mode) != mode:
         os.fchmod(fd, mode)
 

@@ -182,8 +182,8 @@ class Tree:
         """Return a descriptor of the directory at `path`. The caller must not close it."""
         if path == self._path:
             return self._fds[-1]
-        names = [self.top.name, *(path.split(b"/") if path else ())]
-        same = min(len(names), len(self._names))
+        names = [self.top.name, *path.split(b"/")] if path else [self.top.name]
+        same = len(self._names)
         while names[:same] != self._names[:same]:
             same -= 1
         self._close_deeper_than(same)

@@ -140,7 +140,7 @@ def header_hash(change: EntryChange) -> blake3:
 
     To get the digest of the entry, update the hasher with the digests of all its blocks.
     """
-    header = f"{change.root} {change.kind.value} {change.mode} {change.uid} {change.gid} "
+    header = f"{change.root} {change.kind:d} {change.mode} {change.uid} {change.gid} "
     lengths = f"{change.size} {len(change.path)} {len(change.target)}\0"
     return blake3((header + lengths).encode() + change.path + change.target)
 

@@ -88,6 +88,8 @@ def _emptied(parts: StoreParts, since: int, number: int) -> list[tuple[int, byte
     `since` is the number of an older version. Each item has the index of a path in STATE_FILE, the
     file's path below it, and the number of a version with the file's last content.
     """
+    if parts.catalog.last_with_empty_file <= since:
+        return []
     return parts.catalog.db.execute(
         "SELECT new.root, new.path, max(old.born) FROM entries new INDEXED BY entries_born "
         "CROSS JOIN entries old ON old.root = new.root AND old.path = new.path "

@@ -29,6 +29,7 @@ from hadelect.replication.files.manifest import (
     Kind,
     length_of,
 )
+from hadelect.replication.files.small_files import SmallFiles
 
 
 class ServedRows(Rows):
@@ -46,34 +47,29 @@ class ServedRows(Rows):
         return self._recent(file, number, chunk)
 
 
-def changes(rows: Rows, number: int, base: int) -> Iterator[EntryChange]:
-    """Yield the changes of entries that turn version `base` into version `number`.
-
-    If `base` is NOTHING, yield all entries of version `number`.
-    """
-    if base != NOTHING:
-        for row in rows.only_in(base, number):
-            if rows.at(number, row.root, row.path) is None:
-                yield EntryChange(row.root, row.path, Kind.GONE)
+def _with_old_rows(rows: Rows, number: int, base: int) -> Iterator[tuple[Row, Row | None]]:
+    """Yield each entry that is new or changed in version `number`, and its row in `base`."""
+    replaced = rows.only_in(base, number)
+    old = next(replaced, None)
     for row in rows.only_in(number, base):
-        if row.kind == Kind.FILE:
-            yield from _file_changes(rows, row, number, base)
-        else:
-            yield change_of(row)
+        while old is not None and (old.root, old.path) < (row.root, row.path):
+            old = next(replaced, None)
+        yield row, old if old and (old.root, old.path) == (row.root, row.path) else None
 
 
-def _file_changes(rows: Rows, row: Row, number: int, base: int) -> Iterator[EntryChange]:
+def _file_changes(row: Row, blocks: Iterable[tuple[int, bytes]]) -> Iterator[EntryChange]:
     header = change_of(row)
     last: EntryChange | None = None
-    for first, digests in _changed_blocks(rows, row, number, base):
+    for first, digests in blocks:
         if last is not None:
             yield replace(last, more=True)
         last = replace(header, first=first, blocks=digests)
     yield last or header
 
 
-def _changed_blocks(rows: Rows, row: Row, number: int, base: int) -> Iterator[tuple[int, bytes]]:
-    old = rows.at(base, row.root, row.path) if base != NOTHING else None
+def _changed_blocks(
+    rows: Rows, row: Row, number: int, old: Row | None, base: int
+) -> Iterator[tuple[int, bytes]]:
     if old is None or old.kind != Kind.FILE:
         yield from rows.digests(row.file, number)
         return
@@ -86,7 +82,7 @@ def _changed_blocks(rows: Rows, row: Row, number: int, base: int) -> Iterator[tu
 class ReadOnlyStore:
     """A ReadOnlyStore reads the entries and blocks of stored versions, to send them to peers."""
 
-    def __init__(self, directory: Path, roots: Sequence[Path]) -> None:
+    def __init__(self, directory: Path, roots: Sequence[Path], small_files: SmallFiles) -> None:
         """Open a second connection to the store in `directory`, which must be open already.
 
         Raises StoreError and OSError.
@@ -100,6 +96,9 @@ class ReadOnlyStore:
         self._reader.rows = ServedRows(self._catalog)
         self.keeps_files_open: Callable[[], bool] = lambda: False
         self._open: dict[int, dict[EntryPath, int]] = {}  # The open files of pinned versions.
+        self._small_files = small_files
+        # The keys in `_small_files` for the last list of changes, by version and block.
+        self._listed: dict[tuple[int, BlockRef], bytes] = {}
 
     def close(self) -> None:
         for number in list(self._open):
@@ -159,7 +158,21 @@ class ReadOnlyStore:
         """
         number = self._catalog.need(version).id
         known = self._catalog.find(base)
-        return changes(self._reader.rows, number, known.id if known else NOTHING)
+        return self._changes(number, known.id if known else NOTHING)
+
+    def _changes(self, number: int, base: int) -> Iterator[EntryChange]:
+        rows, self._listed = self._reader.rows, {}
+        for row in rows.only_in(base, number):
+            if rows.at(number, row.root, row.path) is None:
+                yield EntryChange(row.root, row.path, Kind.GONE)
+        for row, old in _with_old_rows(rows, number, base):
+            if row.kind != Kind.FILE:
+                yield change_of(row)
+            elif old is None and (small := self._small_files.get(row.digest)):
+                self._listed[number, BlockRef(row.root, row.path, 0)] = row.digest
+                yield replace(change_of(row), blocks=small.block_digest)
+            else:
+                yield from _file_changes(row, _changed_blocks(rows, row, number, old, base))
 
     def entries(self, version: Version) -> Iterator[EntryChange]:
         """Return the entries without their blocks, each directory before its content.
@@ -175,12 +188,13 @@ class ReadOnlyStore:
         """
         number = self._catalog.need(version).id
         self._reader.forget()
-        for ref in wanted:
-            with store_errors(version):
-                piece = self._read(number, ref)
-            yield piece
+        with store_errors(version):
+            for ref in wanted:
+                yield self._read(number, ref)
 
     def _read(self, number: int, ref: BlockRef) -> bytes:
+        if small := self._small_files.get(self._listed.get((number, ref), b"")):
+            return small.content
         if (fd := self._open.get(number, {}).get((ref.root, ref.path))) is not None:
             row = self._reader.rows.at(number, ref.root, ref.path)
             if row and (wanted := self._reader.wanted(row, number, ref)):

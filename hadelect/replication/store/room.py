@@ -12,6 +12,7 @@ import os
 from collections.abc import Callable, Collection
 from enum import Enum, auto
 from functools import partial
+from operator import attrgetter
 from pathlib import Path
 
 from hadelect.core.frozen import frozen_struct, replace
@@ -77,6 +78,8 @@ class Room:
         self._store = packs.directory  # This descriptor stands for the disk of HAD_STATE_DIR.
         # `_largest` has the state's size at the last search for the largest files, and their sizes.
         self._largest: tuple[int, list[int]] = (-1, [])
+        # For each root, the version that was searched last, and its largest file's path and size.
+        self._searched: dict[int, tuple[int, bytes, int]] = {}
         self._dropped_versions = 0
         self._deleted_copies: list[str] = []
         self.pins: Collection[int] = ()  # Peers are reading these versions.
@@ -340,8 +343,8 @@ class Room:
     def _largest_files(self) -> list[int]:
         """Return the disk space of the largest file below each path in STATE_FILE, without holes.
 
-        The search reads the whole catalog, so it is repeated only when the state's size has changed
-        by more than one percent.
+        The search may read the whole catalog, so it is repeated only when the state's size has
+        changed by more than one percent.
         """
         (number, _, size), (measured, largest) = self._newest(), self._largest
         if not largest or abs(size - measured) * 100 > measured:
@@ -359,11 +362,16 @@ class Room:
         return number, entries, size
 
     def _largest_file(self, number: int, root: int) -> int:
-        rows = Rows(self._catalog)
-        query = "SELECT path, max(size) FROM entries WHERE root = ?1 AND born <= ?2 AND died > ?2"
-        path, _ = self._catalog.db.execute(query, (root, number)).fetchone()
-        row = rows.at(number, root, path) if path is not None else None
-        return room_for(rows, number, row) if row is not None else 0
+        """Read the older rows only if no file is as large as the largest one of the last search."""
+        rows, (since, path, size) = Rows(self._catalog), self._searched.get(root, (NOTHING, b"", 0))
+        known = rows.at(number, root, path), rows.largest(number, root, since)
+        row = max(filter(None, known), key=attrgetter("size"), default=None)
+        if row is None or row.size < size:
+            row = rows.largest(number, root, NOTHING)
+        if row is None:
+            return 0
+        self._searched[root] = number, row.path, row.size
+        return room_for(rows, number, row)
 
 
 def _fits(found: Disk, growth: int, entries: int, patch: Patch) -> bool:

@@ -82,10 +82,10 @@ class Shadow:
         # `is_many` means that the whole file system will be synced, so no file is opened to sync
         # it.
         self.is_many = False
-        # `_made` has the ids of the rows that create_small() has written, and `_signatures` has
-        # their signatures in the same order.
+        # The ids of the rows whose metadata is set already, and their signatures in the same order.
         self._made = array("q")
         self._signatures = bytearray()
+        self._new_directory: EntryPath | None = None  # The last one that this update has made.
         self._wanted: list[Row] = []  # The result of wanted() once the patch has begun, if short.
 
     def survey(self, paths: Paths) -> None:
@@ -233,20 +233,30 @@ class Shadow:
             yield
 
     def _make(self, row: Row, fill: Fill, copies: EarlyCopies | None) -> Iterator[None]:
-        match Kind(row.kind):
+        match row.kind:
             case Kind.DIRECTORY:
                 self._directory(row)
             case Kind.SYMLINK:
                 self._link(row)
-            case _ if self._is_small(row) and self.trees[row.root].stat(row.path) is None:
-                digest = self.rows.chunk(row.file, self.number, 0)
-                for _, data in fill(row, 0, digest, -1) if row.size else [(0, b"")]:
+            case _ if self._is_small(row) and self._is_missing(row):
+                for _, data in self._only_block(row, fill):
                     self.create_small(row, data)
             case _ if copies is None or not copies.put(row, self.trees[row.root].place(row.path)):
                 yield from self._file(row, fill)
 
+    def _only_block(self, row: Row, fill: Fill) -> Iterable[tuple[int, bytes]]:
+        if (known := self.catalog.small_files.get(row.digest)) or not row.size:
+            return [(0, known.content if known else b"")]
+        return fill(row, 0, self.rows.chunk(row.file, self.number, 0), -1)
+
     def _is_small(self, row: Row) -> bool:
         return self.is_many and row.size <= BLOCK and bool(row.path)
+
+    def _is_missing(self, row: Row) -> bool:
+        return self._is_in_new(row) or self.trees[row.root].stat(row.path) is None
+
+    def _is_in_new(self, row: Row) -> bool:
+        return (row.root, parent_of(row.path)) == self._new_directory
 
     def create_small(self, row: Row, content: bytes | memoryview) -> bool:
         """Create a file of at most one block in the shadow copy, with content and metadata at once.
@@ -256,18 +266,22 @@ class Shadow:
         """
         if not self._is_small(row):
             return False
-        place = self.trees[row.root].place_to_change(row.path)
+        tree = self.trees[row.root]
+        place = tree.place(row.path) if self._is_in_new(row) else tree.place_to_change(row.path)
         try:
             fd = disk.create(place.directory, place.name)
         except FileExistsError:
             return False
         try:
             disk.write(fd, content, 0)
-            self._signatures += _set_header(row, fd)
-            self._made.append(row.id)
+            self._complete(row, fd)
         finally:
             os.close(fd)
         return True
+
+    def _complete(self, row: Row, fd: int) -> None:
+        self._signatures += _set_header(row, fd)
+        self._made.append(row.id)
 
     def _directory(self, row: Row) -> None:
         tree = self.trees[row.root]
@@ -278,8 +292,12 @@ class Shadow:
             tree.remove(row.path)
         place = tree.place_to_change(row.path)
         disk.make_directory(place.directory, place.name)
+        self._new_directory = row.root, row.path
         if not row.path:
             self._label(row.root, tree.directory(b""))
+        # Its files will not inherit a group from this mode, nor be locked out by it.
+        elif self.is_many and row.mode & (stat.S_ISGID | stat.S_IRWXU) == stat.S_IRWXU:
+            self._complete(row, tree.directory(row.path))
 
     def _label(self, root: int, fd: int) -> None:
         """Copy the SELinux label of the live files to the top of a new shadow copy.
@@ -386,9 +404,9 @@ class Shadow:
         """
         fds: list[int] = []
         names = 0
-        for at, row_id in enumerate(self._made):
-            sign = self._signatures[at * SIGNATURE : (at + 1) * SIGNATURE]
-            self.catalog.db.execute(self._sign_query, (sign, row_id))
+        places = range(0, len(self._signatures), SIGNATURE)
+        signs = (self._signatures[at : at + SIGNATURE] for at in places)
+        self.catalog.db.executemany(self._sign_query, zip(signs, self._made, strict=True))
         with contextlib.ExitStack() as last:
             for names, row in enumerate(self._to_finish(), start=1):
                 with contextlib.ExitStack() as now, self.trees[row.root].path_in_errors(row.path):

@@ -21,6 +21,8 @@ import stat
 import time
 from collections.abc import Callable, Iterable, Iterator
 
+from xxhash import xxh3_128_digest
+
 from hadelect.config.replication import never
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.replication.versions import Lineage
@@ -58,11 +60,13 @@ from hadelect.replication.files.manifest import (
     EntryChange,
     Kind,
     blocks_of,
+    digest_of,
     digests_of,
     header_hash,
     length_of,
     nearest_time,
 )
+from hadelect.replication.files.small_files import SmallFile
 from hadelect.replication.store.job_files import JobFiles
 from hadelect.replication.store.room import NoRoomForShadowError, Patch
 from hadelect.replication.store.shadow import Fill, Shadow
@@ -128,9 +132,11 @@ class Collector:
     def collect(self, found: Found) -> bool:
         """Update one entry of the version that is being built from the disk. Raises OSError.
 
-        Return True if the entry has changed, or if it was removed or replaced while it was read.
+        `found` must come from a scan of that version. Return True if the entry has changed, or if
+        it was removed or replaced while it was read.
         """
-        row = self.pending.at(found.root, found.path)
+        row = found.row
+        self.pending.remember(found.root, found.path, row)
         if found.stat is None:
             if row is not None:
                 self.pending.drop(row)
@@ -191,9 +197,7 @@ class Collector:
 
     def _directory(self, found: Found) -> bool:
         assert found.stat is not None
-        place = self.trees[found.root].place(found.path)
-        path = f"/proc/self/fd/{place.directory}/{os.fsdecode(place.name)}"
-        mode = mode_of(found.stat, path)
+        mode = mode_of(found.stat, self.trees[found.root].directory(found.path))
         change = self._header(found, found.stat, Kind.DIRECTORY, mode)
         sign = self.side, signature(found.stat)
         return self.pending.put(change, header_hash(change).digest(), 0, sign)
@@ -247,7 +251,8 @@ class Collector:
                 return False
             if journal := self._journal(fd, (found.root, found.path)):
                 return self._read_journal(fd, stat, found, journal)
-            return self._read(fd, stat, found, self._sign(found, stat))
+            read = self._read_new_block if row is None and 0 < stat.st_size <= BLOCK else self._read
+            return read(fd, stat, found, self._sign(found, stat))
         finally:
             os.close(fd)
 
@@ -296,6 +301,19 @@ class Collector:
             if changed or not known.copy.is_complete:
                 self.early_copies.drop(entry)
         return blocks.end(self._file_header(fd, stat, found, size), sign)
+
+    def _read_new_block(self, fd: int, stat: os.stat_result, found: Found, sign: Sign) -> bool:
+        """Read a new file of one block, as each job brings them, with less work than _read()."""
+        data = os.pread(fd, stat.st_size, 0)
+        if len(data) < stat.st_size or self.pending.at(found.root, found.path) is not None:
+            return self._read(fd, stat, found, sign)
+        digest, file = digest_of(data), self.pending.new_file()
+        self._fresh(digest, memoryview(data))
+        self.pending.set_chunk(file, 0, digest, xxh3_128_digest(data, self._seed))
+        change = self._file_header(fd, stat, found, len(data))
+        entry_digest = header_hash(change).update(digest).digest()
+        self.pending.catalog.small_files.put(entry_digest, SmallFile(digest, data))
+        return self.pending.put(change, entry_digest, file, sign)
 
     def _file_header(self, fd: int, stat: os.stat_result, found: Found, size: int) -> EntryChange:
         header = self._header(found, stat, Kind.FILE, mode_of(stat, fd))
@@ -731,7 +749,7 @@ def _attempt(parts: StoreParts, order: Order) -> SnapshotResult | None:
         parts.abandon(shadow.number)
         return None
     with parts.catalog.transaction():
-        parts.finish(shadow, (0, 1))
+        parts.finish(shadow, (0, 1), JobFiles(order.habits).has)
         shadow.doubt(missed or ())
     return result
 
@@ -780,7 +798,7 @@ def _make_pending_version(parts: StoreParts, order: Order) -> SnapshotResult:
     pending.set_lineage(lineage)
     if parts.room.is_shadow_stopped:
         return snapshot.result(lineage)
-    shadow = parts.survey(pending.number, everywhere=where.paths is EVERYWHERE)
+    shadow = parts.survey(pending.number, everywhere=where.paths is EVERYWHERE, may_go_live=False)
     shadow.preserve(parts.packs, parts.room.for_pack)
     return snapshot.result(lineage, shadow)
 

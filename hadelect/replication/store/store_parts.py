@@ -19,7 +19,7 @@ from hadelect.replication.files.manifest import DIGEST, BlockRef, digests_of
 from hadelect.replication.store.room import Patch, Room
 from hadelect.replication.store.saved_copies import SavedCopies
 from hadelect.replication.store.shadow import RotCheck, Shadow
-from hadelect.replication.watching.watches import EVERYWHERE, Paths, Watches, is_small
+from hadelect.replication.watching.watches import EVERYWHERE, LeftOut, Paths, Watches, is_small
 
 # --- Retention: which versions are kept to be restored ---
 #
@@ -108,15 +108,17 @@ class StoreParts:
     # journals.
     extended: set[int]
 
-    def survey(self, number: int, *, everywhere: bool = False) -> Shadow:
+    def survey(self, number: int, *, everywhere: bool = False, may_go_live: bool = True) -> Shadow:
         """Return an object that updates the shadow copy to version `number`.
 
         First, find the files of the shadow copy that differ from the catalog, so that the update
         repairs them. In a large state, only the paths that inotify has reported are checked, unless
         `everywhere` is true. Call this within a transaction, and call watches.surveyed() after the
-        commit.
+        commit. `may_go_live` means that the shadow copy may replace the live files next.
         """
         self.reader.forget()
+        if may_go_live:
+            self.watches.watch_whole_shadow()
         shadow, written = Shadow(self.catalog, self.roots, number), self.watches.since_survey()
         has = self.catalog.version(shadow.have)
         is_large = has is not None and not is_small(has.entries)
@@ -124,16 +126,19 @@ class StoreParts:
         self.rot_check.doubt_added(shadow)
         return shadow
 
-    def finish(self, shadow: Shadow, sides: tuple[int, ...]) -> None:
+    def finish(self, shadow: Shadow, sides: tuple[int, ...], unwatched: LeftOut = None) -> None:
         """End an update of the shadow copy, and record that `sides` have its version.
 
         The next survey skips what a large update has written, because that would cost nearly as
         much as the update. A stranger's write during that update waits for the periodic
-        comparison. Call this within a transaction.
+        comparison. So does a later write in a new directory whose parent `unwatched` accepts.
+        Call this within a transaction.
         """
         shadow.finish()
         if shadow.is_many:
-            self.watches.forget_in_shadow((row.root, row.path) for row in shadow.wanted())
+            self.watches.forget_in_shadow(
+                ((row.root, row.path) for row in shadow.wanted()), unwatched
+            )
         self.catalog.finish(shadow.number, sides)
 
     def differences(self, paths: Paths, *, shadow: bool = False) -> Iterator[Found]:

@@ -153,7 +153,7 @@ def open_parts(directory: Path, roots: Sequence[Path], options: Options) -> tupl
     with ExitStack() as held:
         held.callback(os.close, lock)
         catalog = Catalog(directory / "catalog.sqlite", [str(root) for root in roots])
-        if options.habits.append_only:
+        if options.habits.append_only or options.habits.job_directories:
             catalog.expect_many_versions()
         trees = [Root(root) for root in roots]
         packs = Packs(directory / "packs", catalog)
@@ -304,7 +304,9 @@ class Store:
         self._saver = Saver(parts)
         self.watches = parts.watches
         self._last_writes = LastWrites(parts)
-        self.read_only = ReadOnlyStore(directory, [root.path for root in parts.roots])
+        self.read_only = ReadOnlyStore(
+            directory, [root.path for root in parts.roots], parts.catalog.small_files
+        )
         parts.room.pins = self.read_only.pins
         if options.habits.job_directories:
             self.read_only.keeps_files_open = lambda: parts.room.is_shadow_stopped
@@ -667,7 +669,7 @@ class Store:
             return
         if again or parts.watches.needs_long_survey():
             with parts.catalog.transaction():
-                parts.survey(number, everywhere=again)
+                parts.survey(number, everywhere=again, may_go_live=not self.is_in_use())
             parts.watches.surveyed()
         written = parts.watches.since_version()
         if is_slow_to_scan(written) and parts.watches.error is None and not self.is_in_use():

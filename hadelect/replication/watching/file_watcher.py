@@ -39,7 +39,7 @@ from hadelect.runtime.clock import boottime_ms
 # looks for all other writes. Only after that does the policy get the event Checked.
 
 GROUP_SECONDS = 0.02  # Writes within this time are reported as one.
-GROUP_SECONDS_WITH_JOBS = 0.1
+GROUP_SECONDS_WITH_JOBS = 0.2
 # Under steady writes, a snapshot waits at most MAX_SETTLES times REPLICATION_SETTLE, and at most
 # MAX_DELAY seconds.
 MAX_SETTLES = 5
@@ -48,7 +48,7 @@ PAUSE_FACTOR = 4  # The pause after a snapshot is so many times as long as the s
 # The pause is limited to so many seconds, because small snapshots usually follow a large one.
 MAX_PAUSE = 5.0
 # A snapshot of new jobs takes as long as there are new jobs, so a longer pause would save no work.
-MAX_PAUSE_WITH_JOBS = 0.7
+MAX_PAUSE_WITH_JOBS = 0.9
 # After a snapshot, a journal's line waits at most so many seconds. If the snapshot took longer, the
 # line waits as long as the snapshot took.
 JOURNAL_PAUSE = 0.05
@@ -68,7 +68,7 @@ class Watched:
     watches: Watches
     # `may_run` returns whether a scheduler may be running on the roots.
     may_run: Callable[[], bool]
-    has_job_files: bool = False
+    job_directories: frozenset[bytes] = frozenset()
 
 
 class SnapshotTrigger:
@@ -89,8 +89,8 @@ class SnapshotTrigger:
         self._submit = submit
         self._warn = warn
         self._loop = asyncio.get_running_loop()
-        self._watch = LiveWatch(watched.roots, watched.watches, self._seen)
-        self._watch.appended, self._watch.has_job_files = self._appended, watched.has_job_files
+        self._watch = LiveWatch(watched.roots, watched.watches, self._seen, watched.job_directories)
+        self._watch.appended = self._appended
         self._closed = False
         # `_reported` means that a write was reported since the last comparison or snapshot began.
         self._reported = False
@@ -121,7 +121,7 @@ class SnapshotTrigger:
         The pause is four times as long, but at most 5 s. So snapshots leave time for other work.
         With the files of jobs, or after a write to an append-only file, the pause is shorter.
         """
-        reads_only_jobs = self._watched.has_job_files and self._watched.watches.are_complete
+        reads_only_jobs = self._watched.job_directories and self._watched.watches.are_complete
         longest = MAX_PAUSE_WITH_JOBS if reads_only_jobs else MAX_PAUSE
         now, pause = self._loop.time(), min(PAUSE_FACTOR * seconds, longest)
         self._not_before = now + pause
@@ -241,7 +241,13 @@ class LiveWatch:
     All methods except close() may block on the disk.
     """
 
-    def __init__(self, roots: Sequence[Path], watches: Watches, seen: Callable[[], None]) -> None:
+    def __init__(
+        self,
+        roots: Sequence[Path],
+        watches: Watches,
+        seen: Callable[[], None],
+        job_directories: frozenset[bytes] = frozenset(),
+    ) -> None:
         """Prepare to watch `roots`, the paths in STATE_FILE, with the store's inotify `watches`.
 
         `seen` is a callback that is called when inotify reports a write. It may run in any thread.
@@ -250,10 +256,9 @@ class LiveWatch:
         self._watches = watches
         self._seen = seen
         self.appended = seen  # `appended` is called instead of `seen` if a journal was written.
-        # Nobody changes a job's files, so their hard links are not searched at once.
-        self.has_job_files = False
+        self._job_directories = job_directories
         self._paths = LivePaths(roots)
-        self._silent = SilentFiles(self._paths, watches.unseen)
+        self._silent = SilentFiles(self._paths, watches.unseen, self._job_directories)
         self._switches = watches.switches
         self._poll: Poll | None = None
         self._identities = list(map(_identity_of_parent, roots))
@@ -293,7 +298,7 @@ class LiveWatch:
         while stop not in dict(waiting.poll()):
             if self._watches.journals.names:  # The first line does not wait for further ones.
                 self._watches.read()
-            time.sleep(GROUP_SECONDS_WITH_JOBS if self.has_job_files else GROUP_SECONDS)
+            time.sleep(GROUP_SECONDS_WITH_JOBS if self._job_directories else GROUP_SECONDS)
             self._watches.read()
             if self._watches.error:
                 self._seen()
@@ -301,7 +306,7 @@ class LiveWatch:
 
     def _on_events(self, events: Events) -> None:
         silent, absolute = self._silent, self._paths.absolute
-        jobs = events.directories if self.has_job_files else set()
+        jobs = events.directories if self._job_directories else set()
         written = set(map(absolute, events.written - jobs))
         try:
             closed = map(absolute, events.closed - events.written)
@@ -327,7 +332,7 @@ class LiveWatch:
         began = time.thread_time()
         if self._switches != self._watches.switches:  # The store has replaced the live files.
             self._switches, self._was_complete = self._watches.switches, False
-            self._silent = SilentFiles(self._paths, self._watches.unseen)
+            self._silent = SilentFiles(self._paths, self._watches.unseen, self._job_directories)
         try:
             is_written = may_run and bool(self._silent.changed())
             if not self._was_complete:  # The first check costs much more than the next ones.

@@ -18,7 +18,8 @@ import stat
 import threading
 import time
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from functools import partial
 from pathlib import Path
 
 from xxhash import xxh3_128
@@ -111,8 +112,13 @@ class LivePaths:
         return frozenset(entry for entry in map(self.entry, paths) if entry is not None)
 
 
-def _walk(tops: Iterable[bytes]) -> Iterator[tuple[bytes, os.stat_result]]:
-    """Yield path and lstat() of `tops` and of all that we may see below them. Raises OSError."""
+def _walk(
+    tops: Iterable[bytes], left_out: Collection[bytes] = ()
+) -> Iterator[tuple[bytes, os.stat_result]]:
+    """Yield path and lstat() of `tops` and of all that we may see below them. Raises OSError.
+
+    Directories with the names in `left_out` are not entered.
+    """
     waiting = list(tops)
     while waiting:
         path = waiting.pop()
@@ -120,7 +126,7 @@ def _walk(tops: Iterable[bytes]) -> Iterator[tuple[bytes, os.stat_result]]:
         if found is None:
             continue
         yield path, found
-        if stat.S_ISDIR(found.st_mode):
+        if stat.S_ISDIR(found.st_mode) and path.rpartition(b"/")[2] not in left_out:
             with contextlib.suppress(*NOT_THERE):
                 waiting += [joined(path, name) for name in os.listdir(path)]  # noqa: PTH208 - of bytes
 
@@ -201,8 +207,12 @@ class SilentFiles:
     methods.
     """
 
-    def __init__(self, paths: LivePaths, unseen: UnseenPaths) -> None:
+    def __init__(
+        self, paths: LivePaths, unseen: UnseenPaths, job_directories: Collection[bytes] = ()
+    ) -> None:
         self._paths = paths
+        # Nobody changes a job's files, so their hard links are not searched.
+        self._all_entries = partial(_walk, paths.roots, job_directories)
         self._unseen = unseen
         self._processes = Processes(paths.roots)
         self._made_ns = time.time_ns()
@@ -262,11 +272,11 @@ class SilentFiles:
     def _search_links(self) -> None:
         if self._sweep is None:
             self._sweep = iter(())
-            entries: Iterable[tuple[bytes, os.stat_result]] = _walk(self._paths.roots)
+            entries: Iterable[tuple[bytes, os.stat_result]] = self._all_entries()
         else:
             entries = list(itertools.islice(self._sweep, SWEEP))
             if len(entries) < SWEEP:
-                self._sweep = _walk(self._paths.roots)
+                self._sweep = self._all_entries()
         for path, found in entries:
             self._note_links(path, found)
 

@@ -13,6 +13,8 @@ directories.
    (unseen_writes.py), and writes of another NFS client, which only a full comparison finds.
 2. A directory is watched before it is listed.
 3. If the written paths are not known, the result is EVERYWHERE.
+4. A leader's shadow copy may lack the watches on the directories of jobs. It gets them before it
+   can become the live files.
 """
 
 import contextlib
@@ -25,6 +27,7 @@ import time
 import weakref
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from functools import cache
 
 from hadelect.replication.files.file_tree import EntryPath, Root, Tree, joined, too_long
 from hadelect.replication.watching import inotify
@@ -35,6 +38,7 @@ from hadelect.replication.watching.unseen_writes import UnseenPaths
 # Paths is a set of entries, or EVERYWHERE if any entry may be meant.
 Paths = set[EntryPath] | None
 EVERYWHERE: None = None
+LeftOut = Callable[[bytes], bool] | None  # Whether new directories in this one get no watch.
 # After the watches have run out, the next attempt waits so long. An attempt takes all watches that
 # other programs have left.
 RETRY_SECONDS = 60.0
@@ -101,6 +105,8 @@ class Places:
         weakref.finalize(self, self._db.close)
         self._db.execute("CREATE TABLE places (watch INTEGER PRIMARY KEY, root, path)")
         self._db.execute("CREATE INDEX by_path ON places (root, path)")
+        self._db.execute("PRAGMA journal_mode=OFF")
+        self._db.execute("BEGIN")  # A commit of each change would cost more than the change.
 
     def get(self, watch: int) -> EntryPath | None:
         found = self._db.execute("SELECT root, path FROM places WHERE watch = ?", (watch,))
@@ -142,11 +148,13 @@ class Side:
         self._places = Places()
         # `_locked` has the directories that we may not read. Each reading tries them again.
         self._locked: set[EntryPath] = set()
+        self.is_partial = False  # Some directories were left without a watch on purpose.
 
     def close(self) -> None:
         if self.fd >= 0:
             os.close(self.fd)
         self.fd, self.fresh, self._locked = -1, EVERYWHERE, set()
+        self.is_partial = False
         self._places.clear()
 
     def give_up(self) -> None:
@@ -159,7 +167,7 @@ class Side:
         self.taken = union(self.taken, found)
         return found
 
-    def read(self, trees: Sequence[Tree]) -> Events:
+    def read(self, trees: Sequence[Tree], left_out: LeftOut = None) -> Events:
         """Return the inotify events that were queued for these file trees since the last call.
 
         If there are no watches yet, or events were lost, or the top of a file tree is another
@@ -169,7 +177,7 @@ class Side:
         events = Events(lost=self.fd < 0 or self.tops != _directories_of(trees))
         try:
             if not events.lost:
-                self._read(trees, events)
+                self._read(trees, events, left_out)
             if events.lost:
                 self._restart(trees)
         finally:
@@ -181,12 +189,13 @@ class Side:
         self.close()
         if time.monotonic() >= self.retry_at:
             self.fd, self.tops = inotify.create(), _directories_of(trees)
-            for root in range(len(trees)):
-                self._watch_all(trees, (root, b""))
+            self._watch_all(trees, {(root, b"") for root in range(len(trees))})
 
-    def _read(self, trees: Sequence[Tree], events: Events) -> None:
+    def _read(self, trees: Sequence[Tree], events: Events, left_out: LeftOut) -> None:
+        new, self._locked = self._locked, set()
+        place_of = cache(self._places.get)
         for watch, mask, name in inotify.events(self.fd):
-            directory = self._places.get(watch)
+            directory = place_of(watch)
             if mask & inotify.IGNORED:
                 self._places.remove(watch)
             root_is_gone = mask & inotify.IGNORED and directory is not None and not directory[1]
@@ -200,24 +209,26 @@ class Side:
             (events.closed if mask & inotify.CLOSE_WRITE else events.written).add(entry)
             if mask & inotify.IS_DIRECTORY and mask & inotify.MOVED_FROM:
                 self._unwatch_all(entry)
+                place_of.cache_clear()
             # After an exchange, another directory has the name that one was moved from.
             if mask & inotify.IS_DIRECTORY and mask & (inotify.CREATE | inotify.MOVED):
-                events.directories |= self._watch_all(trees, entry)
-        locked, self._locked = self._locked, set()
-        for entry in locked:
-            events.directories |= self._watch_all(trees, entry)
+                if left_out and left_out(directory[1]):
+                    self.is_partial = True
+                else:
+                    new.add(entry)
+        events.directories = self._watch_all(trees, new)
 
-    def _watch_all(self, trees: Sequence[Tree], top: EntryPath) -> set[EntryPath]:
-        """Watch the directory `top` and all directories below it, and return their paths."""
-        root, tree = top[0], trees[top[0]]
-        tree.forget()
-        waiting, found = [] if too_long(top[1]) else [top[1]], set()
+    def _watch_all(self, trees: Sequence[Tree], tops: set[EntryPath]) -> set[EntryPath]:
+        """Watch the directories `tops` and all directories below them, and return their paths."""
+        for tree in trees:
+            tree.forget()
+        waiting, found = sorted(top for top in tops if not too_long(top[1])), set()
         while waiting:
-            path = waiting.pop()
+            root, path = waiting.pop()
             try:
-                directory = tree.directory(path)
+                directory = trees[root].directory(path)
                 self._places.put(inotify.watch(self.fd, directory), (root, path))
-                waiting += _subdirectories(directory, path)
+                waiting += [(root, below) for below in _subdirectories(directory, path)]
             # An event reports that the directory is gone.
             except (FileNotFoundError, NotADirectoryError):
                 continue
@@ -411,12 +422,18 @@ class Watches:
         with self._lock:
             self._shadow.fresh = union(self._shadow.fresh, {entry})
 
-    def forget_in_shadow(self, entries: Iterable[EntryPath]) -> None:
+    def forget_in_shadow(self, entries: Iterable[EntryPath], left_out: LeftOut) -> None:
         """Keep since_survey() from returning these paths for the writes so far."""
         with self._lock:
-            self._read_shadow()
+            self._read_shadow(left_out)
             if self._shadow.fresh is not EVERYWHERE:
                 self._shadow.fresh.difference_update(entries)
+
+    def watch_whole_shadow(self) -> None:
+        """Make up for the watches that were left out. The next survey then checks all paths."""
+        with self._lock:
+            if self._shadow.is_partial:
+                self._shadow.close()
 
     def surveyed(self) -> None:
         """Forget the paths that since_survey() has returned, because the store has checked them."""
@@ -430,12 +447,12 @@ class Watches:
         """
         return is_slow_to_scan(self.since_survey()) and self._shadow.fd >= 0
 
-    def _read_shadow(self) -> None:
+    def _read_shadow(self, left_out: LeftOut = None) -> None:
         side = self._shadow
         if self.error is not None:
             side.give_up()
         try:
-            side.fresh = union(side.fresh, side.read(self._shadow_trees).paths())
+            side.fresh = union(side.fresh, side.read(self._shadow_trees, left_out).paths())
         except OSError:
             side.give_up()
 
@@ -449,6 +466,7 @@ class Watches:
         """
         with self._lock:
             self.read()
+            self.watch_whole_shadow()
             self._read_shadow()
             wanted = _inodes_of(self._shadow_trees)
             try:
