@@ -1,6 +1,8 @@
 """A restart never makes a copy look younger than it is."""
 
+import asyncio
 import json
+import shutil
 from pathlib import Path
 
 import pytest
@@ -131,3 +133,17 @@ def test_a_damaged_lag_record_is_told(tmp_path: Path) -> None:
     note, (trouble,) = read(tmp_path)
     assert (note.age_ms, note.lag) == (UNKNOWN_MS, None)
     assert "cannot be read" in trouble
+
+
+async def test_the_log_says_once_for_each_outage_that_the_note_cannot_be_written(tmp_path):
+    directory, warnings, counts = tmp_path / "state", [], []
+    note_file = NoteFile(directory, warnings.append)
+    for change in (None, None, directory.mkdir, lambda: shutil.rmtree(directory)):
+        if change:
+            change()
+        others = asyncio.all_tasks()
+        note_file.keep(Note(KNOWN, Millis(0)))
+        await asyncio.wait(asyncio.all_tasks() - others)
+        counts.append(len(warnings))
+    note_file.close()
+    assert counts == [1, 1, 1, 2]

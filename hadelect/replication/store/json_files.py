@@ -51,6 +51,7 @@ class JsonFile:
         self._worker = Worker(path.name)
         self._waiting: list[Any] = []  # `_waiting` has at most one item.
         self._writing: asyncio.Task[None] | None = None
+        self._failure = ""
 
     def read(self, parse: Callable[[Any], T], *, quietly: bool = False) -> T | None:
         """Return `parse` of the file's JSON content, or None if the file is missing or unreadable.
@@ -80,11 +81,14 @@ class JsonFile:
 
     async def _write_all(self) -> None:
         while self._waiting:
-            content = self._waiting.pop()
+            content, failure = self._waiting.pop(), ""
             try:
                 await self._worker.do(lambda content=content: write(self._path, content))  # type: ignore[misc]
             except OSError as error:
-                self._warn(f"{self._path} cannot be written: {error.strerror}; make room there")
+                failure = f"{self._path} cannot be written: {error.strerror}; make room there"
+            if failure not in {"", self._failure}:
+                self._warn(failure)
+            self._failure = failure
 
     def close(self) -> None:
         self._worker.close()
