@@ -308,8 +308,9 @@ class HistorySource(ABC):
             yield self.trouble or f"{self.name}: its history is read again"
         if self._damaged:
             yield (
-                f"{self.name}: {counted(self._damaged, 'damaged line')} skipped; a power cut can"
-                " leave such a line; if it was written by a newer hadelect, install that release"
+                f"{self.name}: {counted(self._damaged, 'damaged line')} skipped; a power cut or a"
+                " full disk can leave such a line; if it was written by a newer hadelect, install"
+                " that release"
             )
             self._damaged = 0
 

@@ -50,7 +50,7 @@ def warning(rules: ReplicationRules, state: State) -> str:
     old = lineages.leader_of(rules, state.unflushed)
     return (
         f"{old} could not hand over its last writes at a planned stop, so the state may lack them."
-        f" Start both daemons on {old}: they save those writes from its disk. If that disk is"
-        f" lost, give the writes up: type `{HADELECT} state accept --accept-loss --reason WHY` on"
-        f" {rules.me}"
+        f" {old} saves those writes from its disk as soon as both its daemons run and reach this"
+        " head node. If that disk is lost, give the writes up: type"
+        f" `{HADELECT} state accept --accept-loss --reason WHY` on {rules.me}"
     )
