@@ -151,3 +151,12 @@ def _open_files() -> Iterator[str]:
     for fd in Path("/proc/self/fd").iterdir():
         with contextlib.suppress(FileNotFoundError):
             yield str(fd.readlink())
+
+
+def test_a_small_file_that_takes_its_name_does_not_get_its_content(pair, monkeypatch):
+    leader, _ = pair
+    large, poll = leader.spool / "deep" / "large", Watches.poll
+    deeds = [lambda: large.write_bytes(b"small"), large.unlink, lambda: None]
+    monkeypatch.setattr(Watches, "poll", lambda self: (deeds and deeds.pop()(), poll(self))[1])
+    leader.snap()
+    assert shadow(leader) == b"small"

@@ -366,7 +366,8 @@ class Room:
         rows, (since, path, size) = Rows(self._catalog), self._searched.get(root, (NOTHING, b"", 0))
         known = rows.at(number, root, path), rows.largest(number, root, since)
         row = max(filter(None, known), key=attrgetter("size"), default=None)
-        if row is None or row.size < size:
+        # An abandoned version may have lacked a larger file.
+        if row is None or row.size < size or self._catalog.version(since) is None:
             row = rows.largest(number, root, NOTHING)
         if row is None:
             return 0

@@ -307,6 +307,8 @@ class Collector:
         data = os.pread(fd, stat.st_size, 0)
         if len(data) < stat.st_size or self.pending.at(found.root, found.path) is not None:
             return self._read(fd, stat, found, sign)
+        if self.early_copies is not None:  # A large file may have had this name a moment ago.
+            self.early_copies.drop((found.root, found.path))
         digest, file = digest_of(data), self.pending.new_file()
         self._fresh(digest, memoryview(data))
         self.pending.set_chunk(file, 0, digest, xxh3_128_digest(data, self._seed))
