@@ -254,3 +254,30 @@ def test_a_former_leader_notices_a_script_that_its_second_copy_has_lost(
     (directory_of(leader.spool, edited) / "script").write_bytes(b"edited")
     assert leader.snap()
     leader.store.close()
+
+
+def test_a_planned_move_looks_only_at_the_newest_jobs(leader, monkeypatch):
+    """A search of 100,000 jobs would take longer than the move may wait for the last changes."""
+    monkeypatch.setattr(watches, "FEW", 0)
+    leader.spool.mkdir()
+    slurm, stat, seen = SlurmWriter(leader.spool), Tree.stat, set()
+    (leader.spool / "node_state").write_bytes(b"old")
+    other_name = leader.path / "other name"
+    other_name.hardlink_to(leader.spool / "node_state")
+    with running(leader):
+        submit_many(slurm)
+        slurm.save()
+        leader.snap()
+        leader.snap()
+        slurm.save()
+        leader.snap()
+        monkeypatch.setattr(Tree, "stat", lambda self, path: seen.add(path) or stat(self, path))
+        leader.store.compare_early()
+        newest = slurm.submit()
+        other_name.write_bytes(b"new")
+        other_name.unlink()
+        slurm.save()
+    leader.store.last_snapshot(leader.lineage_of(1))
+    assert {path.split(b"/")[1] for path in seen if b"/" in path} == {b"job.%d" % newest}
+    assert tree(leader.spool.with_name(".spool.hadelect")) == tree(leader.spool)
+    leader.store.close()

@@ -10,12 +10,15 @@ files of 10,000 jobs would take seconds. So the snapshot reads only these files:
 - Those whose stat() has changed. They are searched just before the scheduler is stopped.
 
 If inotify events were lost, or if the state is small, all files are read.
+
+If the scheduler's module names the directories of jobs, only the reported files are read there,
+because nobody changes them. All other files are read, and nothing is searched in advance.
 """
 
 import math
 import time
 
-from hadelect.replication.files.file_tree import EntryPath
+from hadelect.replication.files.file_tree import EntryPath, Scan
 from hadelect.replication.store.store_parts import StoreParts
 from hadelect.replication.watching.watches import is_small
 
@@ -29,8 +32,8 @@ class LastWrites:
     hard links. Its methods raise OSError.
     """
 
-    def __init__(self, parts: StoreParts) -> None:
-        self._parts = parts
+    def __init__(self, parts: StoreParts, job_directories: frozenset[bytes]) -> None:
+        self._parts, self._job_directories = parts, job_directories
         # `_gaps` is the value that Watches.gaps had when the content of all files was last known.
         self._gaps = 0
         self._compared_at = -math.inf
@@ -54,7 +57,7 @@ class LastWrites:
 
         Do nothing if the next snapshot must read all files anyway.
         """
-        if self._must_read_all():
+        if self._job_directories or self._must_read_all():
             return
         parts, began, linked = self._parts, time.monotonic(), set[EntryPath]()
         with parts.catalog.reading():
@@ -71,10 +74,15 @@ class LastWrites:
         if time.monotonic() - self._compared_at > VALID_SECONDS:
             self.compare()
         watches = self._parts.watches
+        if self._job_directories:
+            for scan in self._parts.scans():
+                beside_jobs = Scan(scan.view, exact=True, left_out=self._job_directories)
+                watches.unseen.add([(found.root, found.path) for found in beside_jobs.everything()])
         watches.unseen.add([*self._linked, *watches.journals.suspect_all()])
         self._compared_at = -math.inf
         return not self._must_read_all()
 
     def _must_read_all(self) -> bool:
         held = self._parts.catalog.version(self._parts.catalog.live_number)
-        return held is None or is_small(held.entries) or self.gaps() != self._gaps
+        has_gap = not self._job_directories and self.gaps() != self._gaps
+        return held is None or is_small(held.entries) or has_gap

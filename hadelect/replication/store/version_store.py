@@ -49,6 +49,7 @@ from hadelect.replication.files.manifest import EntryChange, Refused
 from hadelect.replication.store import damage, deleted_store, late_writes
 from hadelect.replication.store.background_comparison import BackgroundComparison, Compared
 from hadelect.replication.store.incoming import IncomingVersion
+from hadelect.replication.store.job_files import JobFiles
 from hadelect.replication.store.last_writes import LastWrites
 from hadelect.replication.store.provenance_file import ProvenanceFile
 from hadelect.replication.store.read_only_store import ReadOnlyStore
@@ -303,7 +304,7 @@ class Store:
         self._copies = parts.copies
         self._saver = Saver(parts)
         self.watches = parts.watches
-        self._last_writes = LastWrites(parts)
+        self._last_writes = LastWrites(parts, JobFiles(options.habits).directories)
         self.read_only = ReadOnlyStore(
             directory, [root.path for root in parts.roots], parts.catalog.small_files
         )
@@ -669,7 +670,7 @@ class Store:
             return
         if again or parts.watches.needs_long_survey():
             with parts.catalog.transaction():
-                parts.survey(number, everywhere=again, may_go_live=not self.is_in_use())
+                parts.survey(number, everywhere=again, may_go_live=False)
             parts.watches.surveyed()
         written = parts.watches.since_version()
         if is_slow_to_scan(written) and parts.watches.error is None and not self.is_in_use():
