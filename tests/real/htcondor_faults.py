@@ -56,7 +56,7 @@ class Dags:
             codes = re.findall(r"EXITING WITH STATUS ([012])", text)[self._aborted[name] :]
             if not codes:
                 continue
-            if codes != ["0"] and name in self._may_abort:
+            if set(codes) != {"0"} and name in self._may_abort:
                 self._may_abort.remove(name)
                 self._aborted[name] += len(codes)
                 self._begin(name, again(name))
