@@ -1,1 +1,1 @@
-"""This package is the command line. Only this package and hadelect.demo import click and rich."""
+"""The command line. Only this package and hadelect.demo import click and rich."""

@@ -1,4 +1,4 @@
-"""This file carries out `hadelect activate` and `hadelect deactivate`.
+"""Carries out `hadelect activate` and `hadelect deactivate`.
 
 setup/cutover.py decides what these commands do on each member.
 """
@@ -63,28 +63,20 @@ from hadelect.setup.site_settings import advice_on_units
 
 @dataclass(slots=True)
 class Report:
-    """A Report is the result of `activate` or `deactivate`: whether the command has succeeded and
-    changed anything, the message to print, and the steps that are left for the administrator.
-
-    Its fields are the keys of the JSON output.
-    """
+    """The result of `activate` or `deactivate`. Its fields are the keys of the JSON output."""
 
     dry_run: bool
     ok: bool = True
     changed: bool = False
-    stage: str = ""  # `stage` is the value of the Stage that this member has afterwards.
+    stage: str = ""  # The value of the Stage that this member has afterwards.
     text: str = ""
-    steps: list[Step] = field(default_factory=list)
+    steps: list[Step] = field(default_factory=list)  # What the administrator must still do.
     # Users' sessions that cannot follow the scheduler of this machine. None if they are not known.
     sessions: list[str] | None = field(default_factory=list)
 
 
 def _require_none(changes: Sequence[Step]) -> None:
-    """Raise SetupError unless `changes` is empty.
-
-    `changes` are the edits that the administrator must first make in the scheduler's own
-    configuration. The error lists them.
-    """
+    """Raise SetupError if the scheduler's own configuration still needs any `changes`."""
     if changes:
         first = "the scheduler's own configuration must be changed first."
         raise SetupError("\n".join([first, *_in_lines(changes)]))
@@ -170,12 +162,7 @@ def deactivate(form: str, **given: object) -> None:
 
 
 def _carry_out(work: Callable[["ThisMachine"], None], form: str, given: dict[str, object]) -> None:
-    """Carry out `activate` or `deactivate` by calling `work`, print the report, and exit with 0 on
-    success or else with 1.
-
-    `form` is the value of --format, and `given` has the other options. While `work` runs, SIGHUP is
-    ignored and SIGTERM acts like Ctrl-C.
-    """
+    """Call `work`, print the report, and exit. During `work`, SIGTERM acts like Ctrl-C."""
     # A broken ssh connection must not leave the cluster without a scheduler.
     hangup = signal.signal(signal.SIGHUP, signal.SIG_IGN)
     terminate = signal.signal(signal.SIGTERM, signal.default_int_handler)
@@ -223,7 +210,6 @@ def _uninterrupted(*, drops_signals: bool = False) -> Iterator[None]:
 
 
 def _say(text: str) -> None:
-    """Print a line of progress on stderr."""
     with contextlib.suppress(OSError):  # The terminal may be gone.
         print_line(text, err=True)
 
@@ -235,7 +221,7 @@ def _warn(warnings: Iterable[Step]) -> None:
 
 
 class ThisMachine:
-    """ThisMachine activates or deactivates hadelect on the machine where the command runs.
+    """Activates or deactivates hadelect on the machine where the command runs.
 
     Every method may raise SetupError. In a dry run, each action is printed instead of done.
     """
@@ -255,9 +241,7 @@ class ThisMachine:
 
     @contextlib.contextmanager
     def alone(self) -> Iterator[None]:
-        """Lock out any other `activate` or `deactivate` of this pool on this machine during the
-        block.
-        """
+        """Lock out any other `activate` or `deactivate` of this pool on this machine."""
         path = Path(f"/run/hadelect{SUFFIX}-activate.lock")
         with contextlib.ExitStack() as held:
             try:
@@ -352,12 +336,7 @@ class ThisMachine:
         self._start_hadelect()
 
     def _take_over(self, survey: Survey, stage: Stage) -> None:
-        """Stop and disable the scheduler's own service on this machine, and record whether this
-        member may lead.
-
-        With the `stage` ACTIVE, the member may lead. With WAITING, it must wait for the cut-over.
-        `survey` says whether the scheduler and hadelect run here at present.
-        """
+        """Stop and disable the scheduler's own service here, and store this member's `stage`."""
         me, own = survey.me, self._own
         if me.runs_own_scheduler:
             with _uninterrupted():  # The stop of a scheduler cannot be undone halfway.
@@ -389,11 +368,10 @@ class ThisMachine:
             raise SetupError("\n".join([str(error), *causes])) from error
 
     def _cut_over(self, survey: Survey, wait: float) -> None:
-        """Move the running scheduler from its own service to hadelect, and wait up to `wait`
-        seconds until the scheduler answers.
+        """Move the scheduler from its own service to hadelect, then let the other head nodes lead.
 
-        Afterwards, the other head nodes may lead, too. If the cut-over fails, undo it and raise
-        SetupError. `survey` has each member's condition from before the cut-over.
+        The scheduler must answer within `wait` seconds. If the cut-over fails, undo it and raise
+        SetupError.
         """
         try:
             if survey.stored is Stage.CUTTING_OVER and not survey.me.runs_own_scheduler:
@@ -418,11 +396,7 @@ class ThisMachine:
         ]
 
     def _start_on_own_files(self) -> None:
-        """Start hadelect's daemons on this machine for the cut-over.
-
-        If the pool uses replication and the scheduler has files here, also adopt these files as the
-        pool's state.
-        """
+        """Start the daemons. With replication, adopt this machine's files as the pool's state."""
         own, state_dir = self._own, self._config.state_dir
         if not (own.pool.replicates and own.state_changed()):
             self._start_hadelect()
@@ -495,11 +469,7 @@ class ThisMachine:
         return "\n".join(lines)
 
     def _release(self, survey: Survey | None) -> None:
-        """Allow the other head nodes to lead, if they still wait for the cut-over.
-
-        `survey` says which head nodes were waiting when this command began. Do nothing if it is
-        None. Print a warning for each head node that could not be told.
-        """
+        """Allow the head nodes to lead that were waiting for the cut-over in `survey`, if any."""
         for one in survey.heads if survey else ():
             if one.stage is Stage.WAITING:
                 try:
@@ -562,10 +532,10 @@ class ThisMachine:
             self._set(member, wanted)
 
     def _leave(self, survey: Survey) -> None:
-        """Carry out `deactivate` on a member that is not to get the scheduler back: stop hadelect,
-        and leave the scheduler's own service disabled.
+        """Stop hadelect on a member that is not to get the scheduler back.
 
-        The service is not started here, because the newest state may be on another machine.
+        The scheduler's own service stays disabled, because the newest state may be on another
+        machine.
         """
         self._stop_hadelect()
         voters = (survey.me, *survey.others)
@@ -598,7 +568,7 @@ class ThisMachine:
         return take_survey(self._pool, self._config, self._own, self._lost)
 
     def _refuses(self, advice: Sequence[Advice], *, may_refuse: bool) -> bool:
-        """Refuse with these steps if one of them is required. Otherwise print them as warnings."""
+        """Refuse and return True if a step is required. Otherwise print the steps as warnings."""
         if may_refuse and any(one.is_required for one in advice):
             self.report.ok, self.report.steps = False, [one.step for one in advice]
             self.report.text = "refused, and nothing was changed. Do these steps, and try again"
@@ -626,18 +596,13 @@ class ThisMachine:
                 _say(f"would run: {command}")
 
     def _do(self, what: str, act: Callable[[], None]) -> None:
-        """Print `what` as progress unless it is empty, and call `act` unless this is a dry run."""
         if what:
             _say(f"would {what}" if self.report.dry_run else f"+ {what}")
         if not self.report.dry_run:
             act()
 
     def _store(self, wanted: Activation) -> None:
-        """Store in HAD_STATE_DIR whether this member is active, waits for the cut-over, or is
-        deactivated.
-
-        This writes the file directly, so HAD must not run here. A dry run writes nothing.
-        """
+        """Write `wanted` directly into HAD_STATE_DIR. HAD must not run here."""
         try:
             if not self.report.dry_run:
                 self._config.state_dir.mkdir(mode=0o755, parents=True, exist_ok=True)
@@ -646,11 +611,7 @@ class ThisMachine:
             raise SetupError(f"{self._config.state_dir}: {error.strerror}") from error
 
     def _set(self, member: str, wanted: Activation) -> None:
-        """Tell the running HAD of `member` to store `wanted`, which says whether that member is
-        active, waits for the cut-over, is making the cut-over, or is deactivated.
-
-        Print a line of progress. A dry run only prints that line.
-        """
+        """Tell the running HAD of `member` to store `wanted`."""
         self.report.changed = True
         stage = wanted.stage.value.replace("_", " ")
         self._do(f"store on {member} that it is {stage}", lambda: self._order(member, wanted))

@@ -1,5 +1,5 @@
-"""These are the commands `handover`, `drain`, `undrain`, `retry`, `restart` and `reload`, and what
-all commands that change the pool share.
+"""The commands `handover`, `drain`, `undrain`, `retry`, `restart` and `reload`, and what all
+commands that change the pool share.
 
 Each command is sent to the member on this machine. That member passes the command on to the leader,
 or to the member that the command is for.
@@ -59,7 +59,7 @@ RETRY_SECONDS = 0.1
 STAYS_SECONDS = 2.0
 GRACE_SECONDS = 2.0  # The member answers at the end of --wait. Its answer needs time to arrive.
 ORDER_SECONDS = 60.0  # A leader hands over first, and its scheduler may take its time to stop.
-RELOAD_SECONDS = 20.0  # The member waits 10 s at most for its files, then 8 s for a new lease.
+RELOAD_SECONDS = 20.0  # Longer than the member waits for its files and then for a new lease.
 
 dry_run_option = click.option(
     "--dry-run", is_flag=True, help="Only check whether this is possible. Change nothing."
@@ -70,27 +70,17 @@ dry_run_option = click.option(
 
 
 def may_still_be_done() -> str:
-    """Return the message for Ctrl-C after a command was sent: the pool may still carry out the
-    command, and `hadelect status` shows whether it has.
-    """
+    """Return the message for Ctrl-C after a command was sent."""
     return f"the pool may still carry it out; see `{HADELECT} status`"
 
 
 def order(command: Callable[..., Coroutine[Any, Any, CommandReply | OrderReply]]) -> Command:
-    """Turn a coroutine that sends a request to a daemon and returns the reply into a command with
-    --format, --config and --set.
-
-    The command prints the reply, and exits with 0 if the request has succeeded, and otherwise with
-    1. A paragraph about the exit codes is appended to its help text.
-    """
+    """Do what `local_order` does, and also explain the exit codes in the command's help text."""
     return with_exit_codes(local_order(command))
 
 
 def local_order(command: Callable[..., Coroutine[Any, Any, CommandReply | OrderReply]]) -> Command:
-    """Turn a coroutine that returns a reply into a command with --format, --config and --set.
-
-    The command prints the reply, and exits with 0 if the reply is ok, and otherwise with 1.
-    """
+    """Turn a coroutine that returns a daemon's reply into a command that prints the reply."""
 
     @format_option
     @config_options
@@ -102,7 +92,7 @@ def local_order(command: Callable[..., Coroutine[Any, Any, CommandReply | OrderR
 
 
 def with_exit_codes(command: Command) -> Command:
-    """Append a paragraph to this command's help text that explains the exit codes 0, 1 and 3."""
+    """Append a paragraph about the exit codes to the command's help text."""
     command.__doc__ = (
         f"{inspect.getdoc(command)}\n\nThe exit code is 0 if the command is done, 1 if it was"
         " refused or has not finished in time, and 3 if no daemon answers on this machine."
@@ -111,9 +101,9 @@ def with_exit_codes(command: Command) -> Command:
 
 
 async def send(pool: PoolView, request: Any, seconds: float = ORDER_SECONDS) -> CommandReply:
-    """Send a request, such as a DrainRequest, to the member on this machine, and return the reply.
+    """Send a request in the operator's name to the member on this machine.
 
-    The request gets the name of the operator. Raises Failure if the call fails or is interrupted.
+    Raises Failure if the call fails or is interrupted.
     """
     request.operator = operator()
     is_dry = getattr(request, "dry_run", False)
@@ -124,8 +114,7 @@ async def send(pool: PoolView, request: Any, seconds: float = ORDER_SECONDS) -> 
 
 @contextlib.contextmanager
 def if_interrupted(text: str) -> Iterator[None]:
-    """Turn Ctrl-C within this block into a Failure with the exit code 130 and the message
-    "interrupted: TEXT".
+    """Turn Ctrl-C within this block into a Failure with Exit.INTERRUPTED.
 
     `text` tells the user what may happen all the same, such as "the pool may still carry it out".
     If such blocks are nested, the text of the outer block is shown.
@@ -139,7 +128,6 @@ def if_interrupted(text: str) -> Iterator[None]:
 
 
 def operator() -> str:
-    """Return the name of the user who gives the command: $SUDO_USER, or else the login name."""
     if name := os.environ.get("SUDO_USER"):
         return name
     try:
@@ -149,11 +137,7 @@ def operator() -> str:
 
 
 def print_reply(reply: CommandReply | OrderReply, form: str, **more: object) -> Exit:
-    """Print a member's reply to a command, and return the exit code.
-
-    A refusal, and the note that the pool is paused, go to stderr. `more` gives further keys for the
-    JSON output.
-    """
+    """Print a member's reply, and return the exit code. `more` adds keys to the JSON output."""
     late = False
     if isinstance(reply, CommandReply):
         late, more = reply.late, {"leader": reply.leader or None, "late": reply.late, **more}
@@ -278,12 +262,10 @@ async def move_then(
 async def _wait_until_moved(
     pool: PoolView, reply: CommandReply, before: MemberStatus, until: float
 ) -> CommandReply:
-    """Wait until the scheduler runs on the new leader after a handover, and return the success or
-    failure to show to the user.
+    """Wait until the scheduler runs on the new leader, and return the reply to show to the user.
 
-    The result is a failure if the scheduler exits again at once, or does not run by the time
-    `until` (seconds of CLOCK_BOOTTIME). `reply` is the pool's answer to the request for the
-    handover, and `before` is the old leader's status.
+    `reply` is the pool's answer to the handover, `before` is the old leader's status, and `until`
+    is a time of `boottime()`.
     """
     while True:
         now = _leader(await ask(pool))
@@ -300,11 +282,7 @@ async def _wait_until_moved(
 
 
 async def _stays_up(pool: PoolView, started: MemberStatus, reply: CommandReply) -> CommandReply:
-    """Watch the scheduler that a new leader has just started for STAYS_SECONDS. Return the
-    successful `reply` if it still runs then, and otherwise a failed reply that reports its exit.
-
-    `started` is the leader's status at the moment when the scheduler was first seen running.
-    """
+    """Return `reply` if the scheduler that has just started still runs after STAYS_SECONDS."""
     until, now = boottime() + STAYS_SECONDS, started
     while _same_run(now, started) and boottime() < until:
         await asyncio.sleep(RETRY_SECONDS)
@@ -315,11 +293,7 @@ async def _stays_up(pool: PoolView, started: MemberStatus, reply: CommandReply) 
 
 
 def _ended_again(member: str, now: MemberStatus) -> CommandReply:
-    """Return the failed reply for a handover after which the scheduler has started on `member`, but
-    has exited again.
-
-    `now` is the status of the present leader.
-    """
+    """Return the reply for a scheduler that has exited on `member`. `now` is the present leader."""
     name = now.controllee.name or "its scheduler"
     text = (
         f"{member} has started {name}, but it ended again at once:"
@@ -337,10 +311,7 @@ def _same_run(now: MemberStatus, started: MemberStatus) -> bool:
 
 
 def _too_late(now: MemberStatus | None) -> CommandReply:
-    """Return the reply for a handover that has not finished in time.
-
-    `now` is the new leader, if there is one.
-    """
+    """Return the reply for a handover that is late. `now` is the new leader, if there is one."""
     if now is None:
         text = f"agreed, but nobody has taken over yet; see `{HADELECT} status`"
         return CommandReply(ok=False, text=text, late=True)

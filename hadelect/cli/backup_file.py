@@ -32,7 +32,7 @@ def is_backup(name: str) -> bool:
 
 @contextlib.contextmanager
 def _failures(path: Path, consequence: str, code: Exit) -> Iterator[None]:
-    """Turn an error of the file into a Failure with `code`, and one of the daemon into 1 or 3."""
+    """Turn an error of the file or of the daemon into a Failure. `code` is for the file's error."""
     try:
         yield
     except OSError as error:

@@ -1,4 +1,4 @@
-"""This file finds all machines that need a certificate, for `hadelect certs`.
+"""Finds all machines that need a certificate, for `hadelect certs`.
 
 No single source knows them all. hadelect.conf may be older than the list that the members have
 agreed on, and a machine that `certs issue` has prepared may be in neither of the two.
@@ -33,14 +33,14 @@ OLD_RELEASES = ("0.1.", "0.2.", "0.3.")  # These cannot read the present format 
 
 @dataclass(slots=True)
 class Machine:
-    """A Machine is a host that needs a certificate: a member, a future member, or a client."""
+    """A host that needs a certificate: a member, a future member, or a client."""
 
     host: str
     is_in_file: bool = False  # The local hadelect.conf names this host.
-    # `voters` has this host's entries in hadelect.conf and in the list that the pool has agreed on.
+    # This host's entries in hadelect.conf and in the list that the pool has agreed on.
     voters: list[Address] = field(default_factory=list)
     replication: list[Address] = field(default_factory=list)
-    issued: Certificate | None = None  # This certificate was the last one issued here for the host.
+    issued: Certificate | None = None  # The last certificate that was issued here for the host.
 
     @property
     def is_client(self) -> bool:
@@ -48,27 +48,19 @@ class Machine:
 
     @property
     def names(self) -> list[str]:
-        """Return the host names for this machine's next certificate.
-
-        Its replication daemon may use another name.
-        """
+        """The host names for the next certificate, including that of the replication daemon."""
         earlier = names_of(self.issued) if self.issued and not self.is_in_file else []
         return [self.host, *(daemon.host for daemon in self.replication), *earlier]
 
 
 class Census:
-    """A Census lists the machines of one pool that need a TLS certificate: members, future members
-    and clients.
-
-    It also records which certificate each HAD and each replication daemon presents when we connect.
-    """
+    """The machines of one pool, and the certificates that their daemons present."""
 
     def __init__(self, pool: PoolView, layout: Layout) -> None:
-        """Find the machines that need a certificate, and connect to their daemons to see which
-        certificates they use.
+        """Find the machines, and connect to their daemons.
 
-        The machines come from hadelect.conf (`pool`), from the certificates that were issued here
-        (`layout` has their paths), and from the status of the running members. This takes some
+        This takes some seconds if a member is off. Raises SetupError if a stored certificate cannot
+        be read.
         seconds if a member is off. Raises SetupError if a stored certificate cannot be read.
         """
         self._pool = pool
@@ -101,9 +93,7 @@ class Census:
         return self._machines.get(plain_name(host))
 
     def in_use(self, machine: Machine) -> dict[Address, Certificate | None]:
-        """Return a map from the address of each HAD and replication daemon of `machine` to the TLS
-        certificate that this daemon uses, or to None if the daemon has not answered.
-        """
+        """Return the certificate of each daemon of `machine`, or None if the daemon is silent."""
         return {one: self._shown[one] for one in (*self._hads_of(machine), *machine.replication)}
 
     def _machine(self, host: str) -> Machine:
@@ -138,11 +128,9 @@ class Census:
                 _add(self._machine(entry.host).replication, daemon)
 
     def _hads_of(self, machine: Machine) -> list[Address]:
-        """Return the entries of `machine` in HAD_LIST and HAD_WITNESS_LIST, which are the addresses
-        of its HADs.
+        """Return the addresses of the machine's HADs. A client has none.
 
-        For a future member that has no entry yet, return its host with the port of the first head
-        node. For a client, which only asks and runs no HAD, return an empty list.
+        A future member has no entry yet, so we assume the port of the first head node.
         """
         if machine.voters or machine.is_client or not self._pool.members:
             return machine.voters
@@ -153,8 +141,7 @@ class Census:
             yield from (*self._hads_of(machine), *machine.replication)
 
     async def _statuses(self, daemons: list[Address]) -> list[object]:
-        """Ask for the status at each of the addresses `daemons` at which a HAD has completed a TLS
-        handshake before. Return a StatusReply or NoAnswer for each HAD that was asked.
+        """Ask each HAD among `daemons` for its status, if it has completed a TLS handshake before.
 
         Raises Failure if this machine's own certificate or key cannot be read.
         """

@@ -1,4 +1,4 @@
-"""`hadelect certs` lists, issues, renews and installs the TLS certificates of a pool."""
+"""Lists, issues, renews and installs the TLS certificates of a pool: `hadelect certs`."""
 
 import asyncio
 import contextlib
@@ -88,18 +88,14 @@ def certs() -> None:
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """A Site gives the `hadelect certs` commands the pool's members, and the paths of this
-    machine's certificate, its key, the authority's files and hadelect.conf.
-    """
+    """The pool's members, and the paths of this machine's TLS files and hadelect.conf."""
 
     pool: PoolView
     tls: TlsSpec
     layout: Layout
 
     def authority(self, key_file: str | None) -> Authority:
-        """Load the pool's certificate authority, with the key from `key_file` or from the usual
-        place. Raises SetupError.
-        """
+        """Load the authority with `key_file`, or else with the usual key. Raises SetupError."""
         path = Path(key_file) if key_file else self.layout.authority_key
         key = content_of(path)
         if key is None:
@@ -114,11 +110,7 @@ class Site:
             raise SetupError(f"{path}: {error}") from error
 
     def require_key_of_its_own(self, key_file: str | None) -> None:
-        """Raise SetupError if the certificate authority's key is stored in the file HAD_TLS_CERT or
-        HAD_TLS_KEY, because a renewal overwrites these files.
-
-        `key_file` is the path of the authority's key from --ca-key, or None for the default path.
-        """
+        """Raise SetupError if the authority's key is in a file that a renewal overwrites."""
         path = Path(key_file) if key_file else self.layout.authority_key
         if path.resolve() in {self.tls.cert.resolve(), self.tls.key.resolve()}:
             raise SetupError(
@@ -135,30 +127,21 @@ class Site:
 
     @property
     def home(self) -> Path:
-        """Return the directory in which `hadelect certs` may create temporary symbolic links. It
-        needs them to replace the certificate and the key in one step.
-
-        This is the directory of hadelect.conf if that is writable, and otherwise the directory of
-        HAD_TLS_KEY.
-        """
+        """The directory for the temporary links that replace certificate and key in one step."""
         usual = self.layout.conf.parent
         return usual if os.access(usual, os.W_OK) else self.tls.key.parent
 
     def hosts_of(self, entry: Address) -> list[str]:
-        """Return the host names of this member: that of its HAD, and that of its replication daemon
-        if it has one.
-        """
+        """Return the host names of this member's HAD and of its replication daemon."""
         pairs = zip(self.pool.members, self.pool.replication, strict=False)
         return [entry.host, *(daemon.host for member, daemon in pairs if member == entry)]
 
 
 @contextlib.contextmanager
 def site_of(source: ConfigSource) -> Iterator[Site]:
-    """Read the configuration, and give the `with` block the pool's members and the paths of this
-    machine's TLS files.
+    """Read the configuration, and turn a SetupError within the block into a Failure.
 
-    Raises Failure if the configuration has errors, or has no TLS. A SetupError in the block becomes
-    a Failure with the exit code 1.
+    Also raises Failure if the configuration has errors, or has no TLS.
     """
     pool = pool_of(source)
     if pool.tls is None:
@@ -176,7 +159,7 @@ def site_of(source: ConfigSource) -> Iterator[Site]:
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """A Row describes one certificate in `certs list`. Its fields are the keys of the JSON output.
+    """One certificate in `certs list`. Its fields are the keys of the JSON output.
 
     `ends` and `days_left` are None only for a daemon that has not answered.
     """
@@ -186,8 +169,8 @@ class Row:
     ends: str | None
     days_left: int | None
     file: str
-    daemon: str = ""  # For a certificate in use, this is the HOST:PORT of the daemon.
-    state: str = ""  # For a certificate in use, this is CURRENT or a key of ADVICE.
+    daemon: str = ""  # For a certificate in use: the HOST:PORT of the daemon.
+    state: str = ""  # For a certificate in use: CURRENT or a key of ADVICE.
 
 
 IN_USE, CURRENT = "in use", "current"
@@ -252,15 +235,7 @@ def _rows_in_use(site: Site) -> Iterator[Row]:
 
 
 def _state_of(cert: Certificate, machine: Machine, site: Site) -> str:
-    """Return the word with which `certs list` says whether `cert`, the certificate that a daemon of
-    `machine` presents, is up to date.
-
-    - "foreign": no authority that this machine trusts has signed it.
-    - "not_loaded": the daemon runs here, but has not loaded the present file HAD_TLS_CERT.
-    - "not_installed": `machine` does not use the last certificate that was issued here for it, nor
-      a newer one.
-    - "current": the certificate is up to date.
-    """
+    """Judge the certificate that a daemon of `machine` presents: CURRENT, or a key of ADVICE."""
     own = certificates_at(site.tls.cert)
     if not is_signed_by(cert, [*certificates_at(site.tls.ca), *own[1:]]):
         return FOREIGN
@@ -387,8 +362,7 @@ def renew(source: ConfigSource, days: int, ca_key: str | None, old_format: bool)
 
 
 def _renewal(site: Site, machine: Machine, identity: Identity) -> CarriedFile:
-    """Return the content of the file that the administrator copies to `machine` after `certs
-    renew`. `identity` is the renewed certificate with its key.
+    """Return the file that the administrator copies to `machine` after `certs renew`.
 
     The file is normally for `certs install`. For a future member whose file from `certs issue` is
     still on this machine, the result is an updated version of that file, for `init --from`.
@@ -447,8 +421,7 @@ def install(source: ConfigSource, file: str) -> None:
 def _hosts_served(site: Site, carried: CarriedFile, file: str) -> list[str]:
     """Return the host names that this machine's new certificate must contain. A client needs none.
 
-    `carried` is the content of the file that the user has given to `certs install`, and `file` is
-    its path. Raises SetupError if that file is for another machine.
+    Raises SetupError if the carried file is for another machine.
     """
     present, new = certificate_if_any(site.tls.cert), certificates_in(carried.identity.cert)[0]
     voters = site.pool.members + site.pool.witnesses
@@ -469,12 +442,7 @@ def _hosts_served(site: Site, carried: CarriedFile, file: str) -> list[str]:
 
 
 def _require_same_trust(site: Site, identity: Identity, file: str) -> None:
-    """Raise SetupError if installing the file `file` would cut this machine off from other members.
-
-    `identity` has the file's certificates. They are refused if they include none of the authorities
-    that this machine trusts, or if this machine trusts an authority that is newer than all of
-    theirs.
-    """
+    """Raise SetupError if installing `identity` would cut this machine off from other members."""
     trusted, new_authorities = set(certificates_at(site.tls.ca)), set(certificates_in(identity.ca))
     if trusted.isdisjoint(new_authorities):
         raise SetupError(f"{file} is of another authority, which the other members would refuse")
@@ -495,7 +463,7 @@ def _write(site: Site, files: list[File]) -> None:
 
 
 def _install(site: Site, files: list[File]) -> None:
-    """Write these files, which include this machine's new certificate, and print when it expires.
+    """Write these files, which include this machine's new certificate.
 
     Raises SetupError if that fails, and Failure if the HAD on this machine belongs to another pool.
     """

@@ -1,5 +1,4 @@
-"""`hadelect check config` checks a configuration before any daemon is started. The group `check` is
-here, too.
+"""The group `check`, and `hadelect check config`, which needs no running daemon.
 
 The first line and the exit code are those of a monitoring plug-in: 0 is ok, 1 is a warning, 2 is
 critical, and 3 is unknown, which means that a file cannot be read.
@@ -33,27 +32,23 @@ from hadelect.supervisor.linux import lacks
 
 @dataclass(frozen=True, slots=True)
 class Effect:
-    """An Effect is the consequence of one error in the configuration, such as "hadelect had would
-    not start", as `check config` reports it.
-    """
+    """The consequence of an error in the configuration, such as "hadelect had would not start"."""
 
-    refuses: str  # This is the name of a Refusal in lower case, such as "had_start".
+    refuses: str  # The name of a Refusal in lower case, such as "had_start".
     text: str
 
 
 @dataclass(frozen=True, slots=True)
 class ConfigReport:
-    """A ConfigReport is the result of `check config`: the errors, warnings and advice, how many
-    failures the pool survives, and how long a failover takes.
+    """The result of `check config`. Its fields are the keys of the JSON output.
 
-    Its fields are the keys of the JSON output. The fields from `member` on are None if an error
-    keeps HAD from starting.
+    The fields from `member` on are None if an error keeps HAD from starting.
     """
 
     status: str
     summary: str
     errors: tuple[str, ...] = ()
-    effects: tuple[Effect, ...] = ()  # `effects[n]` belongs to `errors[n]`.
+    effects: tuple[Effect, ...] = ()  # One for each of the errors, in the same order.
     warnings: tuple[str, ...] = ()
     advice: tuple[str, ...] = ()
     member: str | None = None
@@ -64,11 +59,7 @@ class ConfigReport:
     variables: dict[str, str] | None = None  # With these values, users can compare two members.
 
     def findings(self) -> list[str]:
-        """Return the lines "error: …" and "warning: …" that `check config` prints.
-
-        If the errors have different consequences, each error is followed by a line such as "effect:
-        hadelect had would not start".
-        """
+        """Return the lines "error: …" and "warning: …" that `check config` prints."""
         found = []
         for text, effect in zip(self.errors, self.effects, strict=True):
             found.append(f"error: {text}")
@@ -135,10 +126,7 @@ def config_command(source: ConfigSource, port: int | None, member: str | None, f
 def report_for(
     source: ConfigSource, port: int | None = None, checks: Sequence[Check] = CHECKS
 ) -> ConfigReport:
-    """Load the configuration, run these checks, and return the report.
-
-    Errors become part of the report.
-    """
+    """Load and check the configuration. Errors are not raised, but become part of the report."""
     try:
         if because := lacks():
             raise ConfigError([because])
@@ -152,12 +140,10 @@ def report_for(
 
 
 def load_for_check(source: ConfigSource, port: int | None) -> Subject:
-    """Load the configuration for `check config`, even on a machine that is no member. Raises
-    ConfigError.
+    """Load the configuration, even on a machine that is no member. Raises ConfigError.
 
-    On such a machine, the configuration is loaded as the first head node would load it, and gets a
-    warning that says so. `port` is the option -p, which selects a member of this machine by its
-    port. If it is given, that member must exist.
+    Such a machine is judged as the first head node, with a warning. But if `port` is given, this
+    machine must have a member with that port.
     """
     try:
         return Subject(load(source.path, source.settings, port=port, member=source.member))
@@ -171,9 +157,7 @@ def load_for_check(source: ConfigSource, port: int | None) -> Subject:
 
 
 def checked(subject: Subject, checks: Sequence[Check] = CHECKS) -> ConfigReport:
-    """Run `checks` on the loaded configuration `subject`, and return the report of `check config`
-    with all errors, warnings and advice. Raises OSError.
-    """
+    """Run `checks` on a loaded configuration. Raises OSError."""
     found = [(str(one.error), one.refusal) for one in findings(subject, checks)]
     errors = [(printable(text), refusal) for text, refusal in found if refusal is not None]
     warnings = (*subject.config.warnings, *(text for text, refusal in found if refusal is None))
@@ -215,11 +199,6 @@ def _members(config: Config) -> str:
 
 
 def with_errors(report: ConfigReport, errors: Sequence[tuple[str, Refusal]]) -> ConfigReport:
-    """Return a copy of `report` that has the status "critical" and lists `errors`.
-
-    Each error is a message paired with its consequence, such as "hadelect had would not start". The
-    report's summary names the number of errors and the worst consequence.
-    """
     refusals = [refusal for _, refusal in errors]
     gravest = min(refusals, key=list(Refusal).index)
     return replace(
@@ -238,11 +217,10 @@ def report_of_error(error: ConfigError) -> ConfigReport:
 
 
 def shared_names(subject: Subject) -> Iterator[str]:
-    """Yield advice for each member whose host name resolves to several IPv4 addresses, or to
-    several IPv6 addresses.
+    """Yield advice for each member whose host name has several addresses of one IP version.
 
     Such a name may stand for several machines, as with login nodes, but a member must be one
-    machine. Loopback and link-local addresses are ignored.
+    machine.
     """
     for name in dict.fromkeys(entry.host for entry in subject.config.voters):
         found = ips_of(subject.addresses.get(name, ()))

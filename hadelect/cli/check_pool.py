@@ -1,4 +1,4 @@
-"""`hadelect check pool` checks the running pool for a monitoring system.
+"""Checks the running pool for a monitoring system: `hadelect check pool`.
 
 1. All members are asked at once, and each reports about itself. Their answers come within two
    seconds. If HTCondor's tools are installed, HTCondor's machines are asked at the same time, for
@@ -32,18 +32,14 @@ NOTABLE_LAG = 1.0  # A lag of this many seconds or more is shown.
 
 @dataclass(frozen=True, slots=True)
 class PoolReport:
-    """A PoolReport is the result of `check pool`: the verdict, the critical faults, the warnings,
-    and a line about each head node's copy of the state.
-
-    Its fields are the keys of the JSON output.
-    """
+    """The result of `check pool`. Its fields are the keys of the JSON output."""
 
     status: str
     summary: str
     critical: tuple[str, ...]
     warnings: tuple[str, ...]
-    state: tuple[str, ...]  # `state` describes each head node's copy in words.
-    htcondor: tuple[str, ...] = ()  # These lines say what HTCondor's machines were asked.
+    state: tuple[str, ...]  # A line about each head node's copy.
+    htcondor: tuple[str, ...] = ()  # What HTCondor's machines were asked.
 
     def lines(self) -> list[str]:
         found = [f"critical: {text}" for text in self.critical]
@@ -111,18 +107,13 @@ def report_of(view: StatusReply, found: list[Notice], htcondor: Findings) -> Poo
 
 
 def other_hosts(pool: PoolView) -> Iterator[str]:
-    """Yield a warning if REPLICATION_LIST does not name the same hosts as HAD_LIST, in the same
-    order.
-    """
     daemons = [entry.host for entry in pool.replication]
     if daemons and daemons != [entry.host for entry in pool.members]:
         yield "REPLICATION_LIST has not the hosts of HAD_LIST, in their order"
 
 
 def copy_text(row: MemberStatus) -> str:
-    """Return a line with the version, the lag and any problem of one head node's copy of the state,
-    such as "cm2:51450 holds 7.42, 12 s behind".
-    """
+    """Describe one head node's copy of the state, such as "cm2:51450 holds 7.42, 12 s behind"."""
     behind = row.replica.lag_seconds if row.replica.version else 0
     late = f", {lag_in_words(behind, age(behind))}" if behind >= NOTABLE_LAG else ""
     problem = f"; {row.replica.problem}" if row.replica.problem else ""

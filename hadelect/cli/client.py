@@ -1,4 +1,4 @@
-"""This file talks to the members by gRPC: it asks for the status, watches it, and sends commands.
+"""Talks to the members by gRPC: asks for the status, watches it, and sends commands.
 
 1. All members are asked at once, with one time limit. So a member that is down delays no other
    answer.
@@ -55,24 +55,20 @@ WATCH_SECONDS = 1.0  # A watched member is asked again after this time, even wit
 
 @dataclass(frozen=True, slots=True)
 class NoAnswer:
-    """A NoAnswer names a member that did not answer, and says why."""
-
     member: str
     why: str
-    silent: bool = True  # `silent` is false if a server has answered, but refused the call.
+    silent: bool = True  # False if a server has answered, but refused the call.
 
 
 @dataclass(frozen=True, slots=True)
 class Answers:
-    """Answers holds the statuses that the members have sent at one time, and names the members that
-    sent none.
-    """
+    """The statuses that the members have sent at one time, and the members that sent none."""
 
     pool: PoolView
     replies: tuple[StatusReply, ...]
     missing: tuple[NoAnswer, ...]
-    local: bool  # `local` means that only the member on this machine was asked, for the whole pool.
-    at: float  # The answers were complete at this time of CLOCK_BOOTTIME.
+    local: bool  # Only the member on this machine was asked, for the whole pool.
+    at: float  # When the answers were complete, by `boottime()`.
 
 
 def boottime() -> float:
@@ -84,13 +80,12 @@ def boottime() -> float:
 
 
 async def ask(pool: PoolView) -> Answers:
-    """Ask for the status of the pool, and return the members' answers. The result has no replies if
-    no member answers.
+    """Ask for the status of the pool. The result has no replies if no member answers.
 
     Normally only the member on this machine is asked. All members are asked if it does not answer
     within LOCAL_SECONDS, or knows no leader.
 
-    Raises Failure (78) if nobody answers and this machine's certificate cannot be read.
+    Raises Failure if nobody answers and this machine's certificate cannot be read.
     """
     local = asyncio.create_task(_ask_local(pool))
     await asyncio.wait((local,), timeout=LOCAL_SECONDS)
@@ -111,11 +106,9 @@ async def _ask_local(pool: PoolView) -> Answers:
 
 
 async def _first_answer(pool: PoolView, local: asyncio.Task[Answers]) -> Answers:
-    """Ask all members for their status, in a race with the task `local`, which asks only the member
-    on this machine. Return the first result that contains a reply.
+    """Ask all members in a race with the task `local`, and return the first result with a reply.
 
-    If neither does, return the result without replies. If this machine's certificate cannot be
-    read, the members are asked by HTTP, and Failure is raised if nobody answers.
+    If this machine's certificate cannot be read, the members are asked by HTTP.
     """
     refusal = None
     try:
@@ -152,11 +145,10 @@ def _answers(
 
 
 async def entry_of(pool: PoolView, given: str) -> str:
-    """Return the full name of the member that the user means with `given`, such as "cm1:51450" for
-    "cm1".
+    """Return the full name of a member, such as "cm1:51450" for "cm1", or "" for "".
 
-    Return "" if `given` is empty. The member is looked up in hadelect.conf, and then in the list of
-    members that the pool has agreed on. Raises Failure (1) unless exactly one member matches.
+    The member is looked up in hadelect.conf, and then in the list of members that the pool has
+    agreed on. Raises Failure unless exactly one member matches.
     """
     if not given:
         return ""
@@ -172,15 +164,13 @@ async def entry_of(pool: PoolView, given: str) -> str:
 
 
 async def warn_of_hold(pool: PoolView) -> None:
-    """Print a warning on stderr if the member on this machine says that the pool is paused or
-    disabled.
-    """
+    """Warn if the member on this machine says that the pool is paused or disabled."""
     for text in hold_warning(await _status_here(pool)):
         print_line(f"hadelect: {text}", err=True)
 
 
 async def warn_if_unfit(pool: PoolView, member: str = "") -> None:
-    """Print a warning on stderr if `member` is unfit. The default is the member on this machine."""
+    """Warn if `member` is unfit. The default is the member on this machine."""
     view = await _status_here(pool)
     name = member or view.answered_by
     for row in (row for row in view.members if row.member == name and not view.HasField("paused")):
@@ -189,9 +179,7 @@ async def warn_if_unfit(pool: PoolView, member: str = "") -> None:
 
 
 async def _status_here(pool: PoolView) -> StatusReply:
-    """Return the status from the member on this machine, or an empty status if it does not answer
-    within LOCAL_SECONDS.
-    """
+    """Return the local member's status, or an empty status if it does not answer."""
     found = await ask_here(pool, StatusRequest(), LOCAL_SECONDS)
     return found if isinstance(found, StatusReply) else StatusReply()
 
@@ -216,11 +204,7 @@ async def ask_by_http(pool: PoolView) -> Answers:
 async def _fetch_status(
     member: str, where: tuple[str, int], names: list[str]
 ) -> StatusReply | NoAnswer:
-    """Fetch one member's status by HTTP from the host and port `where`.
-
-    Return NoAnswer if that fails, or if the answer comes from none of `names`. If `names` is empty,
-    any member is accepted.
-    """
+    """Fetch a status by HTTP. It must come from one of `names`, unless that list is empty."""
     from hadelect.runtime.admin.status_json import reply_in  # noqa: PLC0415 - rarely needed
 
     try:
@@ -259,11 +243,7 @@ def merge_answers(answers: Answers) -> StatusReply:
 
 
 def _names(answers: Answers) -> list[str]:
-    """Return the names of all members, in the order in which `hadelect status` lists them.
-
-    That is the order of the newest list of members that the pool has agreed on, or the order in
-    hadelect.conf if no answer has such a list. Any other members that an answer mentions come last.
-    """
+    """Return the names of all members, in the order in which `hadelect status` lists them."""
     listed = [entry.name for entry in answers.pool.members + answers.pool.witnesses]
     agreed = [reply.agreed for reply in answers.replies if reply.HasField("agreed")]
     if agreed:
@@ -281,12 +261,7 @@ def _own_row(reply: StatusReply) -> MemberStatus:
 
 
 def _row_by_others(name: str, answers: Answers) -> MemberStatus:
-    """Return the status of the member `name`, which did not answer us, as the other members report
-    it.
-
-    The report of the member that has most recently had a message from `name` is used. If no other
-    member reaches `name`, the status says UNREACHABLE.
-    """
+    """Return the row of a member that did not answer us, from the member that heard it last."""
     rows = [row for reply in answers.replies for row in reply.members if row.member == name]
     rows.sort(key=lambda row: (not row.reachable, _silence(row)))
     newest = rows[0] if rows else _unknown(name, answers)
@@ -303,11 +278,7 @@ def _silence(row: MemberStatus) -> float:
 
 
 def _unknown(name: str, answers: Answers) -> MemberStatus:
-    """Return the status of a member that no answer mentions, with only what hadelect.conf says
-    about it.
-
-    That is its priority if it is in HAD_LIST. Any other member is marked as a witness.
-    """
+    """Return the row of a member that no answer mentions, with only what hadelect.conf says."""
     members = [entry.name for entry in answers.pool.members]
     if name not in members:
         return MemberStatus(member=name, witness=True)
@@ -386,10 +357,9 @@ def _notices_of_this_machine(answers: Answers) -> Iterator[Notice]:
 
 
 async def subscribe(pool: PoolView) -> AsyncGenerator[Answers, None]:
-    """Ask for the status of the pool again and again, and yield each result. This never ends.
+    """Yield the status of the pool for ever, even if no member answers.
 
-    A new result comes after each change that the member on this machine reports, and at least every
-    2.5 s, even if no member answers.
+    The pool is asked again after each change that the local member reports, or after WATCH_SECONDS.
     """
     changed = asyncio.Event()
     watching = asyncio.create_task(_watch_local(pool.control_socket, changed))
@@ -405,10 +375,7 @@ async def subscribe(pool: PoolView) -> AsyncGenerator[Answers, None]:
 
 
 async def _watch_local(socket: Path, changed: asyncio.Event) -> None:
-    """Set `changed` whenever the local member reports a change. Run for ever.
-
-    If the member is down or refuses another watcher, try again after WATCH_SECONDS.
-    """
+    """Set `changed` whenever the local member reports a change. Run for ever."""
     while True:
         with suppress(grpc.aio.AioRpcError):
             async with local_channel(socket) as channel:
@@ -441,7 +408,7 @@ async def ask_here(pool: PoolView, request: Any, seconds: float | None = None) -
 
 
 async def require_no_other_pool(pool: PoolView) -> None:
-    """Raise Failure (1) if a member of another pool answers on the control socket of this pool.
+    """Raise Failure if a member of another pool answers on the control socket of this pool.
 
     Commands need this check if they use the files in HAD_STATE_DIR directly, and also work while no
     member runs.
@@ -496,11 +463,7 @@ async def send_here(pool: PoolView, request: Any, seconds: float) -> Any:
 
 
 async def call(stub: object, request: Any, seconds: float) -> Any:
-    """Send the request through this gRPC stub with a time limit of `seconds`, and return the reply.
-
-    The request's class selects the method. For example, a StatusRequest is sent to the method
-    Status.
-    """
+    """Call the method that is named like the request's class, such as Status for StatusRequest."""
     method = getattr(stub, type(request).__name__.removesuffix("Request"))
     return await method(request, timeout=seconds)
 
@@ -509,8 +472,7 @@ async def call(stub: object, request: Any, seconds: float) -> Any:
 async def channel_here(socket: Path, who: str) -> AsyncIterator[grpc.aio.Channel]:
     """Open a gRPC channel to a daemon on this machine. `who` names that daemon in messages.
 
-    A call that fails within the block becomes a Failure. Its exit code is 1 if the call was refused
-    or has not finished in time, and 3 if the daemon has gone away.
+    A call that fails within the block becomes a Failure.
     """
     try:
         async with local_channel(socket) as channel:
@@ -552,7 +514,7 @@ def _channel(address: Address, credentials: grpc.ChannelCredentials | None) -> g
 def credentials_of(tls: TlsSpec | None) -> grpc.ChannelCredentials | None:
     """Return the gRPC credentials from this machine's TLS files, or None without TLS.
 
-    Raises Failure (78) if a file cannot be read.
+    Raises Failure if a file cannot be read.
     """
     if tls is None:
         return None

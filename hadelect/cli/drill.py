@@ -1,5 +1,4 @@
-"""`hadelect drill` moves the scheduler to each head node in turn, and at last back to the first
-leader.
+"""Moves the scheduler to each head node in turn, and back to the first leader: `hadelect drill`.
 
 The members' part is in runtime/admin/drill.py. It moves the scheduler back if this command dies.
 
@@ -51,11 +50,7 @@ PASSED, FAILED, NOT_TRIED = "passed", "failed", "not tried"
 
 @dataclass(slots=True)
 class Trial:
-    """A Trial is the result of the drill for one head node: "passed", "failed" or "not tried", the
-    seconds without a scheduler during the move to it, and the cause of a failure.
-
-    Its fields are keys of the JSON output.
-    """
+    """The result of the drill for one head node. Its fields are keys of the JSON output."""
 
     member: str
     verdict: str = NOT_TRIED
@@ -66,11 +61,7 @@ class Trial:
 
 @dataclass(slots=True)
 class Report:
-    """A Report is the result of `hadelect drill`: the overall verdict, whether each head node has
-    passed, and the warnings.
-
-    Its fields are the keys of the JSON output.
-    """
+    """The result of `hadelect drill`. Its fields are the keys of the JSON output."""
 
     status: str
     summary: str
@@ -81,10 +72,7 @@ class Report:
 
 
 class CannotBegin(Exception):
-    """CannotBegin is raised if the drill is refused before the scheduler has moved.
-
-    Its text says why.
-    """
+    """The drill is refused before the scheduler has moved."""
 
 
 @click.command()
@@ -142,9 +130,8 @@ async def _status(pool: PoolView) -> StatusReply:
 async def _healthy(pool: PoolView) -> StatusReply:
     """Wait until `hadelect status` would report no problem, and return the status of the pool.
 
-    This waits for SETTLE_SECONDS, or for START_SECONDS if a member has just started or is not
-    ready. Raises CannotBegin if the pool stays degraded or has only one head node, and Failure if
-    no member answers here.
+    Raises CannotBegin if the pool stays degraded or has only one head node, and Failure if no
+    member answers here.
     """
     began, is_told = boottime(), False
     while (health := judge_pool(view := await _status(pool))).code is not Verdict.OK:
@@ -162,19 +149,13 @@ async def _healthy(pool: PoolView) -> StatusReply:
 
 
 def _turns(view: StatusReply) -> list[str]:
-    """Return the head nodes in the order in which the drill tries them.
-
-    The present leader is last.
-    """
+    """Return the head nodes in the order of the drill, with the present leader last."""
     members = [row.member for row in view.members if not row.witness]
     return sorted(members, key=lambda name: name == view.leader)
 
 
 def _confirm(view: StatusReply) -> None:
-    """Say what the drill will do, and ask whether to begin.
-
-    Raises CannotBegin if the user says no.
-    """
+    """Say what the drill will do, and raise CannotBegin unless the user agrees."""
     name, turns = view.members[0].controllee.name or "the scheduler", _turns(view)
     print_line(f"{name} stops and starts {len(turns)} times: on {', then '.join(turns)}.", err=True)
     print_line(
@@ -189,10 +170,6 @@ def _confirm(view: StatusReply) -> None:
 
 
 class Drill:
-    """A Drill carries out one `hadelect drill`: it moves the scheduler to each head node in turn,
-    and records whether the scheduler works there.
-    """
-
     def __init__(self, pool: PoolView, view: StatusReply, stay: float, wait: float) -> None:
         self._pool, self._stay, self._wait = pool, stay, wait
         self._id = secrets.token_hex(8)
@@ -232,7 +209,7 @@ class Drill:
         return await self._send(request, seconds + ANSWER_SECONDS)
 
     async def _send(self, request: DrillRequest | HandoverRequest, seconds: float) -> CommandReply:
-        """Send a request through the member on this machine, and return the reply.
+        """Send a request through the member on this machine.
 
         If that member goes away, return a failed reply with `late` set, because the outcome is not
         known.
@@ -245,10 +222,9 @@ class Drill:
             return CommandReply(ok=False, text=failure.message, late=True)
 
     async def _on_all(self, step: DrillRequest.Step, seconds: float = 0) -> list[str]:
-        """Send this step of the drill, such as JOIN or LEAVE, to all members at once.
+        """Send a step to all members, and return a message for each one that refuses or is silent.
 
-        With JOIN, `seconds` says how long the members take part in the drill. Return one message
-        for each member that has refused the step or has not answered.
+        With JOIN, `seconds` says how long the members take part in the drill.
         """
         replies = await asyncio.gather(*(self._step(name, step, seconds) for name in self._voters))
         named = zip(self._voters, replies, strict=True)
@@ -258,8 +234,8 @@ class Drill:
     async def _lease(self) -> AsyncIterator[None]:
         """Make all members take part in the drill during the block.
 
-        Raises CannotBegin if one refuses. The request is renewed every second, so the members end
-        the drill by themselves if this command dies.
+        Raises CannotBegin if one refuses. The request is renewed every RENEW_SECONDS, so the
+        members end the drill by themselves if this command dies.
         """
         if refusals := await self._on_all(DrillRequest.JOIN, LEASE_SECONDS):
             raise CannotBegin(refusals[0])
@@ -284,8 +260,7 @@ class Drill:
     # --- The drill ---
 
     async def _prepare(self) -> None:
-        """Check that the scheduler on the present leader passes its probe, and save a copy of its
-        state.
+        """Check that the leader's scheduler passes its probe, and save a copy of its state.
 
         Raises CannotBegin if either fails, because a scheduler whose probe fails now might not
         start again.
@@ -318,12 +293,9 @@ class Drill:
             leader = trial.member
 
     async def _try(self, trial: Trial, began: float, moved: CommandReply) -> None:
-        """After the drill's handover to the head node `trial.member`, check that the scheduler
-        starts there, passes its probe and keeps running. Store the outcome in `trial`.
+        """Check that the scheduler starts on `trial.member`, passes its probe and keeps running.
 
-        `began` is the time at which the handover began, for measuring the time without a scheduler.
-        `moved` is the pool's reply to the handover, which is quoted if both it and the start have
-        failed.
+        `began` and `moved` are the result of `_hand_over`.
         """
         name = trial.member
         reply = await self._step(name, DrillRequest.RUNS, self._wait)
@@ -341,12 +313,7 @@ class Drill:
             self._end(trial, reply.text, has_failed=await self._is_to_blame(name, reply))
 
     def _end(self, trial: Trial, because: str, *, has_failed: bool) -> None:
-        """Store in `trial`, the result for one head node, why the drill ends there and what the
-        user should do.
-
-        With `has_failed`, the head node is to blame, and gets the verdict FAILED. Otherwise it gets
-        no verdict.
-        """
+        """Store why the drill ends at this trial. Without `has_failed`, it gets no verdict."""
         name = trial.member
         trial.because, trial.remedy = because, f"see `{HADELECT} status`, then drill again"
         if has_failed:
@@ -357,9 +324,7 @@ class Drill:
             )
 
     async def _cannot_lead(self, name: str) -> bool:
-        """Return whether this head node is unreachable, unfit or not ready, which would explain a
-        refused handover to it.
-        """
+        """Return whether this head node is unreachable, unfit or not ready."""
         try:
             view = await _status(self._pool)
         except Failure:
@@ -372,12 +337,10 @@ class Drill:
         return False
 
     async def _is_to_blame(self, name: str, reply: CommandReply) -> bool:
-        """Return whether the head node `name` has failed the drill by its own fault. `reply` is the
-        failed answer to a check of its scheduler.
+        """Return whether the failed check `reply` is the fault of the head node `name`.
 
-        Return False if the head node is reachable but the outcome of the check is unknown. Also
-        return False if it is unreachable only because this machine seems to be cut off from all
-        other members.
+        It is not if the head node is reachable but the outcome of the check is unknown, or if this
+        machine seems to be cut off from all other members.
         """
         if await self._answers(name):
             return not reply.late
@@ -385,18 +348,14 @@ class Drill:
         return name == self._here or any(await asyncio.gather(*map(self._answers, others)))
 
     async def _answers(self, name: str) -> bool:
-        """Return whether the member `name` is reachable, that is, whether it accepts a request to
-        take part in the drill or to leave it.
-        """
         # A member that has already ended the drill refuses JOIN, so LEAVE is tried, too.
         joined = await self._step(name, DrillRequest.JOIN, LEASE_SECONDS)
         return joined.ok or (await self._step(name, DrillRequest.LEAVE)).ok
 
     async def _hand_over(self, to: str) -> tuple[float, CommandReply]:
-        """Ask the pool to hand over to the head node `to`. If the pool refuses, try again for up to
-        SETTLE_SECONDS.
+        """Order a handover. If the pool refuses, try again for up to SETTLE_SECONDS.
 
-        Return when the last attempt began (seconds of CLOCK_BOOTTIME), and the pool's reply to it.
+        Return the `boottime()` at which the last attempt began, and the pool's reply.
         """
         until = boottime() + SETTLE_SECONDS
         while True:
@@ -410,12 +369,7 @@ class Drill:
             await asyncio.sleep(RETRY_SECONDS)
 
     async def _return(self, to: str) -> None:
-        """Move the scheduler to the head node `to`, because another head node has not passed the
-        drill, and wait until the scheduler runs there.
-
-        The handover is repeated until it succeeds. After RETURN_SECONDS, or --wait if that is
-        shorter, no further attempt is made and no error is raised.
-        """
+        """Move the scheduler to `to` after a failed trial. If time runs out, raise no error."""
         _progress(f"the scheduler returns to {to}")
         until = boottime() + min(self._wait, RETURN_SECONDS)
         while not (await self._step(to, DrillRequest.RUNS, self._wait)).ok:

@@ -1,4 +1,4 @@
-"""`hadelect had` and `hadelect replication` start the supervisor and the replication daemon.
+"""Starts the supervisor (`hadelect had`) and the replication daemon (`hadelect replication`).
 
 Each command replaces its own process by exec, which frees the memory of click and its imports. So
 the supervisor, which guarantees that no second scheduler runs, loads only the standard library.
@@ -19,7 +19,7 @@ from hadelect.supervisor.linux import lacks
 
 
 def daemon_options(command: Command) -> Command:
-    """Add the options -p, --member, --config and --set to a command that starts a daemon.
+    """Add the options of a command that starts a daemon.
 
     As in condor_had, -f and -t are accepted, but they have no effect.
     """
@@ -100,10 +100,7 @@ def _arguments(port: int | None, source: ConfigSource) -> tuple[str, ...]:
 
 
 def exec_module(module: str, *arguments: str) -> NoReturn:
-    """Replace this process by `python -m MODULE ARGUMENTS`, which keeps the pid.
-
-    Raises Failure if exec fails.
-    """
+    """Replace this process by `python -m MODULE ARGUMENTS`. Raises Failure if exec fails."""
     # -P: `python -m` would put the working directory first on the path, and any file there that is
     # named like a module of the library would run as root.
     argv = [sys.executable, "-P", "-m", module, *arguments]
@@ -126,12 +123,7 @@ def exec_module(module: str, *arguments: str) -> NoReturn:
 
 
 def reset(source: ConfigSource, port: int | None) -> None:
-    """Carry out --reset-membership, and print the old and the new list of members.
-
-    This member then uses the list in its hadelect.conf, instead of the list that the pool had
-    agreed on. Raises Failure with 78 if somebody must correct an error first, or with 75 if a later
-    attempt may succeed.
-    """
+    """Make this member use the list of members in its hadelect.conf. Raises Failure."""
     from hadelect.config.errors import ConfigError  # noqa: PLC0415 - no start needs it
     from hadelect.config.load import load  # noqa: PLC0415 - no start needs it
     from hadelect.runtime import membership  # noqa: PLC0415 - no start needs it
@@ -158,10 +150,7 @@ def reset(source: ConfigSource, port: int | None) -> None:
 
 
 def print_next_steps(arguments: tuple[str, ...]) -> None:
-    """Print what to do after --reset-membership.
-
-    `arguments` are the options with which to start HAD.
-    """
+    """Print what to do after --reset-membership. `arguments` are the options for HAD's start."""
     from hadelect.config.commands import SYSTEMD_RUNS  # noqa: PLC0415 - no start needs it
     from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT  # noqa: PLC0415 - no start needs it
 

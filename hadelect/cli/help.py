@@ -1,4 +1,4 @@
-"""`hadelect help` explains a fault that `status` has named."""
+"""Explains a fault that `status` has named: `hadelect help`."""
 
 import difflib
 import posixpath

@@ -1,5 +1,4 @@
-"""`hadelect history` shows the changes that one member or all members have recorded, with their
-reasons.
+"""Shows the changes that one member or all members have recorded: `hadelect history`.
 
 The history of this machine is read from its file if possible, because HAD may be down. Other
 histories are requested from their members. Each member stamps its lines with its own wall clock,
@@ -42,7 +41,7 @@ from hadelect.runtime.telemetry.history import entry_of as change_of
 from hadelect.runtime.telemetry.leaders import Answers, in_order
 from hadelect.runtime.telemetry.milestones import Milestone, Source, milestone_of
 
-FOLLOW_SECONDS = 0.5  # --follow looks for new lines at this interval.
+FOLLOW_SECONDS = 0.5  # How often --follow looks for new lines.
 ANSWER_SECONDS = 2.0  # A member has this long to send one piece of its history.
 NOTABLE_SKEW = 0.5  # Wall clocks that differ by this many seconds cause a warning.
 LATEST = 2.0**33  # No working clock shows more seconds since 1970 than this.
@@ -141,10 +140,10 @@ def _print(entry: Entry, in_words: Callable[[Entry], str], form: str) -> None:
 async def merged_entries(
     sources: "Sequence[HistorySource]", since: str, *, follow: bool
 ) -> AsyncIterator[Entry]:
-    """Yield the entries of all these histories in the order of time, and print warnings on stderr.
+    """Yield the entries of these histories in the order of time, and print warnings on stderr.
 
-    Entries from before the time stamp `since` are left out. With `follow`, wait for new entries for
-    ever. Otherwise, raise Failure (3) if no history can be read.
+    With `follow`, wait for new entries for ever. Otherwise, raise Failure if no history can be
+    read.
     """
     while True:
         streams = [source.new_entries(since) for source in sources]
@@ -172,11 +171,7 @@ async def merged_entries(
 
 
 async def _moves(pool: PoolView, sources: "Sequence[HistorySource]", since: str) -> Iterator[Move]:
-    """Read the members' histories `sources` from the time stamp `since` on, and return one record
-    for each change of the leader, for `history --moves`.
-
-    Raises Failure (3) if no history can be read.
-    """
+    """Return one record for each change of the leader. Raises Failure if no history can be read."""
 
     async def milestones(source: HistorySource) -> list[Milestone]:
         return [
@@ -219,10 +214,7 @@ def _warn(text: str) -> None:
 
 
 def line_of(entry: Entry) -> str:
-    """Return one entry of a history as a line of text.
-
-    Unlike the log, the line names the cause and the operator.
-    """
+    """Format one entry. Unlike the log, the line names the cause and the operator."""
     where = position(entry["role"], entry.get("was"), entry["term"])
     cause, operator = entry.get("cause"), entry.get("operator")
     more = [f"cause {cause}"] if cause else []
@@ -238,49 +230,41 @@ def line_of(entry: Entry) -> str:
 
 
 class HistoryUnreadable(Exception):
-    """HistoryUnreadable is raised if a history cannot be read. Its text says why."""
+    """A history cannot be read."""
 
 
 class HistorySource(ABC):
-    """A HistorySource reads one member's history piece by piece, and remembers how far it has
-    read.
-    """
+    """Reads one member's history piece by piece, and remembers how far it has read."""
 
     def __init__(self, name: str, cursor: str = "") -> None:
         self.name = name
         self.cursor = cursor
-        self.was_read = False  # `was_read` is true once any piece was read.
-        self.trouble = ""  # `trouble` says why the last read has failed, or is empty.
+        self.was_read = False  # True once any piece was read.
+        self.trouble = ""  # Why the last read has failed, or "".
         self.half_written = False
-        # The member's wall clock is `ahead` seconds ahead of ours. None means not measured yet.
+        # Seconds by which the member's wall clock is ahead of ours. None means not measured yet.
         self.ahead: float | None = None
         self.withheld = False  # Some lines have come without their private fields.
         self._damaged = 0
-        self._reported = ""  # This is the value of `trouble` that was reported last.
+        self._reported = ""  # The value of `trouble` that was reported last.
         self._clock_is_reported = False
 
     @abstractmethod
     async def piece(self, cursor: str, since: str) -> Excerpt | HistoryReply:
-        """Fetch the next lines of the member's history after the position `cursor`.
+        """Fetch the next lines after `cursor`, except those from before the time stamp `since`.
 
-        Lines from before the time stamp `since` are left out. The result also has the position at
-        which to go on, and says whether more lines are waiting. Raises HistoryUnreadable.
+        Raises HistoryUnreadable.
         """
 
     async def new_lines(self, since: str) -> list[str]:
-        """Return the lines of the history that were not read yet, except those from before the time
-        stamp `since`.
+        """Return the lines that were not read yet.
 
         If reading fails, return the lines up to there, and store the reason in `self.trouble`.
         """
         return [line async for line in self._lines(since)]
 
     async def new_entries(self, since: str) -> AsyncIterator[Entry]:
-        """Parse and yield the entries of the history that were not read yet, except those from
-        before the time stamp `since`.
-
-        The history is fetched in pieces, so that it is never in memory as a whole.
-        """
+        """Yield the entries that were not read yet, without loading the whole history at once."""
         async for line in self._lines(since):
             if entry := change_of(line):
                 yield entry
@@ -315,9 +299,7 @@ class HistorySource(ABC):
             self._damaged = 0
 
     def new_clock_warning(self) -> Iterator[str]:
-        """Yield one warning if the member's wall clock differs from ours, and nothing in later
-        calls.
-        """
+        """Warn only once if the member's wall clock differs from ours."""
         ahead, was_reported = self.ahead or 0.0, self._clock_is_reported
         self._clock_is_reported = self.ahead is not None
         if abs(ahead) >= NOTABLE_SKEW and not was_reported:
@@ -327,12 +309,9 @@ class HistorySource(ABC):
     async def ask(
         self, asked: Awaitable[HistoryReply | NoAnswer], trouble: str
     ) -> Excerpt | HistoryReply:
-        """Await the gRPC call `asked`, which fetches lines of a member's history, and return its
-        reply.
+        """Await a call for a piece of the history. The first reply also sets `self.ahead`.
 
-        If the member does not answer, raise HistoryUnreadable. Its message is the prefix `trouble`,
-        followed by the reason. The first reply also sets `self.ahead`, the seconds by which the
-        member's clock is ahead of this machine's.
+        If the member does not answer, raise HistoryUnreadable with `trouble` before the reason.
         """
         sent = time.time()
         reply = await asked
@@ -346,7 +325,7 @@ class HistorySource(ABC):
 
 
 class LocalHistory(HistorySource):
-    """A LocalHistory reads the history file on this machine.
+    """Reads the history file on this machine.
 
     If this user may not read the file, it asks the local member through the control socket.
     """
@@ -376,7 +355,7 @@ class LocalHistory(HistorySource):
 
 
 class RemoteHistory(HistorySource):
-    """A RemoteHistory asks a member for its history, at that member's port in HAD_LIST."""
+    """Asks a member for its history, at that member's port in HAD_LIST."""
 
     def __init__(self, pool: PoolView, name: str, cursor: str = "") -> None:
         super().__init__(name, cursor)

@@ -1,4 +1,4 @@
-"""`hadelect pause`, `resume`, `disable` and `enable` stop failovers, and allow them again.
+"""The commands `pause`, `resume`, `disable` and `enable`, which stop and allow failovers.
 
 A pause is for work on the scheduler, its configuration or the network. hadelect then does not
 start, stop or move the scheduler. `disable` is like HTCondor's DisableHAD: one head node runs the
@@ -32,7 +32,7 @@ WITHOUT_DRY_RUN = ("0.1.", "0.2.")  # These releases would take a dry run for th
 
 
 class Length(click.ParamType[int]):
-    """A Length is an argument such as `2h` or `1h30m`, which becomes a number of seconds."""
+    """An argument such as `2h` or `1h30m`, which becomes a number of seconds."""
 
     name = "LENGTH"
 
@@ -123,11 +123,9 @@ async def disable(
 async def _disable_elsewhere(
     pool: PoolView, status: StatusReply, request: HoldRequest
 ) -> CommandReply:
-    """Carry out `hadelect disable --on MEMBER` if MEMBER (`request.holder`) is not the leader: hand
-    over to MEMBER, and then switch failover off.
+    """Hand over to `request.holder`, which is not the leader yet, and then switch failover off.
 
-    Return the pool's reply. A dry run comes first, so that the scheduler does not move if `disable`
-    would be refused.
+    A dry run comes first, so that the scheduler does not move if `disable` would be refused.
     """
     to, trial = request.holder, HoldRequest()
     trial.CopyFrom(request)
@@ -186,11 +184,7 @@ async def _end(pool: PoolView, lost: str, reason: str, *, dry_run: bool) -> Comm
 
 
 async def _hold(pool: PoolView, request: HoldRequest) -> CommandReply:
-    """Send a request that begins or ends a pause or a `disable`, and return the reply.
-
-    If the request uses --dry-run or --lost, and a member runs a release that lacks these options,
-    send nothing and return a refusal.
-    """
+    """Send the request, unless it uses an option that the release of some member lacks."""
     if (request.dry_run or request.absent) and (old := _old_releases(await _status(pool))):
         return CommandReply(ok=False, text=f"{old}: upgrade it first")
     reply = await send(pool, request)
@@ -205,8 +199,6 @@ async def _status(pool: PoolView) -> StatusReply:
 
 
 def _old_releases(status: StatusReply) -> str:
-    """Return the reachable members whose release of hadelect is too old for the options --dry-run
-    and --lost, as "MEMBER runs hadelect VERSION, …". Return "" if there are none.
-    """
+    """Name the reachable members that are too old for --dry-run and --lost, or return ""."""
     old = [row for row in status.members if row.version.startswith(WITHOUT_DRY_RUN)]
     return ", ".join(f"{row.member} runs hadelect {row.version}" for row in old if row.reachable)

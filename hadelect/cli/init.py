@@ -1,4 +1,4 @@
-"""`hadelect init` sets up a member, and checks the result.
+"""Sets up a member, and checks the result: `hadelect init`.
 
 On the first head node, the settings come from the options. On each other member, they come from a
 file that the first head node has written.
@@ -44,11 +44,7 @@ CORRECT_FIRST = Step(
 
 @dataclass(slots=True)
 class Report:
-    """A Report is the result of `hadelect init`: what it has chosen (such as the mode), the files
-    that it has written, the result of checking them, and the administrator's next steps.
-
-    Its fields are the keys of the JSON output.
-    """
+    """The result of `hadelect init`. Its fields are the keys of the JSON output."""
 
     dry_run: bool
     changed: bool = False
@@ -167,12 +163,7 @@ def init(
 
 
 def _conf(request: InitRequest, layout: Layout, report: Report) -> str:
-    """Return the text of the hadelect.conf for the new pool that `request`, the options of `init`,
-    describes. Raises SetupError.
-
-    `layout.conf` is the path that the file will have. This also fills `report.choices` with lines
-    that tell the user what `init` has chosen, such as the mode, and why.
-    """
+    """Return the text of the new hadelect.conf, and fill `report.choices`. Raises SetupError."""
     choice = choose(request)
     report.choices = [
         f"mode {choice.mode}: {choice.mode_because}",
@@ -205,9 +196,7 @@ def _ports_in_words(settings: Settings) -> str:
 
 
 def _require_below(root: Path, plan: Installation) -> None:
-    """Raise SetupError if a symbolic link would make `init` write a file outside the directory of
-    --root.
-    """
+    """Raise SetupError if a symbolic link would make `init` write a file outside --root."""
     for file in plan.files:
         if not file.path.resolve().is_relative_to(root.resolve()):
             raise SetupError(
@@ -217,12 +206,7 @@ def _require_below(root: Path, plan: Installation) -> None:
 
 
 def _as_written(plan: Installation, layout: Layout) -> ConfigSource:
-    """Return the options --config and --set with which `init` runs `check config` on the
-    hadelect.conf that it has just written.
-
-    Normally that is only the file's path. With `init --root DIR`, the result also sets
-    HAD_TLS_CERT, HAD_TLS_KEY and HAD_TLS_CA to the files below DIR.
-    """
+    """Return the options for checking the new hadelect.conf, with the TLS files below --root."""
     if plan.tls is None or layout.root == Path("/"):
         return ConfigSource(str(layout.conf))
     paths = {"CERT": plan.tls.cert, "KEY": plan.tls.key, "CA": plan.tls.ca}
@@ -231,8 +215,7 @@ def _as_written(plan: Installation, layout: Layout) -> ConfigSource:
 
 
 def _install(plan: Installation, layout: Layout, report: Report, *, force: bool) -> None:
-    """Write `plan.files`, such as hadelect.conf and the certificates, and record in `report` what
-    has happened to each file. A dry run writes nothing.
+    """Write the plan's files unless this is a dry run, and record each change in `report`.
 
     Raises SetupError if writing fails, or if the content of an existing file would be lost and
     `force` is false.
@@ -303,12 +286,9 @@ def _request(asked: dict[str, Any], root: Path) -> InitRequest:
 
 
 def _ports(members: str, root: Path) -> tuple[int, int | None]:
-    """Return the two ports that `init` chooses: the default port for entries of --members that have
-    none, and the HTTP port, or None to leave that at its default.
+    """Return the default port for `members`, and the HTTP port or None to keep its default.
 
-    Without --pool-name, the result is (51450, None). With --pool-name, the ports are chosen so that
-    they avoid the other pools of this machine. `members` is the value of --members, and `root` that
-    of --root.
+    With --pool-name, the ports avoid the other pools of this machine.
     """
     if not pool_name.chosen():
         return HAD_PORT, None
@@ -320,8 +300,7 @@ def _ports(members: str, root: Path) -> tuple[int, int | None]:
 def _ask(
     option: str, question: str, check: Callable[[str], object], *, optional: bool = False
 ) -> str:
-    """Ask the user for the value of a missing option, until `check` raises no SetupError for the
-    answer.
+    """Ask for the value of a missing option, until `check` raises no SetupError for the answer.
 
     With `optional`, the answer may be empty. Raises click.UsageError if there is no terminal.
     """

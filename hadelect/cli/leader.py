@@ -1,4 +1,4 @@
-"""`hadelect leader` prints only the name of the leader, for scripts.
+"""Prints only the name of the leader: `hadelect leader`.
 
 Scripts call it often, so it must be quick. It first asks the member on this machine by HTTP. gRPC
 and asyncio are imported only if that gives no leader.
@@ -50,10 +50,7 @@ def leader(source: ConfigSource, wait: float, form: str) -> None:
 
 
 def leader_by_http(pool: PoolView) -> str:
-    """Ask the member on this machine by HTTP who leads.
-
-    Return "" if it does not answer or knows no leader.
-    """
+    """Ask the local member by HTTP who leads. Return "" if it is silent or knows no leader."""
     if pool.http_address is None:
         return ""
     try:

@@ -1,6 +1,4 @@
-"""`hadelect lock create` creates the lock of mode lock, in cases where the members cannot do that
-themselves.
-"""
+"""Creates the lock of mode lock if the members cannot do that themselves: `hadelect lock`."""
 
 import asyncio
 from pathlib import Path
@@ -55,11 +53,7 @@ async def create(source: ConfigSource, exported: bool, reason: str) -> CommandRe
 
 
 async def _refusal(pool: PoolView, lock_file: Path, *, exported: bool) -> str:
-    """Return why the lock of mode lock must not be created from this machine now, or "" if it may.
-
-    `exported` (--exported) allows a `lock_file` on a local disk, because the other members mount
-    that disk.
-    """
+    """Return why the lock must not be created from this machine now, or "" if it may."""
     if mount := unmounted(lock_file):
         return f"{mount} is not mounted: mount it"
     if not exported and (kind := is_private(lock_file, pool.members)):

@@ -18,7 +18,7 @@ Job = dict[str, Any]
 Fields = Mapping[str, Any]
 LOSSES = (Kind.IDS_VOID, Kind.LOSS_UNKNOWN)
 KINDS = (*LOSSES, Kind.JOB_LOST, Kind.JOB_HARMED, Kind.LOSS_SURVEYED, Kind.SERVES)
-# The key of each fate's list.
+# For each fate of a job, the key under which a Loss lists such jobs.
 LISTS = {"lost": "jobs", "finished": "finished", "ran_twice": "ran_twice", "stuck": "stuck"}
 DETAILS = ("user", "directory", "script", "state", "dag")
 NOT_ACCOUNTED = "the accounting lacks some of these jobs, so it has missed the last records"
@@ -104,7 +104,7 @@ def _add_found(loss: Loss, job: Job) -> None:
 
 
 def _add_surveyed(loss: Loss, key: str, job: Job) -> None:
-    """Add a job from a survey. The first survey counts, because records are mended later."""
+    """Add a job from a survey. The first survey wins, because records are mended later."""
     is_gone = key in {"jobs", "finished"}
     rivals = (*loss["jobs"], *loss["finished"]) if is_gone else loss[key]
     same_id = [one for one in rivals if one["id"] == job["id"]]

@@ -1,4 +1,4 @@
-"""`hadelect lost` shows what each failover, crash or restore has done to the users' jobs."""
+"""Shows what each failover, crash or restore has done to the users' jobs: `hadelect lost`."""
 
 import asyncio
 import itertools

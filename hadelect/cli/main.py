@@ -1,4 +1,4 @@
-"""This is the command `hadelect`. It finds the sub-command, and shows the user no traceback.
+"""The command `hadelect`, which finds the sub-command and shows the user no traceback.
 
 A sub-command is imported only when it is used. `--help` and `--version` import no sub-command, and
 only the commands that talk to members load gRPC.
@@ -16,8 +16,7 @@ from hadelect.cli.options import CommandTable, LazyGroup
 from hadelect.cli.output import Exit, close_stdout, print_line
 from hadelect.cli.pool_option import pool_option
 
-# `hadelect --help` shows one section for each task. Each command has its module, its name in that
-# module, and one sentence that fits into 63 columns.
+# `hadelect --help` shows one section for each task. Each sentence must fit into 63 columns.
 TASKS: dict[str, CommandTable] = {
     "Look at the pool": {
         "status": (
@@ -152,10 +151,6 @@ def cli() -> None:
 
 
 def main() -> NoReturn:
-    """Run the command line, and exit with the command's exit code.
-
-    A usage error gives 64, a bug of hadelect 70, an error in the configuration 78, and Ctrl-C 130.
-    """
     try:
         answer = cli.main(prog_name="hadelect", standalone_mode=False)
         code = answer if isinstance(answer, int) else int(Exit.OK)
@@ -179,10 +174,7 @@ def main() -> NoReturn:
 
 
 def _cannot_write(error: OSError) -> int:
-    """Report an OSError that no command has handled, and return the exit code.
-
-    A full or broken disk behind stdout gives 74. Any other OSError is reported as a bug.
-    """
+    """Report an unhandled OSError as a full disk behind stdout, or else as a bug."""
     if error.filename is not None or error.errno not in _DISK_FULL:
         _report_bug(error)
         return int(Exit.INTERNAL)

@@ -1,4 +1,4 @@
-"""`hadelect member` lists and changes the members of a running pool.
+"""Lists and changes the members of a running pool: `hadelect member`.
 
 1. A change sends the whole new list, with the number of the list that it replaces. If somebody else
    has changed the list meanwhile, the leader refuses.
@@ -106,11 +106,10 @@ def list_members(source: ConfigSource, form: str) -> None:
 
 
 async def _list(pool: PoolView) -> tuple[StatusReply, Replies]:
-    """Return the data for `member list`: one status that shows the pool's present members, and a
-    map from the name of each member that answers to its own status.
+    """Return one status that shows the pool's present members, and each member's own status.
 
-    The single status comes from the HAD on this machine. If that HAD is not a member of the pool,
-    it comes from the member with the newest list of members.
+    The first status comes from the HAD on this machine. If that HAD is not a member of the pool,
+    the status comes from the member with the newest list of members.
     """
     status = await _status(pool)
     await warn_of_hold(pool)
@@ -147,15 +146,11 @@ async def _status(pool: PoolView) -> StatusReply:
 
 
 def _is_other(version: str) -> bool:
-    """Return whether this version of hadelect is known, and differs from the version of this
-    command.
-    """
     return version not in {"", __version__}
 
 
 async def _ask_voters(pool: PoolView, lists: PoolProposal) -> Replies:
-    """Ask each head node and witness that `lists` names for its status, and return the replies by
-    member name.
+    """Ask each head node and witness in `lists` for its status.
 
     A member is left out if it does not answer, or does not know yet which members the pool has
     agreed on. Raises Failure if this machine's certificate cannot be read.
@@ -166,11 +161,10 @@ async def _ask_voters(pool: PoolView, lists: PoolProposal) -> Replies:
 
 
 def _row(each: MemberStatus, differences: Mapping[str, str]) -> dict[str, Any]:
-    """Return the row of `member list` for the member `each`: its name, its priority, whether it
-    votes and is reachable, and how its hadelect.conf differs from the pool's list of members.
+    """Return one row of `member list`.
 
-    `differences` maps the name of each member that has answered to that difference, or to "" if
-    there is none.
+    `differences` says for each member that has answered how its hadelect.conf differs from the
+    pool's list. "" means no difference.
     """
     return {
         "member": each.member,
@@ -214,14 +208,10 @@ def _voters(proposal: PoolProposal) -> list[str]:
 
 
 def change(wanted: Callable[..., PoolProposal], *, takes_file: bool = False) -> Command:
-    """Turn the function `wanted` into a command, such as `member add`, that changes the members of
-    the pool.
+    """Turn `wanted` into a command, such as `member add`, that changes the members of the pool.
 
-    `wanted` receives the pool's present head nodes, witnesses and lease, and the command's
-    arguments. It returns the new ones, which the command then sends to the leader.
-
-    `takes_file` is for `member apply`, which takes the new values from hadelect.conf. The command
-    is then refused if these values were edited without a `hadelect reload`.
+    `wanted` returns the new head nodes, witnesses and lease. With `takes_file`, these values come
+    from hadelect.conf, and the command is refused if they were edited without a `hadelect reload`.
     """
 
     @dry_run_option
@@ -267,11 +257,7 @@ def change(wanted: Callable[..., PoolProposal], *, takes_file: bool = False) -> 
 
 
 def _require_reloaded(source: ConfigSource, pool: PoolView, read: PoolProposal) -> None:
-    """Raise Failure if hadelect.conf has other members or another lease than when the running HAD
-    last read it.
-
-    `read` has the values that HAD has read. The message tells the user to run `hadelect reload`.
-    """
+    """Raise Failure if hadelect.conf has other members or another lease than HAD has `read`."""
     lease = loaded(load_lease, source.path, source.settings)
     lists = [[entry.name for entry in side] for side in (pool.members, pool.witnesses)]
     same_lease = abs(lease - read.lease_seconds) < 0.001  # The member counts whole milliseconds.
@@ -316,11 +302,7 @@ def add(agreed: Agreement, new: str, before: str, witness: bool) -> PoolProposal
 
 
 def _with_instead(now: PoolProposal, old: str, *new: str) -> PoolProposal:
-    """Return a copy of `now`, the pool's head nodes, witnesses and lease, in which the members
-    `new` replace the member `old`.
-
-    If `new` is empty, `old` is only removed.
-    """
+    """Return a copy of `now` in which `new` replaces `old`. Without `new`, `old` is removed."""
     members, witnesses = (
         [put for name in names for put in (new if name == old else (name,))]
         for names in (now.members, now.witnesses)
@@ -370,12 +352,9 @@ def apply(agreed: Agreement) -> PoolProposal:
 async def _change(
     pool: PoolView, status: StatusReply, new: PoolProposal, request: ChangeMembersRequest
 ) -> tuple[CommandReply, "Result"]:
-    """Send `request`, which changes the pool's head nodes, witnesses and lease to those in `new`.
-    Return the leader's reply, and a Result that says what is left to do.
+    """Check and send the change to `new`. Return the reply, and what is left to do.
 
-    `status` describes the pool before the change. If a machine to be added is unsuitable, or if no
-    majority of the new members runs, send nothing and return a refusal. Raises Failure if a call
-    fails.
+    `status` describes the pool before the change. Raises Failure if a call fails.
     """
     names = [name for name in _voters(new) if name not in _voters(status.agreed.now)]
     newcomers = await _ask_newcomers(pool, names, waits=not request.force)
@@ -396,12 +375,7 @@ async def _change(
 
 
 def _no_majority(status: StatusReply, new: PoolProposal, alive: list[str]) -> str:
-    """Return an error message if the pool would have no majority after its members were changed to
-    `new`, and otherwise "".
-
-    `alive` names the members that run. The result is always "" if `status` shows no leader, or
-    another mode than majority.
-    """
+    """Return an error message if the members `alive` are no majority of `new`, and otherwise ""."""
     silent = [name for name in _voters(new) if name not in alive]
     if status.arbitration != "majority" or not status.leader or 2 * len(silent) < len(_voters(new)):
         return ""
@@ -411,8 +385,7 @@ def _no_majority(status: StatusReply, new: PoolProposal, alive: list[str]) -> st
 async def _ask_newcomers(
     pool: PoolView, names: list[str], *, waits: bool
 ) -> dict[str, StatusReply | NoAnswer]:
-    """Ask the machines `names`, which are to be added to the pool, for their status. Return the
-    answers by name.
+    """Ask the machines that are to be added to the pool for their status.
 
     With `waits`, a machine that does not answer is asked again for up to START_SECONDS, because its
     HAD may still be starting. If this user may not read this machine's certificate, print a note
@@ -441,10 +414,7 @@ async def _ask_newcomers(
 def _newcomer_refusal(
     name: str, answer: StatusReply | NoAnswer, ours: StatusReply, request: ChangeMembersRequest
 ) -> str:
-    """Return why the machine `name` cannot be added to the pool, or "" if no reason is known.
-
-    `answer` is the status from that machine, and `ours` is the status of our pool.
-    """
+    """Return why the machine `name` cannot be added to the pool, or "" if no reason is known."""
     if isinstance(answer, NoAnswer):
         if request.force:
             return ""
@@ -467,11 +437,7 @@ def _newcomer_refusal(
 
 
 async def _send_change(pool: PoolView, request: ChangeMembersRequest) -> CommandReply:
-    """Send a change of the members to the pool, and return the reply.
-
-    Raises Failure if the call fails. The message then says how to find out whether the list has
-    changed.
-    """
+    """Send a change of the members. Raises Failure with a hint on how to see the outcome."""
     try:
         return await send(pool, request)
     except Failure as failure:
@@ -484,11 +450,10 @@ async def _send_change(pool: PoolView, request: ChangeMembersRequest) -> Command
 async def _hand_over_and_change(
     pool: PoolView, status: StatusReply, request: ChangeMembersRequest, alive: list[str]
 ) -> CommandReply:
-    """Carry out a `request` that removes the leader from the head nodes: first hand over to a head
-    node that stays, and then send the request. Return the pool's reply.
+    """Hand over to a head node that stays, and then send the `request` that removes the leader.
 
-    `alive` names the members that run. If no head node can take over, or if a dry run of the change
-    is refused, return a refusal without moving the scheduler.
+    If no head node can take over, or if a dry run of the change is refused, the scheduler does not
+    move.
     """
     leader = status.leader
     successor = _successor(status, request, alive)
@@ -514,12 +479,9 @@ async def _hand_over_and_change(
 
 
 def _successor(status: StatusReply, request: ChangeMembersRequest, alive: list[str]) -> str:
-    """Return the head node that should take over from a leader which `request` removes from the
-    pool. Return "" if no head node can.
+    """Return the first head node that stays and can take over, or "" if there is none.
 
-    The result is the first head node that stays in the pool, and is reachable, fit and not drained.
-    In mode majority, it must also reach a majority of the new members. `alive` names the members
-    that run.
+    In mode majority, that head node must also reach a majority of the new members.
     """
     new = PoolProposal(members=request.members, witnesses=request.witnesses)
     for row in status.members:
@@ -531,10 +493,10 @@ def _successor(status: StatusReply, request: ChangeMembersRequest, alive: list[s
 
 
 def _new_entry(given: str, now: PoolProposal) -> str:
-    """Return the entry HOST:PORT for the new member that the user has typed as `given`.
+    """Return the entry HOST:PORT for a new member.
 
-    The port may be left out if all present members (`now`) have the same port. Raises Failure if
-    `given` is invalid, or is a member already.
+    The port may be left out if all present members have the same port. Raises Failure if `given` is
+    invalid, or is a member already.
     """
     ports = {_address(name).port for name in _voters(now)}
     if ":" not in given and len(ports) == 1:
@@ -554,10 +516,7 @@ def _address(name: str) -> Address:
 
 
 def _known(given: str, now: PoolProposal) -> str:
-    """Return the full name of the member in `now` that the user means.
-
-    Raises Failure unless exactly one matches.
-    """
+    """Return the full name of a member in `now`. Raises Failure unless exactly one matches."""
     return entry_named(tuple(map(_address, _voters(now))), given, "no member")
 
 
@@ -566,9 +525,7 @@ def _known(given: str, now: PoolProposal) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """A Result describes the pool after a change of its members: the new head nodes and witnesses,
-    how many failures it survives, and on which machines the administrator must still stop HAD or
-    edit hadelect.conf.
+    """The pool after a change of its members, and what the administrator must still do.
 
     Its fields are keys of the JSON output, which docs/reference/commands.md explains.
     """
@@ -622,15 +579,12 @@ def _reachable(status: StatusReply) -> list[str]:
 
 
 def _survives(members: int, witnesses: int) -> int:
-    """Return how many failures a pool of this many head nodes and witnesses survives in mode
-    majority.
-    """
+    """Return how many failures such a pool survives in mode majority."""
     return min((members + witnesses - 1) // 2, members - 1)
 
 
 async def _corrections(pool: PoolView, new: PoolProposal) -> tuple[list[str], list[str]]:
-    """Return the members whose hadelect.conf must be edited to match the pool's new members and
-    lease (`new`), and the lines to write there, such as `HAD_LIST = …`.
+    """Return the members whose hadelect.conf differs from `new`, and the lines to write there.
 
     Each member is asked what its file says. A member that does not answer is always included.
     """
@@ -652,12 +606,7 @@ async def _corrections(pool: PoolView, new: PoolProposal) -> tuple[list[str], li
 
 
 def _replication_lines(pool: PoolView, new: PoolProposal, replies: Replies) -> list[str]:
-    """Return the line `REPLICATION_LIST = …` that hadelect.conf needs for the head nodes in `new`.
-
-    The address of each replication daemon comes from its head node's status in `replies`, or else
-    from this machine's hadelect.conf. An unknown port is written as PORT, and a second line with a
-    comment then says where to look it up.
-    """
+    """Return the line REPLICATION_LIST for `new`, and a comment line if a port is unknown."""
     listed = zip(pool.members, pool.replication, strict=False)
     known = {member.name: daemon.name for member, daemon in listed}
     known |= {name: reply.replication for name, reply in replies.items() if reply.replication}
@@ -669,9 +618,7 @@ def _replication_lines(pool: PoolView, new: PoolProposal, replies: Replies) -> l
 
 
 def _end(reply: CommandReply, result: Result, form: str) -> NoReturn:
-    """Finish a command that changes the members: print the pool's `reply`, and the steps in
-    `result` that are left for the administrator. Exit with 0 on success, and otherwise with 1.
-    """
+    """Print the reply and the steps that are left for the administrator, and exit."""
     code = print_reply(reply, form, **asdict(result))
     if form == "json":
         sys.exit(code)
@@ -743,10 +690,7 @@ def force(
 
 
 def _ask_for_the_lost(status: StatusReply) -> list[str]:
-    """Ask the user which members are gone for good, and return the typed names.
-
-    Raises Failure with 1 if there is no terminal, or with 130 if the user aborts.
-    """
+    """Ask which members are gone for good. Raises Failure without a terminal, or after Ctrl-C."""
     silent = " ".join(row.member for row in status.members if not row.reachable)
     print_line(f"not heard: {silent or 'nobody is missing'}", err=True)
     if sys.stdin is None or not sys.stdin.isatty():

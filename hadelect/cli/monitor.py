@@ -1,5 +1,4 @@
-"""`hadelect monitor` reads what all members have recorded since its last run, and announces each
-failure once.
+"""Announces each failure in the members' histories once: `hadelect monitor`.
 
 1. The first line and the exit code are those of a monitoring plug-in: 0 is ok, 1 is a warning, 2 is
    critical, and 3 is unknown. An announcement that cannot be sent also gives 3.
@@ -62,20 +61,16 @@ HOUR = 3600.0
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """A Report is the result of one run of `hadelect monitor`: the verdict, the pool's failures,
-    and the members whose history could not be read.
-
-    Its fields, except `lines`, are the keys of the JSON output.
-    """
+    """The result of one run. Its fields, except `lines`, are the keys of the JSON output."""
 
     status: str
     summary: str
     since: str
     failures: tuple[dict[str, object], ...] = ()
-    # `unread` says for each member whose history could not be read why that has failed.
+    # The members whose history could not be read, each with the reason.
     unread: Mapping[str, str] = field(default_factory=dict)
     notes: tuple[str, ...] = ()
-    problems: tuple[str, ...] = ()  # These are errors of this run itself, not of the pool.
+    problems: tuple[str, ...] = ()  # Errors of this run itself, not of the pool.
     lines: tuple[str, ...] = ()
 
 
@@ -133,8 +128,7 @@ def _look_back(pool: PoolView, spec: MonitorSpec, since: float) -> Report:
 
 
 def _run(pool: PoolView, spec: MonitorSpec) -> Report:
-    """Lock the file HAD_MONITOR_STATE, announce the failures since the last run of `monitor`, and
-    return the report.
+    """Lock the file HAD_MONITOR_STATE, and announce the failures since the last run.
 
     Raises Failure if another run has the lock, or if that file cannot be used.
     """
@@ -149,11 +143,7 @@ def _run(pool: PoolView, spec: MonitorSpec) -> Report:
 
 
 def _run_alone(pool: PoolView, spec: MonitorSpec) -> Report:
-    """Read the members' histories, announce the new failures by mail or command, and return the
-    report.
-
-    What was announced is stored in the file HAD_MONITOR_STATE, which the caller must have locked.
-    """
+    """Announce the new failures, and store them. The caller must have locked HAD_MONITOR_STATE."""
     problems = []
     now = time.time()
     before = Memory(now - DAY)  # The first run looks back for only one day.
@@ -184,8 +174,7 @@ def _run_alone(pool: PoolView, spec: MonitorSpec) -> Report:
 
 
 class Reader(RemoteHistory):
-    """A Reader fetches the lines that one member has added to its history since the last run of
-    `hadelect monitor`.
+    """Fetches the lines that one member has added to its history since the last run.
 
     It stops after READ_SECONDS, and leaves the rest to the next run.
     """
@@ -201,12 +190,9 @@ class Reader(RemoteHistory):
         return await super().piece(cursor, since)
 
     def events(self, lines: list[str], now: float) -> Iterator[Milestone]:
-        """Parse these lines of a member's history, and yield its milestones, such as a new leader
-        or a start of the scheduler, with times on this machine's clock.
+        """Yield the milestones in these lines, with times on this machine's clock.
 
-        `now` is the present time. Milestones that an earlier run of `monitor` must have read
-        already are skipped: those from more than an hour before the history was last read to its
-        end.
+        Milestones that an earlier run must have read already are skipped.
         """
         ahead = self.ahead or 0.0
         doubt = abs(ahead - self.last.ahead) if self.last.ahead is not None else 0.0
@@ -218,11 +204,7 @@ class Reader(RemoteHistory):
                 yield event
 
     def reading(self, present: Present) -> Reading:
-        """Return what `hadelect monitor` stores about this member for its next run: how far the
-        member's history was read, when the member was last up, and how far its clock is ahead.
-
-        `present` is the pool's condition as this run has found it.
-        """
+        """Return what the next run needs to know about this member."""
         whole = self.was_read and not self.trouble
         return Reading(
             cursor=self.cursor,
@@ -234,25 +216,15 @@ class Reader(RemoteHistory):
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """An Outcome is what one run of `hadelect monitor` has found out from the members.
+    """What one run has found out from the members."""
 
-    `memory` is the new content of the file HAD_MONITOR_STATE, with all known failures. `present`
-    says which members answer now, and where a scheduler runs. `notes` are warnings, for example
-    about damaged lines of a history.
-    """
-
-    memory: Memory
+    memory: Memory  # The new content of the file HAD_MONITOR_STATE.
     present: Present
-    notes: tuple[str, ...]
+    notes: tuple[str, ...]  # Warnings, for example about damaged lines of a history.
 
 
 async def _read_and_judge(pool: PoolView, spec: MonitorSpec, memory: Memory) -> Outcome:
-    """Read the new lines of all members' histories and the present status, and work out which
-    failures the pool has had.
-
-    `memory` is what earlier runs of `monitor` have stored in HAD_MONITOR_STATE. The result contains
-    a copy of it to which the new events and failures are added.
-    """
+    """Read the members' new lines and status, and add the failures to a copy of `memory`."""
     readers = [Reader(pool, entry.name, memory) for entry in pool.members + pool.witnesses]
     since = stamp_at(memory.since)
     histories, answers = await asyncio.gather(
@@ -326,12 +298,7 @@ def _present(answers: Answers, readers: list[Reader], now: float) -> Present:
 
 
 def _last_seen(reader: Reader, row: MemberStatus, now: float) -> float:
-    """Return when the member of `row` was last known to be up, in seconds since 1970.
-
-    The result is `now` if the member is reachable, or was never seen. Otherwise it is the later of
-    two times: the last message that another member had from it, and the time that the last run of
-    `monitor` has stored (in `reader`).
-    """
+    """Return when the member was last known to be up (seconds since 1970), or `now` if never."""
     if row.reachable:
         return now
     heard = now - row.last_heard_seconds if row.last_heard_seconds else 0.0
@@ -354,15 +321,15 @@ LONGEST_LINE = 900  # SMTP allows lines of 998 bytes.
 
 
 class NotSent(Exception):
-    """NotSent is raised if an announcement could not be sent. Its text says why."""
+    """An announcement could not be sent."""
 
 
 @dataclass(frozen=True, slots=True)
 class Announcement:
-    """An Announcement is a message about failures, for a mail or for HAD_MONITOR_COMMAND."""
+    """A message about failures, for a mail or for HAD_MONITOR_COMMAND."""
 
     pool: str
-    status: str  # `status` is "ok", "warning" or "critical".
+    status: str  # "ok", "warning" or "critical".
     subject: str
     lines: tuple[str, ...]
 
@@ -372,10 +339,7 @@ class Announcement:
 
 
 def announce(spec: MonitorSpec, announcement: Announcement) -> None:
-    """Pass the announcement to HAD_MONITOR_COMMAND if that is set, and otherwise mail it.
-
-    Raises NotSent.
-    """
+    """Pass the announcement to HAD_MONITOR_COMMAND if set, or else mail it. Raises NotSent."""
     if spec.command:
         environment = {
             "HADELECT_MONITOR_POOL": printable(announcement.pool),
@@ -390,10 +354,7 @@ def announce(spec: MonitorSpec, announcement: Announcement) -> None:
 
 
 def mail(spec: MonitorSpec, announcement: Announcement) -> bytes:
-    """Return the announcement as a mail with headers.
-
-    Raises NotSent if HAD_MONITOR_MAIL_TO has no valid address.
-    """
+    """Return the mail with headers. Raises NotSent if HAD_MONITOR_MAIL_TO has no valid address."""
     # Each failure is one line, which programs can read. A lower limit would encode long lines.
     message = EmailMessage(policy=SMTP.clone(linesep="\n", max_line_length=LONGEST_LINE))
     pool = "" if announcement.pool == "hadelect" else f" {announcement.pool}"
@@ -418,10 +379,7 @@ def shortened(text: str, longest: int) -> str:
 def _send(
     variable: str, command: tuple[str, ...], text: bytes, environment: dict[str, str]
 ) -> None:
-    """Run `command` with `text` as its input.
-
-    If it fails, raise NotSent with a text that names `variable`.
-    """
+    """Run `command` with `text` as its input. Raises NotSent with a text that names `variable`."""
     # The output goes to a file, because a process that the command leaves behind would keep a pipe
     # open.
     with tempfile.TemporaryFile() as output:
@@ -500,9 +458,7 @@ def _announcement(pool: PoolView, news: Iterable[Known], present: Present) -> An
 
 
 def _severity(one: Known) -> str:
-    """Return "critical" or "warning" for this failure, or "over" if it was announced before and has
-    ended since.
-    """
+    """Return "critical" or "warning", or "over" if an announced failure has ended."""
     if one.told and one.failure.end is not None:
         return "over"
     return "critical" if one.failure.critical else "warning"

@@ -1,4 +1,4 @@
-"""`hadelect history --moves` shows one entry for each change of the leader.
+"""Makes one entry for each change of the leader, for `hadelect history --moves`.
 
 A split brain has two entries: that of the second leader, and one for the end of the split.
 """
@@ -30,8 +30,7 @@ Move = dict[str, Any]
 def moves_in(ordered: Sequence[Milestone], answers: Answers) -> Iterator[Move]:
     """Yield the entries, with the keys of the JSON output. An unknown value is None.
 
-    `ordered` has the milestones of the members' histories in the order of time. `answers` says
-    whose histories were read, and who runs a scheduler now.
+    `ordered` must be in the order of time.
     """
     past = Past(ordered, answers)
     before: Span | None = None  # The leadership that the last entry has led to.
@@ -74,7 +73,7 @@ class Past:
         self.split_begun_by = {self._second_leader(one): one for one in reversed(self._splits)}
 
     def _elder_remains(self) -> Iterator[tuple[float, Span]]:
-        """Yield a leader from before the oldest line, and from when on it has led alone again."""
+        """Yield since when a leader from before the oldest line leads alone again, and its span."""
         for elder in self._leaderships[:1]:
             ends = [one.end for one in self._leaderships] + [one.end for one in self._splits]
             ends = [end for end in ends if end < elder.end]
@@ -82,8 +81,10 @@ class Past:
                 yield max(ends), elder
 
     def steps(self) -> list[tuple[float, Span, Span | None]]:
-        """Return (time, leadership, None) for each new leader, and (time, what has stopped, the
-        leadership that remains) for each end of a split.
+        """Return the changes of the leader in the order of time.
+
+        A new leader gives (time, leadership, None). The end of a split gives (time, what has
+        stopped, the leadership that remains).
         """
         found: list[tuple[float, Span, Span | None]]
         found = [(span.begin, span, None) for span in self._leaderships]
@@ -109,8 +110,9 @@ class Past:
         return max(both, key=lambda span: span.begin)
 
     def gaps(self, before: Span | None, span: Span) -> tuple[float | None, float | None]:
-        """Return the seconds from the end of the last scheduler until that of the leadership
-        `span` started, and until it answered users.
+        """Return the seconds until the scheduler of `span` started, and until it answered users.
+
+        Both are measured from the end of the previous scheduler. None means unknown.
         """
         own = self._runs_of[span.member]
         place = bisect_left(own, span.begin, key=lambda run: run.begin)

@@ -1,4 +1,4 @@
-"""These are the options, the types of arguments and the command groups that commands share.
+"""The options, the types of arguments and the command groups that commands share.
 
 Nothing here reads the configuration; targets.py does that. `hadelect had` only passes its options
 on to the supervisor, so it need not wait for the import of the parser.
@@ -27,7 +27,7 @@ Command = Callable[..., Any]
 
 @dataclass(frozen=True, slots=True)
 class ConfigSource:
-    """A ConfigSource holds the values of --config, --set and --member, as the user typed them."""
+    """The values of --config, --set and --member, as the user typed them."""
 
     config: str | None = None
     settings: tuple[str, ...] = ()
@@ -39,7 +39,7 @@ class ConfigSource:
 
     @property
     def arguments(self) -> tuple[str, ...]:
-        """Return these options as command-line arguments for a daemon."""
+        """The same options as command-line arguments for a daemon."""
         settings = tuple(word for setting in self.settings for word in ("--set", setting))
         config = ("--config", self.config) if self.config else ()
         return config + settings + (("--member", self.member) if self.member else ())
@@ -88,7 +88,6 @@ def format_option(command: Command) -> Command:
 
 
 def reason_option(*, required: bool = False) -> Callable[[Command], Command]:
-    """Return a decorator that adds --reason to a command which changes something."""
     given = {"required": True} if required else {"default": ""}
     return click.option(
         "--reason",
@@ -102,7 +101,7 @@ def reason_option(*, required: bool = False) -> Callable[[Command], Command]:
 
 
 class Setting(click.ParamType[str]):
-    """A Setting is an argument of the form NAME=VALUE.
+    """An argument of the form NAME=VALUE.
 
     It stays one string, because only the configuration's parser understands the value.
     """
@@ -117,10 +116,7 @@ class Setting(click.ParamType[str]):
 
 
 class Reason(click.ParamType[str]):
-    """A Reason is the text that an operator gives with --reason, for the history.
-
-    A long text is shortened. Bytes that are not UTF-8 become visible escapes.
-    """
+    """The text of --reason. A long text is shortened, and bytes that are not UTF-8 are escaped."""
 
     name = "TEXT"
 
@@ -132,7 +128,7 @@ class Reason(click.ParamType[str]):
 
 
 class Time(click.ParamType[str]):
-    """A Time is an argument such as `10m` or `17:05`, which becomes a time stamp of the history.
+    """An argument such as `10m` or `17:05`, which becomes a time stamp of the history.
 
     Such time stamps can be compared as text. An empty argument stays empty, and means no limit.
     """
@@ -163,11 +159,7 @@ def parse_length(text: str) -> float | None:
 
 
 def parse_time(text: str, now: datetime) -> datetime | None:
-    """Return the time that a user means, or None if the text is not understood.
-
-    The text is an age such as `10m`, a date, a date with a time, or a time of today. Times without
-    a zone are in UTC.
-    """
+    """Return the time that a user means (see TIME_HELP), or None if the text is not understood."""
     text = text.strip().removesuffix("Z")
     if (ago := parse_length(text)) is not None:
         return now - timedelta(seconds=min(ago, 10**9))
@@ -185,7 +177,7 @@ def parse_time(text: str, now: datetime) -> datetime | None:
 
 
 class ListByDefault(click.Group):
-    """A ListByDefault is a group of commands that runs `list` if the user names no command."""
+    """A group of commands that runs `list` if the user names no command."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         rest = args[after_pool_option(args) :]
@@ -200,13 +192,10 @@ CommandTable = Mapping[str, tuple[str, str, str]]
 
 
 class LazyGroup(click.Group):
-    """A LazyGroup is a group of commands that imports a command's module only when the command is
-    used.
+    """A group of commands that imports a command's module only when the command is used.
 
-    `table` maps each command's name to its module, its name in that module, and its line in
-    `--help`. `sections` maps the titles in `--help` to the commands below them. `others_words` maps
-    names that users know from other products to our commands, such as "switchover" to "handover",
-    for the hint "did you mean …?".
+    `sections` maps the titles in `--help` to the commands below them. `others_words` maps names
+    from other products to our commands, such as "switchover" to "handover", for "did you mean …?".
     """
 
     def __init__(
@@ -237,10 +226,7 @@ class LazyGroup(click.Group):
         return command
 
     def invoke(self, ctx: click.Context) -> Any:
-        """Run the command.
-
-        Exit with 141, as other programs do, if the reader of stdout has gone.
-        """
+        """Run the command, and exit quietly if the reader of stdout has gone."""
         try:
             return super().invoke(ctx)
         except BrokenPipeError:

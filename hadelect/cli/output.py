@@ -1,5 +1,4 @@
-"""The exit codes of all commands, the exception Failure, and the functions that print lines of
-text.
+"""The exit codes of all commands, the exception Failure, and the printing of text.
 
 1. Members, files and daemons may send any text. Such text must not move the cursor of a terminal,
    or reverse the direction of writing, so these characters are printed as escapes. JSON has its own
@@ -20,7 +19,7 @@ import click
 
 
 class Exit(IntEnum):
-    """An Exit is an exit code of a `hadelect` command.
+    """The exit code of a `hadelect` command.
 
     The codes 0 to 3 report on the pool, such as 1 for "degraded" and 2 for "no leader". If the
     command itself cannot run, for example after a usage error, the code is 64 or higher, so that a
@@ -37,7 +36,7 @@ class Exit(IntEnum):
     USAGE = 64  # EX_USAGE of sysexits.h. click's own code 2 would mean "no leader".
     NO_INPUT = 66  # EX_NOINPUT: a file cannot be read.
     INTERNAL = 70  # EX_SOFTWARE: hadelect has a bug.
-    CANNOT_WRITE = 74  # EX_IOERR: stdout cannot be written to.
+    CANNOT_WRITE = 74  # EX_IOERR: stdout or the file of a backup cannot be written.
     TEMPORARY = 75  # EX_TEMPFAIL: the same command may succeed in a moment.
     CONFIG = 78  # EX_CONFIG: the configuration has an error.
     INTERRUPTED = 130
@@ -45,7 +44,7 @@ class Exit(IntEnum):
 
 
 class Failure(click.ClickException):
-    """A Failure is the exception that ends a command with an error message and an exit code.
+    """Ends a command with an error message and an exit code.
 
     The message goes to stderr. With `--format json`, it is also printed on stdout as JSON.
     """
@@ -68,7 +67,7 @@ class Failure(click.ClickException):
 
 
 class PluginStatus(IntEnum):
-    """A PluginStatus is the verdict of a monitoring plug-in. Its value is the exit code."""
+    """The verdict of a monitoring plug-in. Its value is the exit code."""
 
     OK = 0
     WARNING = 1
@@ -77,12 +76,7 @@ class PluginStatus(IntEnum):
 
 
 def end_as_plugin(report: Mapping[str, object], lines: Iterable[str], form: str) -> NoReturn:
-    """Print `report` in the form of a Nagios plug-in, and exit with 0, 1, 2 or 3 if
-    `report["status"]` is "ok", "warning", "critical" or "unknown".
-
-    The output is a line such as "WARNING: SUMMARY", followed by `lines`. If `form` is "json", the
-    output is the whole report as JSON instead.
-    """
+    """Print the report as a Nagios plug-in does, and exit with the code of `report["status"]`."""
     status = str(report["status"]).upper()
     if form == "json":
         click.echo(json.dumps(report, indent=2))
@@ -119,8 +113,7 @@ _WORD = re.compile(r"[^ ]*\d (?:ms|s|min|h)\b[^ ]*|[^ ]+")  # A number stays wit
 def line_spans(
     text: str, width: int, first_indent: int, later_indent: int
 ) -> Iterator[tuple[int, int, int]]:
-    """Wrap `text` into lines of this width. Yield each line's indent, and its begin and end as
-    indexes into `text`.
+    """Wrap `text`, and yield each line's indent, and its begin and end as indexes into `text`.
 
     If possible, a line ends between two fields, which are separated by two or more spaces.
     Otherwise it ends between two words. A word is never divided: a long path gets less indent, or a

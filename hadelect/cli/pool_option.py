@@ -1,4 +1,4 @@
-"""The option --pool-name chooses one of the pools of this machine for a command.
+"""The option --pool-name, which chooses one of the pools of this machine for a command.
 
 1. The pool's name is taken from the first of these: the option, the directory of the file that
    --config names, $HADELECT_POOL_NAME, and the directory of $HADELECT_CONFIG.
@@ -43,12 +43,10 @@ def after_pool_option(args: list[str]) -> int:
 
 
 def follow_config(config: str | None) -> None:
-    """Select the pool that the path of the configuration file implies, as if the user had given
-    --pool-name. Do nothing unless the file is at the standard path of a pool.
+    """Select the pool whose standard path the configuration file has, if there is such a pool.
 
-    `config` is the value of --config. If it is None and the user has named no pool, the path in
-    $HADELECT_CONFIG is used. Raises UsageError if --pool-name names another pool than the path
-    does.
+    If `config` is None and the user has named no pool, the path in $HADELECT_CONFIG is used. Raises
+    UsageError if --pool-name names another pool than the path does.
     """
     context = click.get_current_context()
     path = config or (os.environ.get(CONFIG) if _named(context) is None else None)
@@ -63,11 +61,9 @@ def follow_config(config: str | None) -> None:
 
 
 def follow_file(path: str, name: str) -> None:
-    """Select the pool `name`, as if the user had given --pool-name, because the file `path` is
-    meant for that pool.
+    """Select the pool `name`, for which `init` or `certs` has written the carried file `path`.
 
-    That file was written by `init` or `certs` on another member, and copied here. Raises Failure
-    (1) if the user has named another pool.
+    Raises Failure if the user has named another pool.
     """
     from hadelect.core.texts.pool_name import in_words  # noqa: PLC0415 - See rule 3.
 
@@ -117,11 +113,7 @@ def _switch_to(context: click.Context, name: str) -> None:
 
 
 def _select(context: click.Context, name: str) -> None:
-    """Make this process use the pool `name`, and set $HADELECT_POOL_NAME to match, until the
-    command has ended.
-
-    Raises ValueError for an invalid name.
-    """
+    """Use the pool `name` until the command has ended. Raises ValueError for an invalid name."""
     from hadelect.core.texts import pool_name  # noqa: PLC0415 - See rule 3.
 
     before = pool_name.chosen()
@@ -131,10 +123,7 @@ def _select(context: click.Context, name: str) -> None:
 
 
 def _set(context: click.Context, variable: str, value: str | None) -> None:
-    """Set an environment variable until the command has ended.
-
-    A value of None removes the variable.
-    """
+    """Set an environment variable until the command has ended. None removes the variable."""
 
     def put(text: str | None) -> None:
         os.environ.pop(variable, None)

@@ -1,5 +1,4 @@
-"""`hadelect replay` feeds the events in a member's flight record to the core again, and compares
-the core's decisions with the recorded ones.
+"""Feeds a flight record to the core again, and compares the decisions: `hadelect replay`.
 
 1. If this release of hadelect wrote the record, the first difference is shown, and the command
    exits with 1.
@@ -88,7 +87,7 @@ def replay(  # noqa: PLR0913, PLR0917 - One parameter per option.
 def _expanded(given: Path) -> list[Path]:
     """Return the flight records in this directory, or the path itself if it is no directory.
 
-    Raises Failure (66) if there are none.
+    Raises Failure if there are none.
     """
     if not given.is_dir():
         return [given]
@@ -129,9 +128,7 @@ def _replay(files: list[Path], printer: "ReplayPrinter", new_player: Callable[[]
 
 
 def is_next_file(path: Path, before: Path) -> bool:
-    """Return whether the same recorder has written `path` directly after `before`, so that `path`
-    continues that file.
-    """
+    """Return whether the same recorder has written `path` directly after `before`."""
     numbers = [name.partition(".")[0] for name in (path.name, before.name)]
     if path.parent != before.parent or not all(number.isdecimal() for number in numbers):
         return False
@@ -139,10 +136,7 @@ def is_next_file(path: Path, before: Path) -> bool:
 
 
 class ReplayPrinter:
-    """A ReplayPrinter prints the log lines of a replay.
-
-    With --verbose, it prints every event and every effect.
-    """
+    """Prints the log lines of a replay. With --verbose, it prints every event and every effect."""
 
     def __init__(self, start: str, until: str, *, verbose: bool, as_json: bool) -> None:
         self._start, self._until = start, until
@@ -205,12 +199,7 @@ class ReplayPrinter:
             print_line(f"DIFFERENT: {text}")
 
     def note_other_release(self, path: Path, number: int, played: Played) -> None:
-        """Print a note that this release of hadelect decides differently from the release that
-        wrote the flight record `path`, so the rest is shown as it was recorded.
-
-        `number` is the line with the first difference, and `played` describes that difference.
-        Later calls print nothing.
-        """
+        """Say once that this release decides differently, so the rest is shown as recorded."""
         if not self._as_recorded:
             self._as_recorded = True
             self.note(

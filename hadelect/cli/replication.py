@@ -1,5 +1,4 @@
-"""`hadelect state` shows the versions and saved copies on this head node, and passes on decisions
-about them.
+"""Lists, backs up and restores the versions and saved copies of the state: `hadelect state`.
 
 The commands talk to the replication daemon through its Unix socket, whose owner and group decide
 who may use them. A restore goes to the leader's HAD instead, if there is a leader.
@@ -150,14 +149,17 @@ async def _back_up(source: ConfigSource, file: Path) -> pb.BackupResult:
 
 
 def require_watched_files(view: StatusReply) -> None:
-    """Raise Failure (1) if the scheduler writes to files that no version gets. No lag shows it."""
+    """Raise Failure if the scheduler writes to files that no version contains.
+
+    The lag does not show this fault.
+    """
     for fault in copy_faults(view):
         if fault.member == view.leader and fault.name in OTHER_FILES:
             raise Failure(f"no backup was written: every copy is stale: {fault.text}", Exit.REFUSED)
 
 
 def _require_copy(pool: PoolView) -> None:
-    """Raise Failure (1) if this machine is not meant to have a replication daemon."""
+    """Raise Failure if this machine is not meant to have a replication daemon."""
     if not check_socket(pool.state_dir / SOCKET):
         return
     if own_entry_of(pool) in {witness.name for witness in pool.witnesses}:
@@ -256,7 +258,7 @@ async def _restore_backup(
 
 async def _forget_loaded(daemon: StateStub, name: str) -> None:
     request = pb.ForgetRequest(aside=name, reason="it was read from a file", operator=operator())
-    with suppress(grpc.aio.AioRpcError):  # A copy that is left has no alarm.
+    with suppress(grpc.aio.AioRpcError):  # If the saved copy stays, it raises no alarm.
         await call(daemon, request, COMMAND_SECONDS)
 
 
@@ -279,8 +281,7 @@ async def _restore(
 
 
 async def _ask_leader(pool: PoolView, request: RestoreStateRequest) -> CommandReply:
-    """Ask the leader, through the member on this machine, to restore a saved copy or an older
-    version. Return the reply.
+    """Send the restore to the leader, through the member on this machine.
 
     Only a leader sets the optional field `needs_consent` of the reply. If that field is absent, no
     leader has answered, for example because HAD does not run here. Raises Failure if the call
@@ -301,10 +302,7 @@ class Declined(Failure):
 
 
 def _confirm(what: str) -> None:
-    """Print `what`, a description of what the command is about to do, and ask the user "Go on?".
-
-    Raises Declined if the user says no, or if there is no terminal.
-    """
+    """Print `what`, and ask "Go on?". Raises Declined after a no, or if there is no terminal."""
     if sys.stdin is None or not sys.stdin.isatty():
         raise Declined(f"refused: {what}; without a terminal, add --yes", Exit.REFUSED)
     print_line(f"{what}.", err=True)
@@ -321,8 +319,7 @@ def _confirm(what: str) -> None:
 
 
 async def _restore_here(source: ConfigSource, request: RestoreStateRequest) -> pb.OrderReply:
-    """Let the replication daemon on this machine restore a copy, because no leader has taken the
-    request.
+    """Let the local replication daemon restore a copy, because no leader has taken the request.
 
     The daemon refuses while a scheduler runs.
     """
@@ -365,8 +362,7 @@ async def adopt(source: ConfigSource, reason: str) -> pb.OrderReply:
 
 
 async def adoption_at_start(source: ConfigSource) -> pb.OrderReply:
-    """Ask the replication daemon whether it has adopted this machine's files as the pool's state at
-    its start, and return its reply.
+    """Ask the replication daemon whether it has adopted this machine's files at its start.
 
     `hadelect activate` orders that adoption before it starts the daemon. Raises Failure if the
     daemon does not answer.
@@ -475,10 +471,7 @@ async def daemon_of(source: ConfigSource) -> AsyncIterator[StateStub]:
 
 
 async def _daemon_has_started(source: ConfigSource) -> None:
-    """Wait up to START_SECONDS until the replication daemon listens on its socket.
-
-    `systemctl start` may return before the daemon listens.
-    """
+    """Wait until the replication daemon listens, because `systemctl start` may return sooner."""
     socket = pool_of(source).state_dir / SOCKET
     for _ in range(START_SECONDS * 10):
         problem = check_socket(socket)
@@ -508,10 +501,7 @@ async def _entries(source: ConfigSource, version: str) -> list[pb.ShownEntry]:
 
 
 async def _watch(source: ConfigSource, form: str) -> None:
-    """Print the list of versions after each change, and show a bar during a transfer.
-
-    Run until Ctrl-C.
-    """
+    """Print the list of versions after each change, and show a bar during a transfer."""
     printed = pb.StateReply()
     async with daemon_of(source) as daemon:
         with TransferBar(quiet=form == "json") as bar:
@@ -543,10 +533,7 @@ def _print_state(reply: pb.StateReply, form: str) -> None:
 
 
 def state_dict(reply: pb.StateReply) -> dict[str, Any]:
-    """Return the JSON output of `state list`.
-
-    Empty fields are included, and numbers are not strings.
-    """
+    """Return the JSON output of `state list`, including the empty fields."""
     fields: dict[str, Any] = _numbers(
         MessageToDict(
             reply, preserving_proto_field_name=True, always_print_fields_with_no_presence=True
@@ -559,11 +546,9 @@ _NUMBERS = ("term", "sequence", "lag_ms", "entries", "bytes", "of_bytes", "size"
 
 
 def _numbers(value: Any, name: str = "") -> Any:
-    """Return a copy of this JSON value in which the 64-bit numbers, which protobuf writes as
-    strings, are integers.
+    """Turn the 64-bit numbers, which protobuf writes as strings, back into integers.
 
-    `name` is the key under which `value` stands. Only strings under the keys in _NUMBERS are
-    converted.
+    `name` is the key under which `value` stands.
     """
     if isinstance(value, dict):
         return {key: _numbers(inner, key) for key, inner in value.items()}
@@ -607,7 +592,6 @@ def state_table(reply: pb.StateReply) -> RenderableType:
 
 
 def _headline(reply: pb.StateReply) -> str:
-    """Return the first line of `state list`: this member's version, its lag, and the leader."""
     # The flag `Replica.ready` is not shown, because it is false even on a healthy standby while a
     # newer version is on its way.
     has_copy = reply.replica.HasField("version")
@@ -697,7 +681,7 @@ def size(number: float) -> str:
 
 
 class TransferBar(Progress):
-    """A TransferBar shows the progress of a transfer of the state. It draws only on a terminal."""
+    """Shows the progress of a transfer of the state, but only on a terminal."""
 
     def __init__(self, *, quiet: bool) -> None:
         target = console()

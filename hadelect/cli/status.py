@@ -1,7 +1,6 @@
-"""`hadelect status` and `hadelect explain` show what the members say about the pool.
+"""Shows what the members say about the pool: `hadelect status` and `hadelect explain`.
 
-All commands that print tables also use two helpers from this file: `console`, which prints on
-stdout, and `Text`, which escapes control characters.
+All commands that print tables also use `console` and `Text` from here.
 """
 
 import asyncio
@@ -110,8 +109,7 @@ def watch_pool(pool: PoolView, form: str) -> None:
 
 
 async def _print_changes(pool: PoolView, screen: Console, *, as_json: bool) -> None:
-    """Print the pool's status, and print it again after each change, for `status --watch`. Run for
-    ever.
+    """Print the pool's status after each change. Run for ever.
 
     A change only in the column HEARD, the time since each member's last message, is ignored.
     """
@@ -132,7 +130,7 @@ async def _print_changes(pool: PoolView, screen: Console, *, as_json: bool) -> N
 
 
 async def _redraw(pool: PoolView, screen: Console) -> None:
-    newest: Answers | None = None  # These are the last answers that contained a reply.
+    newest: Answers | None = None  # The last answers that contained a reply.
     silent_since: float | None = None
 
     def draw() -> RenderableType:
@@ -148,11 +146,7 @@ async def _redraw(pool: PoolView, screen: Console) -> None:
 
 
 def watch_screen(newest: Answers | None, silent_since: float | None, now: float) -> RenderableType:
-    """Return the screen of `status --watch`: the table of the newest answers, and their age.
-
-    `silent_since` is the time since which no member answers, or None. An old table is marked as
-    stale.
-    """
+    """Return the screen of `status --watch`. `silent_since` is None while a member answers."""
     if newest is None:
         text = "asking …" if silent_since is None else "nobody has answered yet"
         return Text(text, style="bold red" if silent_since is not None else "dim")
@@ -195,10 +189,6 @@ def explain(source: ConfigSource, member: str, form: str) -> None:
 
 
 async def _explain(pool: PoolView, member: str) -> ExplainReply:
-    """Return what `hadelect explain` shows for `member`: why it is or is not the leader.
-
-    Also warn on stderr if the pool is paused or disabled.
-    """
     # Both questions are asked at once, so that a member that hangs costs only one time limit.
     reasons = _ask_for_reasons(pool, member)
     reply, _ = await asyncio.gather(reasons, warn_of_hold(pool))
@@ -206,11 +196,10 @@ async def _explain(pool: PoolView, member: str) -> ExplainReply:
 
 
 async def _ask_for_reasons(pool: PoolView, member: str) -> ExplainReply:
-    """Ask `member` why it is or is not the leader, and return the reply. If `member` is "", ask the
-    member on this machine.
+    """Ask `member` why it is or is not the leader. "" means the member on this machine.
 
-    If the member does not answer, return what another member knows about it. Raises Failure (3) if
-    no member answers.
+    If the member does not answer, return what another member knows about it. Raises Failure if no
+    member answers.
     """
     member = await entry_of(pool, member)
     local: ExplainReply | NoAnswer
@@ -241,9 +230,7 @@ async def _ask_for_reasons(pool: PoolView, member: str) -> ExplainReply:
 
 
 def _seconds_since_heard(reply: ExplainReply) -> float:
-    """In `reply`, one member explains why another member is not the leader. Return how many seconds
-    ago the first member last had a message from the other one, or infinity if that is unknown.
-    """
+    """Return how long ago the sender of `reply` heard the member that it explains, or infinity."""
     facts = {fact.name: fact.number for fact in reply.lines[0].facts} if reply.lines else {}
     return facts.get("silence_seconds", float("inf"))
 
@@ -288,23 +275,17 @@ _ROLE_COLOURS = {
 
 
 class Text(rich.text.Text):
-    """A Text is a styled string for the library rich. Its control characters are escaped, because
-    members may send anything.
-    """
+    """A styled string whose control characters are escaped, because members may send anything."""
 
     def __init__(self, text: str = "", style: str | Style = "", **more: Any) -> None:
         super().__init__(printable(text), style, **more)
 
 
 class Output(Console):
-    """An Output is a console of rich that leaves the handling of a broken pipe to the command."""
+    """A console that leaves the handling of a broken pipe to the command."""
 
     def on_broken_pipe(self) -> None:
-        """Raise BrokenPipeError when the reader of stdout has gone, as in `hadelect status | head`.
-
-        This overrides the library rich, which would exit with 1. Scripts would read that code as
-        "degraded".
-        """
+        """Raise an error, because rich would exit with 1, which scripts read as "degraded"."""
         raise BrokenPipeError
 
 
@@ -317,12 +298,9 @@ def console() -> Console:
 
 
 def pool_table(view: StatusReply, health: Health, *, local: bool = True) -> RenderableType:
-    """Return all that `hadelect status` prints: the lines about the leader, the table of members,
-    and the problems.
+    """Return all that `hadelect status` prints.
 
-    `view` is the pool's status, and `health` has the verdict on it and the faults. `local` says
-    that `view` comes from the member on this machine, whose row then shows "self" in the column
-    HEARD.
+    With `local`, the member that has answered shows "self" in the column HEARD.
     """
     colour = _COLOURS[health.code]
     parts: list[RenderableType] = [Text(line, style=colour) for line in _headlines(view, health)]
@@ -341,9 +319,7 @@ def pool_table(view: StatusReply, health: Health, *, local: bool = True) -> Rend
 
 
 def _last_drills(view: StatusReply) -> str:
-    """Return a line that says when each head node last passed a drill, or "" if no member has
-    answered.
-    """
+    """Say when each head node last passed a drill. Return "" if no member has answered."""
     days: dict[str, list[str]] = {}
     for row in view.members:
         if view.answered_by and not row.witness:
@@ -355,11 +331,7 @@ def _last_drills(view: StatusReply) -> str:
 
 
 def _headlines(view: StatusReply, health: Health) -> list[str]:
-    """Return the lines above the table: who leads, since when the scheduler runs, and how many
-    failures the pool survives.
-
-    Unless there is exactly one leader, return one line that says what is wrong.
-    """
+    """Return the lines above the table, which say who leads or what is wrong."""
     found = leaders(view)
     if health.headline:
         return [f"pool {view.pool}: {health.headline}"]
@@ -374,7 +346,7 @@ def _headlines(view: StatusReply, health: Health) -> list[str]:
 
 @dataclass(frozen=True, slots=True)
 class Members:
-    """Members is the table of `status`, with one row for each member.
+    """The table of `status`, with one row for each member.
 
     If the terminal is too narrow, the table first leaves out the common ending of the names, and
     then the least important columns.
@@ -399,9 +371,7 @@ class Members:
 
 
 def _common_ending(names: list[str]) -> str:
-    """Return the ending that all these names share, such as ".example.org:51450", or "" if they
-    share none.
-    """
+    """Return the ending that all these names share, such as ".example.org:51450", or ""."""
     starts = {name.partition(".")[0] for name in names}
     endings = {"".join(name.partition(".")[1:]) for name in names}
     if len(endings) != 1 or len(starts) != len(names) or any(start.isdigit() for start in starts):
@@ -412,11 +382,7 @@ def _common_ending(names: list[str]) -> str:
 def _members(
     view: StatusReply, health: Health, me: str, hidden: str, without: Sequence[str]
 ) -> Table:
-    """Return the table of `hadelect status`, with one row for each member in `view`.
-
-    The member `me` has "self" in the column HEARD. To fit a narrow terminal, the ending `hidden`
-    (such as ".example.org:51450") is cut from the names, and the columns `without` are left out.
-    """
+    """Return the table without the ending `hidden` of the names, and the columns `without`."""
     versions = {row.version for row in view.members if row.version}
     rows = [_cells(row, view, health, me, hidden) for row in view.members]
     for row in rows:
@@ -484,10 +450,7 @@ def _controllee(row: MemberStatus) -> Text:
 
 
 def _copy(row: MemberStatus) -> Text:
-    """Return the cell COPY: the version of this member's copy of the state, and its lag.
-
-    For an unreachable member, the cell shows only the last known version.
-    """
+    """Return the cell COPY: the version of this member's copy of the state, and its lag."""
     if not row.HasField("replica"):
         return Text("-")
     text, lag = row.replica.version or "none", row.replica.lag_seconds

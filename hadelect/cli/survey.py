@@ -1,6 +1,4 @@
-"""Asks each member whether it is activated, runs a scheduler, and has the scheduler's files.
-`hadelect activate` and `deactivate` decide from these answers what to do.
-"""
+"""Asks the members for the facts from which `activate` and `deactivate` decide what to do."""
 
 import asyncio
 from collections.abc import Sequence
@@ -23,12 +21,10 @@ ANSWER_SECONDS = 5.0
 
 
 def take_survey(pool: PoolView, config: Config, own: OwnScheduler, lost: Sequence[str]) -> Survey:
-    """Ask all members whether they are activated, run a scheduler and have a state, and return the
-    answers.
+    """Ask all members whether they are activated, run a scheduler and have a state.
 
-    `own` is the scheduler's own service on this machine, which is inspected directly. `lost` has
-    the values of --lost: the members that the user declares to be off. Raises Failure if such a
-    name is unknown, or if HAD runs here but cannot be asked.
+    `lost` names the members that the user declares to be off. Raises Failure if such a name is
+    unknown, or if HAD runs here but cannot be asked.
     """
     here, entries, answers = asyncio.run(_ask_all(pool, config.me))
     stored = activation.read(config.state_dir)

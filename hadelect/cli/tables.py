@@ -24,11 +24,7 @@ _RIGHT_ALIGNED = ("PRIO", "TERM", "HEARD", "SIZE", "ENTRIES", "BEHIND", "UID", "
 
 
 class Table:
-    """A Table is a table for the terminal, which a console of the library rich can print.
-
-    Each row is a mapping from the names of the columns to the cells. Columns that do not fit the
-    terminal are printed below each row.
-    """
+    """A table that a console of the library rich can print."""
 
     def __init__(self, rows: Sequence[Row]) -> None:
         self._columns = [
@@ -81,11 +77,7 @@ def _line(columns: Sequence[_Column], cells: Sequence[Text], gap: int) -> Text:
 
 
 def _lines_below(columns: Sequence[_Column], place: int, width: int) -> Iterator[Text]:
-    """Yield the lines below row number `place` of a table, for the `columns` that do not fit into
-    the row itself.
-
-    Each cell that is not empty appears as "NAME: value". The lines are wrapped at `width`.
-    """
+    """Yield the lines below row number `place`, for the `columns` that do not fit into the row."""
     named = (
         Text.assemble(f"{column.name}: " if column.name else "", column.cells[place])
         for column in columns

@@ -1,8 +1,4 @@
-"""This file finds out which members a command talks to, and whether the local socket can be used.
-
-It turns the options of a command into a pool, and a name that the user has typed into an entry of
-that pool.
-"""
+"""Finds out which members a command talks to, and whether the local socket can be used."""
 
 import errno
 import json
@@ -28,10 +24,7 @@ MOST_BYTES = 10_000_000  # No more than this is read of an answer by HTTP.
 
 
 def loaded(load: Callable[P, T], *what: P.args, **options: P.kwargs) -> T:
-    """Call `load` with these arguments, and return its result.
-
-    A ConfigError becomes a Failure (78), with each error on a line of its own.
-    """
+    """Call `load`, and turn a ConfigError into a Failure."""
     try:
         return load(*what, **options)
     except ConfigError as error:
@@ -39,15 +32,12 @@ def loaded(load: Callable[P, T], *what: P.args, **options: P.kwargs) -> T:
 
 
 def pool_of(source: ConfigSource) -> PoolView:
-    """Read the configuration, and return the members and how to reach them. Raises Failure (78)."""
+    """Read the members from the configuration. Raises Failure if the configuration has errors."""
     return loaded(load_pool, source.path, source.settings)
 
 
 def pool_to_change(source: ConfigSource) -> PoolView:
-    """Read the configuration for a command that changes the pool, and return the members.
-
-    Raises Failure (78), whose message also says that nothing was done.
-    """
+    """Do what `pool_of` does, but add to a Failure that nothing was done."""
     try:
         return pool_of(source)
     except Failure as failure:
@@ -58,11 +48,10 @@ def pool_to_change(source: ConfigSource) -> PoolView:
 
 
 def pool_to_ask(source: ConfigSource) -> PoolView:
-    """Read the configuration for a command that changes nothing, such as `status`, and return the
-    members and how to reach them.
+    """Do what `pool_of` does, for a command that changes nothing.
 
-    Errors in the configuration raise Failure with the exit code 78. But if a member runs on this
-    machine, they only give a warning, because that member can still answer.
+    If a member runs on this machine, errors in the configuration only give a warning, because that
+    member can still answer.
     """
     try:
         return pool_of(source)
@@ -80,10 +69,7 @@ def pool_to_ask(source: ConfigSource) -> PoolView:
 
 
 def _listens(address: tuple[str, int] | None) -> bool:
-    """Return whether a process on this machine listens at this HTTP address.
-
-    None means that HTTP is off.
-    """
+    """Return whether a local process listens at this HTTP address. None means that HTTP is off."""
     if address is None:
         return False
     try:
@@ -94,10 +80,7 @@ def _listens(address: tuple[str, int] | None) -> bool:
 
 
 def on_this_machine(address: tuple[str, int]) -> tuple[str, int]:
-    """Return where to connect to a local server that listens at `address`.
-
-    A wildcard becomes 127.0.0.1.
-    """
+    """Return where to connect to a local server that listens at `address`, such as 0.0.0.0."""
     host, port = address
     return ("127.0.0.1" if host in {"", "0.0.0.0", "::"} else host), port
 
@@ -120,9 +103,7 @@ def status_json(where: tuple[str, int], seconds: float) -> Any:
 
 
 def own_entry_of(pool: PoolView) -> str:
-    """Return the name of the member that has an address of this machine, or "" unless exactly one
-    has.
-    """
+    """Return the name of the only member that has an address of this machine, or else ""."""
     try:
         return find(pool.members + pool.witnesses, None, this_host()).name
     except Refused:
@@ -132,8 +113,8 @@ def own_entry_of(pool: PoolView) -> str:
 def entry_named(entries: tuple[Address, ...], given: str, unknown: str = "not in HAD_LIST") -> str:
     """Return the full name of the entry that the user means with `given`.
 
-    `given` is an entry, its host, or the first part of its host. Raises Failure (1) unless exactly
-    one entry matches. The message then says that `given` is `unknown`, or that it is ambiguous.
+    `given` is an entry, its host, or the first part of its host. Raises Failure unless exactly one
+    entry matches. `unknown` is the end of the message "GIVEN is …" if no entry matches.
     """
     wanted = given.strip().removeprefix("<").removesuffix(">").lower()
     found = [entry for entry in entries if entry.name.lower() == wanted]
@@ -158,8 +139,7 @@ def _short_names(entry: Address) -> tuple[str, str]:
 
 
 def other_members(pool: PoolView, name: str, members: Iterable[str]) -> str:
-    """Return an error message if the daemon on this machine belongs to another pool than `pool`,
-    and otherwise "".
+    """Return an error message if the local daemon belongs to another pool, and otherwise "".
 
     `name` and `members` are the pool name and the members that the daemon reports. One member in
     common with `pool` makes it the same pool, because hadelect.conf may be older or newer than the
@@ -176,7 +156,7 @@ def other_members(pool: PoolView, name: str, members: Iterable[str]) -> str:
 
 
 def require_same_pool(pool: PoolView, name: str, members: Iterable[str]) -> None:
-    """Raise Failure (1) unless a daemon with this pool name and these members belongs to `pool`."""
+    """Raise Failure unless a daemon with this pool name and these members belongs to `pool`."""
     why = other_members(pool, name, members)
     if not why and pool.is_named and name != pool.pool:
         why = printable(
@@ -198,9 +178,7 @@ def require_same_pool(pool: PoolView, name: str, members: Iterable[str]) -> None
 
 @dataclass(frozen=True, slots=True)
 class SocketProblem:
-    """A SocketProblem says why a command cannot connect to the Unix socket of a daemon on this
-    machine. It has the message, the remedy and the exit code for the user.
-    """
+    """Why a command cannot connect to the Unix socket of a daemon on this machine."""
 
     text: str
     remedy: str

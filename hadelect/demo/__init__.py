@@ -1,3 +1,1 @@
-"""`hadelect demo` starts a pool on this machine, makes its leader fail again and again, and
-measures the failovers.
-"""
+"""The command `hadelect demo`, which measures failovers of a pool on this machine."""

@@ -18,19 +18,17 @@ from typing import Any, NamedTuple
 from hadelect.cli.output import counted
 
 Nanos = int
-QUIET = 50_000_000  # A silence longer than this, in which five lines are missing, is a gap.
+QUIET = 50_000_000  # A silence that is longer than this is a gap.
 RECENT_BYTES = 16_384  # One toy scheduler writes this much in about four seconds.
 
 
 class JournalError(ValueError):
-    """A JournalError says that a line of the journal does not have the form that a toy scheduler
-    writes.
-    """
+    """A line of the journal does not have the form that a toy scheduler writes."""
 
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """A Run is the life of one scheduler process, from its first line in the journal to its last.
+    """The life of one scheduler process, from its first line in the journal to its last.
 
     `pid` may be a pid in the scheduler's own PID namespace.
     """
@@ -48,7 +46,7 @@ class Run:
 
 @dataclass(frozen=True, slots=True)
 class Overlap:
-    """An Overlap is a time in which two schedulers ran at once."""
+    """A time in which two schedulers ran at once."""
 
     one: Run
     other: Run
@@ -68,7 +66,7 @@ class Overlap:
 
 @dataclass(frozen=True, slots=True)
 class Gap:
-    """A Gap is a time in which no scheduler wrote to the journal.
+    """A time in which no scheduler wrote to the journal.
 
     `before` wrote the last line before the gap, and `after` wrote the first line after it. Both are
     the same Run if one scheduler was only delayed.
@@ -85,30 +83,25 @@ class Gap:
 
     @property
     def moved(self) -> bool:
-        """Return whether the scheduler runs on another member after the gap than before it."""
         return self.before.member != self.after.member
 
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """A Verdict is the analysis of a journal: all runs of schedulers, their overlaps, and the gaps
-    between them.
-    """
+    """The analysis of a journal. Runs, overlaps and gaps are each sorted by their start."""
 
-    runs: tuple[Run, ...]  # The runs are sorted by their first line.
-    overlaps: tuple[Overlap, ...]  # The overlaps are sorted by their start.
-    gaps: tuple[Gap, ...]  # The gaps are sorted by their start.
+    runs: tuple[Run, ...]
+    overlaps: tuple[Overlap, ...]
+    gaps: tuple[Gap, ...]
 
     @property
     def overlap_ns(self) -> Nanos:
-        """Return the total time in which two or more schedulers ran at once."""
+        """The total time in which two or more schedulers ran at once."""
         return covered((overlap.start, overlap.end) for overlap in self.overlaps)
 
 
 def covered(spans: Iterable[tuple[Nanos, Nanos]]) -> Nanos:
-    """Return the total time that these (start, end) spans cover. Time in which spans overlap is
-    counted once.
-    """
+    """Return the total time that these (start, end) spans cover, counting overlaps once."""
     total, reached = 0, 0
     for start, end in sorted(spans):
         total += max(0, end - max(start, reached))
@@ -124,10 +117,9 @@ class JournalLine(NamedTuple):
 
 
 def lines_of(text: str) -> list[JournalLine]:
-    """Parse the lines of a journal. A last line without a newline is left out, because it is still
-    being written.
+    """Parse the lines of a journal. Raises JournalError for an invalid line.
 
-    Raises JournalError with the number of an invalid line.
+    A last line without a newline is left out, because it is still being written.
     """
     complete = text[: text.rfind("\n") + 1]
     return [_line(number, line) for number, line in enumerate(complete.splitlines(), start=1)]
@@ -158,9 +150,7 @@ def judge(text: str) -> Verdict:
 
 
 def recent(path: Path) -> Verdict:
-    """Analyse only the last few seconds of the journal file. This is cheap enough to be called in a
-    loop.
-    """
+    """Analyse only the last few seconds of the journal, which is cheap enough for a loop."""
     with path.open("rb") as journal:
         size = journal.seek(0, os.SEEK_END)
         journal.seek(max(0, size - RECENT_BYTES))
@@ -179,16 +169,12 @@ def _gaps(lines: list[JournalLine], runs: Mapping[tuple[str, int, int], Run]) ->
 
 
 # --- The result of `hadelect demo`: the faults, the failover after each, and the summary ---
-#
-# All times come from the journal that the schedulers have written.
 
 MS = 1_000_000
 
 
 class Blow(Enum):
-    """A Blow is a fault that the demo causes on the leader: a signal, and the process that gets the
-    signal.
-    """
+    """A fault that the demo causes on the leader: a signal, and the process that gets it."""
 
     KILL_DAEMON = (signal.SIGKILL, "daemon")
     KILL_SUPERVISOR = (signal.SIGKILL, "supervisor")
@@ -214,14 +200,11 @@ _CAUSES = {
 
 @dataclass(frozen=True, slots=True)
 class Failover:
-    """A Failover is one fault that the demo has caused, together with its result.
-
-    `gap` is the time without a scheduler. It is None if no scheduler started in time.
-    """
+    """One fault that the demo has caused, together with its result."""
 
     blow: Blow
-    struck: str  # This is the member that got the signal.
-    gap: Gap | None
+    struck: str  # The member that got the signal.
+    gap: Gap | None  # None if no scheduler started in time.
     released: str = ""
 
     @property
@@ -247,18 +230,12 @@ class Failover:
 
 
 def describe_cause(cause: str) -> str:
-    """Return a phrase that says how the new leader knew that the old scheduler was dead.
-
-    `cause` is the reason for the election that the new leader's history gives, such as "notice" or
-    "silence". It is "" if the history gives none.
-    """
+    """Say how the new leader knew that the old scheduler was dead, from its history's `cause`."""
     return _CAUSES.get(cause, f"cause: {cause}" if cause else "its history does not say how")
 
 
 def gap_after(verdict: Verdict, old: Run) -> Gap | None:
-    """Return the gap between the scheduler `old` and the next scheduler, or None if no other
-    scheduler has started yet.
-    """
+    """Return the gap between the scheduler `old` and the next one, or None if none has started."""
     # The Runs are not compared as a whole, because `old` has written more lines since it was read.
     who = (old.member, old.term, old.pid)
     changes = (gap for gap in verdict.gaps if gap.after != gap.before)
@@ -273,9 +250,6 @@ class Summary:
 
     @property
     def good(self) -> bool:
-        """Return whether the demo has succeeded: every fault led to a failover, and two schedulers
-        never ran at once.
-        """
         happened = all(failover.happened for failover in self.failovers)
         return bool(self.failovers) and happened and not self.verdict.overlaps
 
@@ -299,9 +273,6 @@ class Summary:
         return [*lines, self._other_gaps()]
 
     def as_dict(self) -> dict[str, Any]:
-        """Return the summary as a JSON object. Durations are in milliseconds, and a gap is null if
-        no member took over.
-        """
         return {
             "failovers": [failover.as_dict() for failover in self.failovers],
             "overlaps": len(self.verdict.overlaps),
@@ -316,11 +287,9 @@ class Summary:
         return f"  {named:<30} median gap {milliseconds(round(median(gaps)))}"
 
     def _other_gaps(self) -> str:
-        """Return the line of the demo's summary that lists the times without a scheduler that the
-        demo has not caused itself.
+        """Return the line that lists the gaps that the demo has not caused.
 
-        Such a gap means that a scheduler was delayed, or was restarted on the same member. Without
-        such gaps, the line is "other gaps: none".
+        Such a gap means that a scheduler was delayed, or was restarted on the same member.
         """
         explained = {(f.gap.start, f.gap.end) for f in self.failovers if f.gap is not None}
         others = [gap for gap in self.verdict.gaps if (gap.start, gap.end) not in explained]

@@ -1,5 +1,4 @@
-"""`hadelect demo` starts a pool on the loopback interface, makes each leader fail, and measures
-every failover.
+"""Starts a pool on the loopback interface, makes each leader fail, and measures every failover.
 
 The demo only starts members, sends them signals, and reads. The members elect their leader by
 themselves. The result is computed from the journal that the toy schedulers write.
@@ -40,11 +39,11 @@ from hadelect.demo.pool import DemoPool
 from hadelect.faults.health import Verdict, judge_pool
 
 START_SECONDS = 20.0  # Even on the slowest machine, the first leader is elected within this time.
-TAKE_OVER_SECONDS = 10.0  # This is ten leases. If no member has taken over by then, none will.
+TAKE_OVER_SECONDS = 10.0  # If no member has taken over by then, none will.
 RECOVERY_SECONDS = 20.0  # The demo waits at most this long for all members to come back.
 POLL_SECONDS = 0.02
-REFRESH_SECONDS = 0.5  # The table on a terminal is redrawn at this interval.
-ANSWER_SECONDS = 0.3  # This is short, so that a frozen member does not delay the table.
+REFRESH_SECONDS = 0.5  # How often the table on a terminal is redrawn.
+ANSWER_SECONDS = 0.3  # Short, so that a frozen member does not delay the table.
 
 
 @click.command()
@@ -135,9 +134,7 @@ def demo(  # noqa: PLR0913, PLR0917 - One parameter per option.
 
 @dataclass
 class Demonstration:
-    """A Demonstration is one run of `hadelect demo`. It makes the leader fail again and again, and
-    appends each result to `done`.
-    """
+    """One run of `hadelect demo`, which appends the result of each fault to `done`."""
 
     pool: DemoPool
     kill_every: float
@@ -155,8 +152,7 @@ class Demonstration:
         self.console.print(Text(f"{seconds:6.2f} s  {text}", style=style))
 
     async def run(self) -> None:
-        """Start the demo's pool, and make each leader fail in turn, for `self.length` seconds from
-        the first election.
+        """Make each leader fail in turn, for `self.length` seconds from the first election.
 
         At least one leader is made to fail. Raises Failure if the members cannot start.
         """
@@ -168,9 +164,7 @@ class Demonstration:
                 drawing.cancel()
 
     async def _draw(self, table: Live) -> None:
-        """Redraw the table of the pool's members below the log lines, again and again. Do nothing
-        if the output is not a terminal.
-        """
+        """Keep redrawing the table of members below the log lines, if the output is a terminal."""
         while self.console.is_terminal:
             view = merge_answers(await ask_all(self.config, ANSWER_SECONDS))
             del view.warnings[:]  # The log lines already say what the demo does to the members.
@@ -203,9 +197,7 @@ class Demonstration:
             )
 
     def _newest(self) -> Run | None:
-        """Return the scheduler that has written the last line of the journal, or None if the
-        journal is empty.
-        """
+        """Return the scheduler that wrote the journal's last line, or None if there is no line."""
         return max(recent(self.pool.journal).runs, key=lambda run: run.last, default=None)
 
     async def _first_leader(self) -> Run:
@@ -222,11 +214,7 @@ class Demonstration:
         return run
 
     async def _wait_for_all(self) -> None:
-        """Wait until `hadelect status` would call the demo's pool healthy, so that the next leader
-        can be made to fail.
-
-        If the pool is not healthy after RECOVERY_SECONDS, log a warning and return.
-        """
+        """Wait until the pool is healthy. After RECOVERY_SECONDS, log a warning and return."""
         deadline = time.monotonic() + RECOVERY_SECONDS
         while (health := judge_pool(merge_answers(await ask_all(self.config)))).code != Verdict.OK:
             if time.monotonic() > deadline:
@@ -236,11 +224,7 @@ class Demonstration:
             await asyncio.sleep(5 * POLL_SECONDS)
 
     async def _hit(self, blow: Blow) -> None:
-        """Make the leader fail with the signal that `blow` names, measure the failover, and bring
-        the old leader back.
-
-        The result is logged, and appended to `self.done`.
-        """
+        """Make the leader fail, measure the failover, and bring the old leader back."""
         old = self._newest()
         assert old is not None
         member = self.pool.member(old.member)
@@ -262,10 +246,9 @@ class Demonstration:
         return None
 
     async def _cause(self, run: Run) -> str:
-        """Return why the member of `run` became the leader, as its history says. Return "" if the
-        history has no such entry.
+        """Return why the member of `run` became the leader, or "" if its history does not say.
 
-        This waits for about a second, because the entry is written a moment after the election.
+        This waits a little, because the entry is written a moment after the election.
         """
         for _ in range(50):
             if cause := self.pool.member(run.member).cause(run.term):
@@ -275,11 +258,9 @@ class Demonstration:
 
 
 def _print_summary(pool: DemoPool, shown: Demonstration, code: Exit) -> Exit:
-    """Print the result of the finished demo `shown`, and return the exit code for `hadelect demo`.
+    """Print the result, and return the exit code. `code` is the exit code so far.
 
-    That is `code`, the exit code so far, if the demo has succeeded or was interrupted before its
-    first failover. Otherwise it is Exit.REFUSED, and the logs of `pool` are left on disk. Call this
-    after the last scheduler has ended.
+    Call this after the last scheduler has ended. If the demo has failed, the logs stay on disk.
     """
     summary = Summary(tuple(shown.done), judge(pool.journal.read_text()))
     if shown.as_json:

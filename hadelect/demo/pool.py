@@ -37,9 +37,7 @@ LONGEST_HOME = 50
 
 @dataclass
 class Member:
-    """A Member is one member of the demo's pool: its configuration file, its directory, and its
-    `hadelect had` process once that is started.
-    """
+    """One member of the demo's pool, with its `hadelect had` process once that is started."""
 
     name: str
     config: Path
@@ -47,7 +45,6 @@ class Member:
     process: subprocess.Popen[bytes] | None = field(default=None, repr=False)
 
     def start(self) -> None:
-        """Start this member as a user would, with `hadelect had --config FILE`."""
         with (self.directory / "stderr").open("ab") as stderr:
             self.process = subprocess.Popen(
                 [sys.executable, "-P", "-m", "hadelect.cli.main", "had", "--config", self.config],
@@ -89,9 +86,7 @@ class Member:
             self.start()
 
     def cause(self, term: int) -> str:
-        """Return why this member became the leader in `term`, as its history says. Return "" if the
-        history has no such entry yet.
-        """
+        """Return why this member became the leader in `term`, or "" if its history does not say."""
         for entry in map(json.loads, excerpt(self.directory / FILE).lines):
             if (entry["term"], entry["role"]) == (term, "LEADER"):
                 return str(entry.get("cause") or "")
@@ -99,7 +94,7 @@ class Member:
 
 
 class DemoPool:
-    """A DemoPool is a pool whose members all run on this machine's loopback address.
+    """A pool whose members all run on this machine's loopback address.
 
     Each member has its own HAD_STATE_DIR. The toy schedulers of all members write to one journal.
     """
@@ -117,7 +112,7 @@ class DemoPool:
             "".join(f"{line}\n" for line in self._pool(names, arbitration, settings))
         )
         self.members = tuple(self._member(name, n) for n, name in enumerate(names, start=1))
-        # If `keep` is True, the directory is not deleted, so that a failure can be examined.
+        # If True, the directory is not deleted, so that a failure can be examined.
         self.keep = False
 
     def __enter__(self) -> Self:
@@ -136,9 +131,7 @@ class DemoPool:
             member.start()
 
     def require_all_up(self) -> None:
-        """Raise Failure if a member has exited. The error quotes the last line of that member's
-        output.
-        """
+        """Raise Failure if a member has exited."""
         for member in self.members:
             if not member.is_up():
                 assert member.process is not None
@@ -203,10 +196,7 @@ class DemoPool:
 
 
 def _quoted(word: str | Path) -> str:
-    """Return `word` quoted as one argument for a variable such as NEGOTIATOR_ARGS.
-
-    As in HTCondor, the word is put into single quotes, and each quote within it is doubled.
-    """
+    """Quote `word` as one argument for a variable such as NEGOTIATOR_ARGS, by HTCondor's rules."""
     return "'" + str(word).replace("'", "''").replace('"', '""') + "'"
 
 
@@ -229,9 +219,7 @@ def free_ports(count: int) -> list[int]:
 
 
 def _namespaces_allowed() -> bool:
-    """Return whether this user may create PID namespaces, which are the safest way to kill all
-    processes of a scheduler.
-    """
+    """Return whether this user may create PID namespaces, the safest way to kill a scheduler."""
     try:
         done = subprocess.run(
             ["unshare", "--pid", "--mount", "--fork", "true"], capture_output=True, check=False
@@ -247,9 +235,7 @@ def _signal(pid: int, number: signal.Signals) -> None:
 
 
 def processes_with(*words: str | Path) -> list[int]:
-    """Return the pids of all processes whose command line contains each of these words as an
-    argument.
-    """
+    """Return the pids of all processes that have each of these words as an argument."""
     wanted, found = set(map(os.fsencode, words)), []
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):  # The process may exit while we read its command line.

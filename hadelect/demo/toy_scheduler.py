@@ -1,4 +1,4 @@
-"""A toy scheduler, which appends a line to a shared journal 100 times a second:
+"""A toy scheduler, which appends a line to a shared journal every PERIOD_NS:
 
     CLOCK_MONOTONIC_ns term pid member
 
@@ -21,9 +21,7 @@ PERIOD_NS = 10_000_000  # 100 Hz.
 
 
 def run(journal: str) -> None:
-    """Append a line to the journal every 10 ms, until this process is killed. Lines that are missed
-    during a delay are not written later.
-    """
+    """Append lines for ever. Lines that are missed during a delay are not written later."""
     out = os.open(journal, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o666)
     term = os.environ.get("HADELECT_TERM", "0")
     member = os.environ.get("HADELECT_MEMBER", "-")
