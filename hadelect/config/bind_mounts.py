@@ -1,5 +1,4 @@
-"""Finds bind mounts of STATE_FILE, or of anything in it, because such mounts do not work with
-replication.
+"""Finds bind mounts of STATE_FILE, or of anything in it, which do not work with replication.
 
 To update a standby, the replication daemon swaps each entry of STATE_FILE with its shadow, a hidden
 second copy beside it. A bind mount stays attached to the files that were swapped away. So after
@@ -17,35 +16,24 @@ from hadelect.core.frozen import frozen_struct
 
 
 def second_copy_of(root: Path) -> Path:
-    """Return the path of the hidden copy in which the replication daemon prepares the next version
-    of this entry of STATE_FILE.
-    """
+    """Return the path of the shadow of this entry of STATE_FILE."""
     return root.with_name(f".{root.name}.hadelect")
 
 
 @frozen_struct
 class Alias:
-    """An Alias is a pair of paths to the same file or directory.
+    """Two paths to the same file or directory."""
 
-    `ours` is the path by which this process knows it. `theirs` is its path through another mount,
-    such as a bind mount in a container.
-    """
-
-    theirs: Path
+    theirs: Path  # The path through another mount, such as a bind mount in a container.
     ours: Path
 
 
 class StatePaths:
-    """A StatePaths records on which device, and where on that device, each entry of STATE_FILE
-    lies.
-
-    With this, it can recognise other mounts that show the same files.
-    """
+    """Where each entry of STATE_FILE lies on its device, to recognise other mounts of the entry."""
 
     def __init__(self, roots: Sequence[Path]) -> None:
         self.roots = tuple(Path(os.path.realpath(root.parent), root.name) for root in roots)
-        # Each tuple describes the parent directory of an entry: our path to it, its device, and its
-        # path within that device.
+        # For the parent directory of each entry: our path, the device, and the path on that device.
         self._parents: list[tuple[Path, str, Path]] = []
         for parent in dict.fromkeys(root.parent for root in self.roots):
             holder = mount_holding(parent)
@@ -54,12 +42,7 @@ class StatePaths:
                 self._parents.append((parent, holder.device, inner))
 
     def aliases(self, mount: Mount) -> Iterator[Alias]:
-        """Yield an Alias, a pair of the path through `mount` and our own path, for each place where
-        `mount` shows the directory that contains an entry of STATE_FILE, or something below that
-        directory.
-
-        Yield nothing if `mount` shows only other files.
-        """
+        """Yield each place where `mount` shows an entry's parent directory, or a part of it."""
         for parent, device, inner in self._parents:
             if mount.device != device:
                 continue
@@ -71,17 +54,12 @@ class StatePaths:
 
 @frozen_struct
 class BindMount:
-    """A BindMount is a writable bind mount of an entry of STATE_FILE, of the entry's shadow, or of
-    a part of either.
-
-    The shadow is the hidden copy beside the entry, in which the replication daemon builds the next
-    version.
-    """
+    """A writable bind mount of an entry of STATE_FILE, of its shadow, or of a part of either."""
 
     point: Path
     root: Path
     shows_second_copy: bool
-    pid: int | None  # `pid` is a process that has this mount, or None if our own process has it.
+    pid: int | None  # A process that has this mount, or None if our own process has it.
 
     @property
     def fault(self) -> str:
@@ -95,11 +73,9 @@ class BindMount:
 
 
 def bind_mounts(roots: Sequence[Path], pids: Sequence[int] = ()) -> list[BindMount]:
-    """Return the bind mounts that show files of the STATE_FILE entries `roots`, or of their
-    shadows, under another path.
+    """Return the bind mounts of `roots` or their shadows, in this process and the processes `pids`.
 
-    The mounts of this process and of the processes `pids` are searched. Read-only mounts are left
-    out, because a scheduler cannot store its state on them.
+    Read-only mounts are left out, because a scheduler cannot store its state on them.
     """
     paths = StatePaths(roots)
     sides = [(root, side) for root in paths.roots for side in (root, second_copy_of(root))]
@@ -120,9 +96,7 @@ def bind_mounts(roots: Sequence[Path], pids: Sequence[int] = ()) -> list[BindMou
 
 
 def other_namespaces() -> list[int]:
-    """Return the pid of one process in each mount namespace that is not our own, as far as we may
-    inspect the processes.
-    """
+    """Return the pid of one process in each other mount namespace that we may inspect."""
     first: dict[str, str] = {}
     with contextlib.suppress(OSError):
         for name in ("self", *filter(str.isdecimal, os.listdir("/proc"))):  # noqa: PTH208 - Path costs much more

@@ -1,5 +1,4 @@
-"""The checks that need more than one value: relations between variables, safety, and what the
-machine must provide.
+"""The checks of relations between variables, of safety, and of what the machine must provide.
 
 A check only adds errors and warnings to the Settings, and raises nothing. All checks run, so that
 all errors are reported at once.
@@ -19,8 +18,8 @@ from hadelect.config.schema import Kind
 from hadelect.config.values import MOST_VOTERS, Settings, timing_written
 from hadelect.core.texts.pool_name import SUFFIX
 
-LONGEST_POOL = 255  # The limit is in characters.
-LONGEST_SOCKET_PATH = 107  # The kernel's sun_path has room for this many bytes.
+LONGEST_POOL = 255  # In characters.
+LONGEST_SOCKET_PATH = 107  # The size of the kernel's sun_path, in bytes.
 
 
 def check_all(settings: Settings, config: Config) -> None:
@@ -42,11 +41,7 @@ def check_all(settings: Settings, config: Config) -> None:
 
 
 def _check_pool_name(settings: Settings, config: Config) -> None:
-    """Add an error if HAD_POOL is empty, too long or not printable.
-
-    The peers would refuse a member with such a name. In mode none, that member would then become a
-    second leader.
-    """
+    """Refuse a HAD_POOL that the peers would refuse: in mode none, we would be a second leader."""
     if not (0 < len(config.pool) <= LONGEST_POOL and config.pool.isprintable()):
         settings.error(
             "HAD_POOL",
@@ -96,11 +91,6 @@ def _count(config: Config, host: str, port: int) -> int:
 
 
 def _check_timing(settings: Settings, config: Config) -> None:
-    """Add an error if the heartbeat interval, the lease and the margin do not fit together.
-
-    The lease must last at least four heartbeat intervals, and the margin must be less than half of
-    the lease. Warn about a value that is very short, or that is replaced by a safer one.
-    """
     if settings.refused & {"HAD_LEASE_DURATION", "HAD_HEARTBEAT_INTERVAL", "HAD_LEASE_MARGIN"}:
         return  # The intended value is unknown.
     asked = timing_written(settings)
@@ -183,8 +173,7 @@ def _check_security(settings: Settings, config: Config) -> None:
 
 
 def trusts_hosts(settings: Settings) -> bool:
-    """Return whether the configuration relies on HTCondor's lists of trusted hosts: a variable such
-    as ALLOW_DAEMON or HOSTALLOW_NEGOTIATOR is set, and HAD_ALLOW_INSECURE is not set.
+    """Return whether the configuration relies on HTCondor's lists of hosts, such as ALLOW_DAEMON.
 
     If so, the lack of TLS is only a warning instead of an error, so that HTCondor's sample
     configuration works unchanged (see docs/reference/htcondor.md).
@@ -227,13 +216,7 @@ def _check_scheduler(settings: Settings, config: Config) -> None:
 
 
 def _check_fence(settings: Settings, config: Config) -> None:
-    """Add an error for HAD_FENCE_TREE = subreaper in the modes majority and lock, unless
-    HAD_ALLOW_UNFENCED is true.
-
-    HAD_FENCE_TREE selects how the scheduler's processes are killed. With "subreaper", they are
-    searched for in /proc, and some may escape. The supervisor would refuse to start with that
-    setting.
-    """
+    """Refuse a subreaper where the supervisor would refuse it, because processes may escape it."""
     sure = config.fence_tree != "subreaper" or config.allow_unfenced
     if config.arbitration != "none" and not sure:
         settings.error(
@@ -257,9 +240,6 @@ def _check_user(settings: Settings, config: Config) -> None:
 
 
 def _check_paths(settings: Settings, config: Config) -> None:
-    """Check that the paths of the sockets are short enough, and that HAD_STATE_DIR and the logs can
-    be written.
-    """
     socket = os.fsencode(config.control_socket)
     if len(socket) > LONGEST_SOCKET_PATH:
         settings.error(
@@ -289,7 +269,7 @@ def _check_log(settings: Settings, name: str, path: Path | None) -> None:
 
 
 def _check_writable(settings: Settings, name: str, directory: Path) -> None:
-    """Add an error for the variable `name` unless the directory is writable or can be created.
+    """Add an error unless the directory is writable or can be created.
 
     The test creates and removes a temporary directory.
     """
@@ -313,9 +293,7 @@ def _check_writable(settings: Settings, name: str, directory: Path) -> None:
 
 
 def _check_comments(settings: Settings) -> None:
-    """Warn about values that seem to end with a `# comment`. In this language, such a comment is
-    part of the value.
-    """
+    """Warn about a `# comment` after a value, because the comment becomes part of the value."""
     for name, row in settings.variables:
         text = settings.text(name)
         if row.kind is Kind.ARGUMENTS:
@@ -330,7 +308,6 @@ def _check_comments(settings: Settings) -> None:
 
 
 def _check_shared_port(settings: Settings) -> None:
-    """Warn that HAD_USE_SHARED_PORT has no effect, if it is set to true."""
     shared = settings.macros.find("HAD_USE_SHARED_PORT")
     refused = "HAD_LIST" in settings.refused  # That error mentions the shared port already.
     if shared is not None and shared.text.lower() in TRUE and not refused:
@@ -339,8 +316,9 @@ def _check_shared_port(settings: Settings) -> None:
 
 
 def _check_condor_master(settings: Settings) -> None:
-    """Warn if condor_master is configured to start a daemon that hadelect starts or replaces. Two
-    schedulers could run then.
+    """Warn if condor_master would start a daemon that hadelect starts or replaces.
+
+    Two schedulers could run then.
     """
     for name in ("DAEMON_LIST", "MASTER_HA_LIST"):
         found = settings.macros.find(name)
@@ -363,9 +341,7 @@ def _started_by_master(settings: Settings, variable: str, found: Definition) -> 
 
 
 def _check_encoding(settings: Settings) -> None:
-    """Warn about values with bytes that are not UTF-8, or with spaces or dashes that only look like
-    the ASCII ones.
-    """
+    """Warn about bytes that are not UTF-8, and about spaces or dashes that only look like ASCII."""
     for name, row in settings.variables:
         found = settings.macros.find(name)
         if found is None:

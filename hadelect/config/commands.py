@@ -1,5 +1,4 @@
-"""Reads and checks the commands that an administrator configures: probes, hooks, the fence command,
-and the commands of another manager.
+"""Reads and checks the commands that an administrator configures, such as probes and hooks.
 
 A command that cannot be run is reported when hadelect starts, and not only at the first failover.
 """
@@ -21,21 +20,16 @@ READY_SECONDS = 30.0  # A <X>_READY that takes longer has failed.
 
 
 def scheduler_argv(settings: Settings) -> tuple[str, ...]:
-    """Return the scheduler's program and its arguments. The result is empty if another manager,
-    such as systemd, runs the scheduler.
-    """
+    """Return the scheduler's program and its arguments, or () if another manager runs it."""
     name = settings.controllee
     program = "" if is_external(settings) else settings.text(name)
     return (program, *settings.arguments(f"{name}_ARGS")) if program else ()
 
 
 def actions_of(settings: Settings, *, leads: bool) -> tuple[tuple[str, ActionSpec], ...]:
-    """Return the configured hooks, probe and fence command that this member may run, as pairs of a
-    key and the command.
+    """Return the configured hooks, probe and fence command, each with its key.
 
-    The key is the variable's name, such as "HAD_PRE_START", or "CHECK" for the probe. `leads` says
-    whether this member is a head node. If it is false, the member is a witness, and gets only
-    HAD_ON_LEADER_CHANGE.
+    The key is the variable's name, or "CHECK" for the probe. `leads` is False on a witness.
     """
     probe = f"{settings.controllee}_CHECK"
     hooks = settings.seconds("HAD_HOOK_TIMEOUT")
@@ -50,9 +44,6 @@ def actions_of(settings: Settings, *, leads: bool) -> tuple[tuple[str, ActionSpe
 
 
 def check_of(settings: Settings) -> CheckSpec:
-    """Return the settings of the scheduler's probe: how often it runs, after how many failures in a
-    row the scheduler is restarted, and the time limit of HAD_SCHEDULER's built-in probe.
-    """
     probe = f"{settings.controllee}_CHECK"
     interval, timeout, failures = names = [probe + suffix for suffix in PROBE_SUFFIXES]
     if settings.text(probe) or not settings.text("HAD_SCHEDULER"):
@@ -68,10 +59,7 @@ def check_of(settings: Settings) -> CheckSpec:
 
 
 def ready_of(settings: Settings) -> ActionSpec | None:
-    """Return the command <X>_READY, or None if it is not set.
-
-    A standby runs this command to check whether the scheduler would work well there.
-    """
+    """Return the command <X>_READY, or None if it is not set."""
     name = f"{settings.controllee}_READY"
     argv = settings.arguments(name)
     return ActionSpec(name, argv, READY_SECONDS) if argv else None
@@ -146,31 +134,24 @@ def _check_probe(settings: Settings, config: Config) -> None:
 # Some checks ask systemd about the unit. If systemd does not answer, these checks are skipped, and
 # the configuration is not refused.
 
-# These are the required commands, with their defaults for a systemd unit.
+# The required commands, with their defaults for a systemd unit.
 EXTERNAL_COMMANDS = {
     "_START": ("systemctl", "start"),
     "_STOP": ("systemctl", "stop"),
     "_STATUS": ("systemctl", "is-active", "--quiet"),
 }
-SYSTEMD_RUNS = Path("/run/systemd/system")  # This directory exists only where systemd runs.
-ANSWER_SECONDS = 2.0  # systemctl gets this much time to answer.
+SYSTEMD_RUNS = Path("/run/systemd/system")  # Exists only where systemd runs.
+ANSWER_SECONDS = 2.0  # The time limit for systemctl.
 
 
 def is_external(settings: Settings) -> bool:
-    """Return whether another manager, such as systemd, runs the scheduler.
-
-    That is the case if <X>_START, <X>_STOP, <X>_STATUS, <X>_KILL or <X>_UNIT is set.
-    """
+    """Return whether another manager, such as systemd, runs the scheduler."""
     names = (*EXTERNAL_COMMANDS, "_KILL", "_UNIT")
     return any(settings.text(settings.controllee + suffix) for suffix in names)
 
 
 def command(settings: Settings, suffix: str) -> tuple[str, ...]:
-    """Return the command in <X>_START, <X>_STOP or <X>_STATUS, as `suffix` selects.
-
-    If that variable is not set and <X>_UNIT names a systemd unit, return the matching systemctl
-    command.
-    """
+    """Return a command such as <X>_START, or else the systemctl command for <X>_UNIT."""
     name = settings.controllee
     given, unit = settings.arguments(name + suffix), settings.text(f"{name}_UNIT")
     if given or not unit or unit.startswith("/"):
@@ -179,11 +160,7 @@ def command(settings: Settings, suffix: str) -> tuple[str, ...]:
 
 
 def external_of(settings: Settings) -> ExternalSpec | None:
-    """Return the commands and time limits with which hadelect starts, stops, checks and kills a
-    scheduler that another manager, such as systemd, runs.
-
-    Return None if hadelect runs the scheduler itself.
-    """
+    """Return how to control the other manager, or None if hadelect runs the scheduler itself."""
     name = settings.controllee
     if not is_external(settings):
         return None
@@ -242,12 +219,7 @@ def _check_program(settings: Settings, name: str, words: tuple[str, ...]) -> Non
 
 
 def _check_can_be_killed(settings: Settings, config: Config) -> None:
-    """Check that hadelect can kill a scheduler which another manager, such as systemd, runs, before
-    the lease ends.
-
-    Add an error if neither <X>_UNIT nor <X>_KILL is set. In mode none, that is only a warning. Also
-    add an error if <X>_KILL_TIMEOUT is not less than the margin.
-    """
+    """Check that hadelect can kill the other manager's scheduler before the lease ends."""
     name, external = settings.controllee, config.controllee.external
     assert external is not None
     if not (external.kill or external.cgroup):
@@ -293,9 +265,7 @@ def _check_unit(settings: Settings, config: Config) -> None:
 
 
 def sure_way(name: str, external: ExternalSpec) -> str:
-    """Return a text for `check config` that says how hadelect kills a scheduler which another
-    manager runs, and how it verifies the kill.
-    """
+    """Return the text of `check config` on how the scheduler is killed and the kill is verified."""
     if external.cgroup:
         how = f"by its cgroup {external.cgroup}"
     elif external.kill:
@@ -335,10 +305,7 @@ def path_below(unit: str, variables: dict[str, str]) -> str:
 
 
 def _slice_directory(slice_name: str) -> str:
-    """Return the cgroup path of a systemd slice.
-
-    For example, a-b.slice has the path /a.slice/a-b.slice. The root slice -.slice has the path "".
-    """
+    """Return a slice's cgroup path: /a.slice/a-b.slice for a-b.slice, and "" for -.slice."""
     parts = slice_name.removesuffix(".slice").split("-")
     if parts == ["", ""]:
         return ""
@@ -355,9 +322,7 @@ def _cgroup_mount() -> str | None:
 
 
 def _unit_properties(unit: str) -> dict[str, str]:
-    """Return the unit's properties ControlGroup, Slice and Restart from systemd. The result is
-    empty if systemd does not run or does not answer.
-    """
+    """Return some of the unit's properties, or {} if systemd does not run or does not answer."""
     if unit.startswith("/") or not SYSTEMD_RUNS.is_dir():
         return {}
     command = ["systemctl", "show", "--property=ControlGroup,Slice,Restart", "--", unit]

@@ -12,9 +12,7 @@ from hadelect.core.frozen import frozen_struct
 
 @frozen_struct
 class Place:
-    """A Place says where a value comes from: a line of a file, the environment, the command line,
-    or a default.
-    """
+    """Where a value comes from: a file's line, the environment, the command line, or a default."""
 
     source: str
     line: int = 0
@@ -24,15 +22,11 @@ class Place:
 
 
 class PublicLine(str):
-    """A PublicLine is an error or warning about the configuration without any value that may be a
-    password.
-
-    It is safe for logs and `status`. Its attribute `in_full` is the same line with those values.
-    """
+    """An error or warning without any value that may be a password, safe for logs and `status`."""
 
     __slots__ = ("in_full", "variable")
-    in_full: str
-    variable: str  # This is the variable that the line is about. It may be empty.
+    in_full: str  # The same line with those values.
+    variable: str  # The variable that the line is about. It may be empty.
 
     def __new__(cls, public: str, in_full: str) -> Self:
         line = super().__new__(cls, public)
@@ -41,7 +35,6 @@ class PublicLine(str):
 
 
 def is_about(line: str, variable: str) -> bool:
-    """Return whether this error or warning is about the configuration variable `variable`."""
     return isinstance(line, PublicLine) and line.variable == variable
 
 
@@ -55,17 +48,12 @@ def in_full(line: str) -> str:
 
 @frozen_struct
 class Finding:
-    """A Finding is one error or warning about the configuration.
-
-    It says where the value is set (such as a file and a line), what is wrong with it, and how to
-    correct it.
-    """
+    """One error or warning about the configuration."""
 
     place: Place
-    text: str  # `text` quotes the written value, and says what is allowed.
+    text: str  # Quotes the written value, and says what is allowed.
     remedy: str = ""
-    # `public` is `text` without any value that may be a password. If `public` is empty, `text` is
-    # safe to show.
+    # Like `text`, but without any value that may be a password. Empty if `text` is safe to show.
     public: str = ""
 
     def __str__(self) -> str:
@@ -82,9 +70,7 @@ class Finding:
 
 
 class Refused(ValueError):
-    """A Refused says that a variable has an invalid value. It contains what is allowed, and the
-    remedy.
-    """
+    """A variable has an invalid value."""
 
     def __init__(self, allowed: str, remedy: str = "") -> None:
         super().__init__(allowed)
@@ -93,17 +79,14 @@ class Refused(ValueError):
 
 
 class Unresolved(Refused):
-    """An Unresolved says that this host's entry in a list such as HAD_LIST cannot be found at the
-    moment, because a name does not resolve or the host has no address yet. The configuration itself
-    may be right.
+    """This host's entry in a list such as HAD_LIST cannot be found at the moment.
+
+    A name does not resolve, or the host has no address yet. The configuration itself may be right.
     """
 
 
 class ConfigError(Exception):
-    """A ConfigError lists everything that is wrong with a configuration, one problem in each line.
-    It normally leads to exit code 78.
-
-    Three flags mark special cases:
+    """Everything that is wrong with a configuration. It normally leads to exit code 78.
 
     - `unreadable`: a configuration file could not be read.
     - `passing`: the problem may go away by itself, such as a host name that does not resolve yet.
@@ -130,11 +113,7 @@ class ConfigError(Exception):
 
     @property
     def lines(self) -> tuple[str, ...]:
-        """Return the problems and then the warnings, as lines to print.
-
-        The warnings are included because one of them may explain a problem, for example a misspelt
-        HAD_LIST.
-        """
+        """Return the problems and the warnings, because a warning may explain a problem."""
         return (*self.problems, *(f"warning: {warning}" for warning in self.warnings))
 
 
@@ -160,13 +139,8 @@ def _shown(char: str) -> str:
     return " " if char == "\t" else repr(char)[1:-1]
 
 
-CHANGED = "(changed)"  # This is shown instead of the old and the new value of a private variable.
+CHANGED = "(changed)"  # Shown instead of the old and the new value of a private variable.
 
 
 def from_to(old: str, new: str) -> str:
-    """Return the change of a variable's value as "old -> new". An empty value is shown as "unset".
-
-    If `new` is the placeholder "(changed)", which stands for a value that may contain a password,
-    return only that placeholder.
-    """
     return CHANGED if new == CHANGED else f"{old or 'unset'} -> {new or 'unset'}"

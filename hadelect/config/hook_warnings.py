@@ -1,6 +1,4 @@
-"""Warns about a hook that cannot work on this machine, and about a hook that is needed but
-missing.
-"""
+"""Warns about a hook that cannot work on this machine, or that is needed but missing."""
 
 import os
 import re
@@ -10,7 +8,7 @@ from pathlib import Path
 from hadelect.config.model import Config
 from hadelect.config.shared_place import guard_command, mount_point_of, mounts_to_guard
 
-# This is the PATH that a systemd service gets.
+# The PATH that a systemd service gets.
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 MOUNT_PROGRAMS = ("mount", "mountpoint", "findmnt")
 
@@ -18,8 +16,7 @@ MOUNT_PROGRAMS = ("mount", "mountpoint", "findmnt")
 def missing_arping(config: Config) -> tuple[str, ...]:
     """Return a warning for each hook script that uses arping, if arping is not installed.
 
-    Such a script usually announces an address that it has moved. Without this warning, the problem
-    would show only at the first failover.
+    Without this warning, the problem would show only at the first failover.
     """
     if shutil.which("arping", path=f"{SYSTEM_PATH}:{os.environ.get('PATH', '')}"):
         return ()
@@ -66,9 +63,7 @@ def _looks_after_mount(argv: tuple[str, ...], point: Path) -> bool:
 
 
 def _script_runs(program: str, script: Path) -> bool:
-    """Return whether the file `script` begins with #! and mentions `program` outside its
-    comments.
-    """
+    """Return whether the file begins with #! and mentions `program` outside its comments."""
     try:
         lines = script.read_text(errors="replace").splitlines() if script.is_file() else []
     except OSError:

@@ -1,5 +1,7 @@
-"""Builds the frozen, checked Config: reads the files, finds this member's entry, and runs the
-checks.
+"""Builds the Config: reads the files, finds this member's entry, and runs the checks.
+
+The public `load` functions raise ConfigError with everything that is wrong. Their parameters are
+the options: `path` is --config, `sets` has each --set, `port` is -p, and `member` is --member.
 
 A peer whose name cannot be resolved is treated as a peer that is down, and not as an error. Names
 are resolved here only to find this member's own entry, and to notice a member that is listed twice.
@@ -30,7 +32,7 @@ from hadelect.config.values import Settings, timing_in_force
 from hadelect.core.frozen import replace
 from hadelect.core.texts.pool_name import HADELECT
 
-# This stands for our own entry while errors are being collected. It never leaves this module.
+# Stands for our own entry while errors are being collected. It never leaves this module.
 _NOBODY = Address("", "localhost", 0)
 T = TypeVar("T")
 _FULL_DEBUG = ("D_FULLDEBUG", "D_ALL", "D_ANY")
@@ -43,12 +45,10 @@ def load(
     port: int | None = None,
     member: str | None = None,
 ) -> Config:
-    """Read and check the configuration of this member. Raises ConfigError with everything that is
-    wrong.
+    """Read and check the configuration of this member.
 
-    `sets` contains the NAME=VALUE of each --set, `port` is the option -p, and `member` is the
-    option --member. Do not call this on the event loop: it reads files, writes to directories to
-    test them, and may resolve names.
+    Do not call this on the event loop: it reads files, writes to directories to test them, and may
+    resolve names.
     """
     host = own_entry.this_host()
     settings = _settings(path, sets, environ, host)
@@ -62,11 +62,10 @@ def load_again(
     port: int | None = None,
     member: str | None = None,
 ) -> Config:
-    """Read and check the configuration again for a reload. `running` is the entry with which this
-    member was started.
+    """Read and check the configuration for a reload of the member that was started as `running`.
 
     If HAD_LIST and HAD_WITNESS_LIST do not contain that entry any more, this is only a warning,
-    because somebody may be removing the member from the pool. Raises ConfigError.
+    because somebody may be removing the member from the pool.
     """
     host = own_entry.this_host()
     settings = _settings(path, sets, None, host)
@@ -98,8 +97,8 @@ def load_replication(
 ) -> Config:
     """Read and check the configuration for a replication daemon.
 
-    `port` is the port of the daemon's entry in REPLICATION_LIST. Raises ConfigError if the
-    configuration is wrong, and also if this member replicates no state.
+    `port` is the port of the daemon's entry in REPLICATION_LIST. It is an error if this member
+    replicates no state.
     """
     host = own_entry.this_host()
     settings = _settings(path, sets, environ, host)
@@ -142,7 +141,6 @@ def load_pool(
     """Read what a client needs to reach the members: their addresses and the TLS settings.
 
     This also works on a machine that is not a member, and where the scheduler is not installed.
-    Raises ConfigError.
     """
     settings = _settings(path, sets, environ, own_entry.this_host())
     view = _view(settings)
@@ -154,26 +152,16 @@ def load_pool(
 
 
 def load_lease(path: Path | None, sets: Sequence[str]) -> float:
-    """Return the length of the lease in this configuration, in seconds. The pool may have agreed on
-    another length. Raises ConfigError.
-    """
+    """Return the configured lease in seconds. The pool may have agreed on another length."""
     return _read(path, sets, lambda settings: timing_in_force(settings).lease)
 
 
 def load_scheduler(path: Path | None, sets: Sequence[str]) -> ControlleeSpec:
-    """Read the configuration, and return only how the scheduler is run: its program, arguments,
-    environment, user and stop signal. Raises ConfigError.
-
-    `path` is the value of --config, and `sets` has the NAME=VALUE of each --set.
-    """
     return _read(path, sets, lambda settings: controllee_of(settings, leads=True))
 
 
 def _read(path: Path | None, sets: Sequence[str], view: Callable[[Settings], T]) -> T:
-    """Read the configuration, and return the part that the function `view` extracts.
-
-    An invalid value raises ConfigError only if `view` reads that value.
-    """
+    """Return what `view` extracts. An invalid value is an error only if `view` reads it."""
     settings = _settings(path, sets, None, own_entry.this_host())
     part = view(settings)
     if settings.errors:
@@ -221,11 +209,6 @@ def _uses_lock(settings: Settings) -> bool:
 
 
 def load_monitor(path: Path | None, sets: Sequence[str]) -> MonitorSpec:
-    """Read the configuration, and return the settings of `hadelect monitor`, such as the address
-    for its mails. Raises ConfigError.
-
-    `path` is the value of --config, and `sets` has the NAME=VALUE of each --set.
-    """
     return _read(path, sets, _monitor)
 
 
@@ -247,12 +230,7 @@ def _failover_seconds(settings: Settings) -> float:
 
 
 def _start_delay(settings: Settings) -> float:
-    """Return the longest time, in seconds, that the commands before a start of the scheduler may
-    take.
-
-    This is HAD_HOOK_TIMEOUT if the hook HAD_PRE_START is set, plus <X>_START_GRACE if another
-    manager, such as systemd, starts the scheduler.
-    """
+    """Return how many seconds the commands before a start of the scheduler may take."""
     hook = settings.seconds("HAD_HOOK_TIMEOUT") if settings.text("HAD_PRE_START") else 0.0
     grace = settings.seconds(f"{settings.controllee}_START_GRACE")
     return hook + (grace if commands.is_external(settings) else 0.0)
@@ -262,19 +240,16 @@ TIMING = ("HAD_HEARTBEAT_INTERVAL", "HAD_LEASE_DURATION", "HAD_LEASE_MARGIN")
 
 
 def load_timing(path: Path) -> tuple[str, ...]:
-    """Return the heartbeat interval, lease and margin in this file as NAME=VALUE texts, so that
-    `hadelect demo` can use the same timing. Raises ConfigError.
-    """
+    """Return the timing variables of this file as NAME=VALUE texts, for `hadelect demo`."""
     settings = _read(path, (), lambda settings: settings)
     return tuple(f"{name}={settings.text(name)}" for name in TIMING if settings.text(name))
 
 
 def load_for_reload(path: Path | None, sets: Sequence[str]) -> PoolView:
-    """Read what `hadelect reload` needs to reach the HAD on this machine, such as its control
-    socket. Raises ConfigError only if the file cannot be read.
+    """Read what `hadelect reload` needs to reach the HAD on this machine.
 
-    Invalid values are ignored, because HAD itself reports them in its reply. For the same reason,
-    the result switches off the usual check that HAD runs with the HAD_POOL that the file has.
+    Only an unreadable file is an error, because HAD itself reports invalid values in its reply. For
+    the same reason, the result switches off the usual check that HAD runs with the file's HAD_POOL.
     """
     return replace(_view(_settings(path, sets, None, own_entry.this_host())), is_named=False)
 
@@ -296,12 +271,7 @@ def _settings(
 def _own_entry(
     settings: Settings, port: int | None, member: str | None, host: own_entry.Host
 ) -> Address | None:
-    """Return this member's entry in HAD_LIST or HAD_WITNESS_LIST. If it cannot be found, return
-    None, and leave the error in `settings`.
-
-    The entry is the one that `member` (the option --member) or HAD_MEMBER names. Without these, it
-    is the one that has an address of `host`, and the port `port` (the option -p) if that is given.
-    """
+    """Return this member's entry in the lists, or else None with the error left in `settings`."""
     before = len(settings.errors)
     listed = settings.members("HAD_LIST") + settings.members("HAD_WITNESS_LIST")
     if not listed or len(settings.errors) > before:
@@ -427,12 +397,7 @@ def _tls(settings: Settings) -> TlsSpec | None:
 
 
 def _digest(settings: Settings) -> str:
-    """Return a hash, as twelve hexadecimal digits, of the configuration variables that should be
-    equal on all members.
-
-    If two members have different hashes, their configurations differ. Variables that contain paths
-    are not included.
-    """
+    """Return a hash of the variables that should be equal on all members, apart from paths."""
     lines = [
         f"{row.name}={settings.value(name, row)!r}" for name, row in settings.variables if row.equal
     ]
@@ -449,12 +414,9 @@ def _max_flight(settings: Settings) -> int:
 
 
 def _lock_variables(macros: Macros, controllee: str) -> dict[str, tuple[str, Place]]:
-    """Translate HTCondor's HA_LOCK_URL, HA_LOCK_HOLD_TIME and HA_POLL_PERIOD into defaults for
-    HAD_LOCK_FILE, HAD_LEASE_DURATION and HAD_HEARTBEAT_INTERVAL.
+    """Translate HTCondor's lock variables into defaults, each with the place where it is set.
 
-    The result maps each of hadelect's names to its value, and to where HTCondor's variable is set
-    (such as a file and a line). `controllee` is the scheduler's name. As in HTCondor, a variable
-    such as HA_SCHEDD_LOCK_URL wins over HA_LOCK_URL.
+    As in HTCondor, a variable such as HA_SCHEDD_LOCK_URL wins over HA_LOCK_URL.
     """
     found = {}
     for ours, end in (

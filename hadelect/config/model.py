@@ -1,8 +1,7 @@
-"""The configuration as one frozen object. Code outside this package never sees the configuration's
-text, the environment or a default.
+"""The configuration as one frozen object.
 
-All times are seconds as floats, as in the files. `rules_of` in runtime/membership.py converts them
-for the core.
+Code outside this package never sees the configuration's text, the environment or a default. All
+times are in seconds. `rules_of` in runtime/membership.py converts them for the core.
 """
 
 from ipaddress import IPv4Interface, IPv6Interface
@@ -10,30 +9,24 @@ from pathlib import Path
 
 from hadelect.core.frozen import frozen_struct
 
-RECORD_FILE = "election.record"  # This file exists in HAD_STATE_DIR from a member's first start on.
+RECORD_FILE = "election.record"  # Exists in HAD_STATE_DIR from a member's first start on.
 
 
 @frozen_struct
 class Address:
-    """An Address is one entry of a list such as HAD_LIST.
+    """One entry of a list such as HAD_LIST."""
 
-    `name` is the entry as it is written, without `<>`. In HAD_LIST and HAD_WITNESS_LIST, that is
-    the member's name.
-    """
-
-    name: str
+    name: str  # As written, without `<>`. In HAD_LIST and HAD_WITNESS_LIST, the member's name.
     host: str
     port: int
 
 
 @frozen_struct
 class ServiceAddress:
-    """A ServiceAddress is the parsed HAD_SERVICE_ADDRESS, the extra IP address that only the leader
-    has.
-    """
+    """The parsed HAD_SERVICE_ADDRESS."""
 
     interface: IPv4Interface | IPv6Interface
-    device: str  # If `device` is empty, hadelect chooses a device in the address's subnet.
+    device: str  # If empty, hadelect chooses a device in the address's subnet.
 
     @property
     def packed(self) -> bytes:
@@ -46,16 +39,13 @@ class ServiceAddress:
 
 @frozen_struct
 class ExternalSpec:
-    """An ExternalSpec contains the commands with which hadelect controls a scheduler that another
-    manager, such as systemd, runs.
-    """
+    """The commands that control a scheduler which another manager, such as systemd, runs."""
 
     start: tuple[str, ...]
     stop: tuple[str, ...]
     status: tuple[str, ...]
-    kill: tuple[str, ...]  # `kill` is empty if <X>_KILL is not set.
-    # `cgroup` is the directory of the unit's cgroup v2. It is empty if <X>_UNIT is not set.
-    cgroup: str
+    kill: tuple[str, ...]  # Empty if <X>_KILL is not set.
+    cgroup: str  # The directory of the unit's cgroup v2. Empty if <X>_UNIT is not set.
     kill_timeout: float
     status_timeout: float
     status_interval: float
@@ -63,47 +53,39 @@ class ExternalSpec:
 
 @frozen_struct
 class ControlleeSpec:
-    """A ControlleeSpec tells the supervisor how to start and stop the scheduler: its program and
-    arguments, its environment and user, the stop signal, and the time limits.
-    """
+    """How the supervisor starts and stops the scheduler."""
 
-    name: str  # This is HAD_CONTROLLEE, for example NEGOTIATOR.
-    # `argv` is empty on a witness, and also if another manager runs the scheduler.
-    argv: tuple[str, ...]
+    name: str  # Set by HAD_CONTROLLEE, for example NEGOTIATOR.
+    argv: tuple[str, ...]  # Empty on a witness, and if another manager runs the scheduler.
     environment: tuple[tuple[str, str], ...] = ()
     user: str = ""
     stop_signal: int = 15
     stop_timeout: float = 10.0
     start_grace: float = 30.0
-    external: ExternalSpec | None = None  # If this is set, it is used instead of `argv`.
+    external: ExternalSpec | None = None  # If set, it is used instead of `argv`.
 
 
 @frozen_struct
 class ActionSpec:
-    """An ActionSpec is one command that the administrator has configured, such as a hook or a
-    probe, with its time limit.
-    """
+    """A command that the administrator has configured, such as a hook or a probe."""
 
-    name: str  # This is the name of the variable that contains the command.
+    name: str  # The variable that contains the command.
     argv: tuple[str, ...]
     timeout: float
 
 
-# This is the default interval and timeout of the probe that HAD_SCHEDULER provides. It is long,
+# The default interval and timeout of the probe that HAD_SCHEDULER provides. The time is long,
 # because a busy but healthy scheduler can make its users wait for half a minute.
 MODULE_PROBE_SECONDS = 40.0
 
 
 @frozen_struct
 class CheckSpec:
-    """A CheckSpec says how often the scheduler's health probe runs, and after how many failures in
-    a row the scheduler is restarted.
-    """
+    """The settings of the scheduler's health probe."""
 
     interval: float = 10.0
-    failures: int = 3
-    # `timeout` limits each request that the probe of HAD_SCHEDULER sends to the scheduler.
-    timeout: float = MODULE_PROBE_SECONDS
+    failures: int = 3  # After so many failures in a row, the scheduler is restarted.
+    timeout: float = MODULE_PROBE_SECONDS  # For each request of HAD_SCHEDULER's probe.
     # HAD_SCHEDULER is set, and the administrator has neither set a probe nor tuned it. Failed
     # probes then restart nothing: runtime/service/hangs.py decides that.
     is_built_in: bool = False
@@ -111,7 +93,7 @@ class CheckSpec:
 
 @frozen_struct
 class LogSpec:
-    path: Path | None = None  # If `path` is None, the log goes to stderr.
+    path: Path | None = None  # None means stderr.
     max_bytes: int = 10_000_000
     debug: bool = False
     json: bool = False
@@ -128,25 +110,21 @@ class TlsSpec:
 
 @frozen_struct
 class ReplicationSpec:
-    """A ReplicationSpec contains the settings of this head node's replication daemon, such as
-    REPLICATION_LIST, STATE_FILE, the greatest allowed lag, and how many versions are stored.
+    """The settings of this head node's replication daemon. HAD uses some of them, too."""
 
-    HAD uses some of these settings, too.
-    """
-
-    daemons: tuple[Address, ...]  # This is REPLICATION_LIST, in the order of HAD_LIST.
-    me: Address  # `me` is this head node's own entry in REPLICATION_LIST.
-    roots: tuple[Path, ...]  # These are the entries of STATE_FILE.
+    daemons: tuple[Address, ...]  # Set by REPLICATION_LIST, in the order of HAD_LIST.
+    me: Address  # Our own entry in `daemons`.
+    roots: tuple[Path, ...]  # The entries of STATE_FILE.
     interval: float
     settle: float
     max_lag: float
     flush_timeout: float
     keep: int
     transfer_lifetime: float
-    rate_limit: int  # The limit is in bytes per second. 0 means no limit.
-    compression: str  # This is "none" or "zstd".
+    rate_limit: int  # In bytes per second. 0 means no limit.
+    compression: str  # "none" or "zstd".
     key_file: Path | None
-    snapshot_command: tuple[str, ...]  # This is empty if no command is configured.
+    snapshot_command: tuple[str, ...]  # Empty if no command is configured.
     http_address: tuple[str, int] | None
     log: LogSpec
 
@@ -155,10 +133,9 @@ class ReplicationSpec:
 class Config:
     pool: str
     me: Address
-    # `members` contains only the head nodes (HAD_LIST), the highest priority first.
-    members: tuple[Address, ...]
+    members: tuple[Address, ...]  # Only the head nodes (HAD_LIST), the highest priority first.
     witnesses: tuple[Address, ...]
-    arbitration: str  # This is the mode: "none", "majority" or "lock".
+    arbitration: str  # The mode: "none", "majority" or "lock".
     use_primary: bool
     preempt_delay: float
     connection_timeout: float
@@ -169,42 +146,36 @@ class Config:
     restart_window: float
     unfit_cooldown: float
     controllee: ControlleeSpec
-    fence_tree: str  # This is "auto", "namespace", "cgroup" or "subreaper".
+    fence_tree: str  # "auto", "namespace", "cgroup" or "subreaper".
     allow_unfenced: bool
     state_dir: Path
     control_socket: Path
-    # `http_address` is None if HTTP is switched off. Port 0 means any free port.
-    http_address: tuple[str, int] | None
+    http_address: tuple[str, int] | None  # None if HTTP is off. Port 0 means any free port.
     log: LogSpec
     tls: TlsSpec | None
     allow_insecure: bool
-    # `http_is_asked` is True if HAD_HTTP_ADDRESS is set. Otherwise HAD takes any free port if the
-    # default port is in use.
+    # True if HAD_HTTP_ADDRESS is set. Otherwise HAD takes any free port if the default is in use.
     http_is_asked: bool = True
     # The first element of each pair is a value of core.vocabulary.ActionKind.
     actions: tuple[tuple[str, ActionSpec], ...] = ()
     check: CheckSpec = CheckSpec()
     ready: ActionSpec | None = None
-    scheduler: str = ""  # This is HAD_SCHEDULER.
-    advertise: Path | None = None  # This is the path of condor_advertise, which may be missing.
-    max_history: int = 4_000_000  # The limit is in bytes. 0 means no limit.
-    # `max_flight` limits the flight recorder's files, in bytes. 0 means that the recorder is off.
-    max_flight: int = 16_000_000
-    lock_file: Path | None = None  # This is HAD_LOCK_FILE.
-    state_files: tuple[Path, ...] = ()  # This is STATE_FILE if it is set, and never its default.
+    scheduler: str = ""  # Set by HAD_SCHEDULER.
+    advertise: Path | None = None  # The path of condor_advertise, which may be missing.
+    max_history: int = 4_000_000  # In bytes. 0 means no limit.
+    max_flight: int = 16_000_000  # In bytes. 0 means that the flight recorder is off.
+    lock_file: Path | None = None
+    state_files: tuple[Path, ...] = ()  # STATE_FILE if it is set, and never its default.
     service_address: ServiceAddress | None = None
-    # `replication` is None on a witness, and in a pool without replication.
-    replication: ReplicationSpec | None = None
-    # `max_lag` is REPLICATION_MAX_LAG. A witness has no `replication`, but needs this value to
-    # judge the copies of the head nodes.
+    replication: ReplicationSpec | None = None  # None on a witness, and without replication.
+    # A witness has no `replication`, but needs REPLICATION_MAX_LAG to judge the head nodes' copies.
     max_lag: float = 300.0
     # On a witness, this is the scheduler's command. The witness looks for such a process and never
     # starts one, so the command is not checked, and its program may be missing.
     witnessed_argv: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
-    # `values` pairs each variable with the text of its effective value.
-    values: tuple[tuple[str, str], ...] = ()
-    digest: str = ""  # `digest` is a hash of all values that should be equal on all members.
+    values: tuple[tuple[str, str], ...] = ()  # Each variable with the text of its effective value.
+    digest: str = ""  # A hash of all values that should be equal on all members.
 
     @property
     def voters(self) -> tuple[Address, ...]:
@@ -220,15 +191,12 @@ class Config:
 
     @property
     def saved_copies(self) -> Path:
-        """Return the directory in which the replication daemon stores its saved copies, each in a
-        subdirectory.
-        """
+        """Return the directory that has one subdirectory for each saved copy."""
         return self.state_dir / "replication" / "aside"
 
     @property
     def hooks_take(self) -> float:
-        """Return the longest time, in seconds, for which hooks and the copying of the last changes
-        may delay a planned stop.
+        """Return for how long hooks and the copying of the last changes may delay a planned stop.
 
         This allows for three hooks: one that is already running, HAD_PRE_STOP and HAD_POST_STOP.
         """
@@ -241,24 +209,17 @@ class Config:
 
     @property
     def state_lock(self) -> Path:
-        """Return the path of the file that is locked while a scheduler may be using the replicated
-        state (see supervisor/state_lock.py).
-        """
+        """Return the file that is locked while a scheduler may be using the replicated state."""
         return self.state_dir / "state.lock"
 
     @property
     def replication_socket(self) -> Path:
-        """Return the path of the Unix socket on which the local replication daemon answers HAD and
-        the command line.
-        """
         return self.state_dir / "replication.sock"
 
 
 @frozen_struct
 class PoolView:
-    """A PoolView is the part of the configuration that a client such as `hadelect status` needs:
-    mainly the addresses of the members and the TLS settings.
-    """
+    """The part of the configuration that a client such as `hadelect status` needs."""
 
     pool: str
     members: tuple[Address, ...]
@@ -266,37 +227,29 @@ class PoolView:
     control_socket: Path
     state_dir: Path
     tls: TlsSpec | None
-    # `replication` is REPLICATION_LIST. It is empty in a pool without replication.
-    replication: tuple[Address, ...] = ()
+    replication: tuple[Address, ...] = ()  # REPLICATION_LIST, or empty without replication.
     runs_negotiator: bool = False  # True if hadelect itself runs HTCondor's negotiator.
-    # `http_address` is HAD_HTTP_ADDRESS, or None if HTTP is switched off.
-    http_address: tuple[str, int] | None = None
-    lock_file: Path | None = None  # This is HAD_LOCK_FILE in mode lock, and None otherwise.
-    # `is_named` is True if HAD_POOL is set. A client's file may leave that variable out.
-    is_named: bool = False
+    http_address: tuple[str, int] | None = None  # None if HTTP is off.
+    lock_file: Path | None = None  # None except in mode lock.
+    is_named: bool = False  # True if HAD_POOL is set. A client's file may leave that variable out.
 
 
 @frozen_struct
 class MonitorSpec:
-    """A MonitorSpec contains the settings of `hadelect monitor`: the file in which it remembers
-    failures, the limits beyond which it reports a failure, and the mail address or command that
-    gets its messages.
-    """
+    """The settings of `hadelect monitor`."""
 
-    state: Path
-    missing: float  # This is HAD_MONITOR_MISSING, in seconds.
-    # `bound` is the longest time without a scheduler that a normal failover takes, in seconds. See
-    # `failover_bound`.
-    bound: float
-    max_lag: float  # This is REPLICATION_MAX_LAG.
-    command: tuple[str, ...]  # If `command` is empty, the monitor sends mail instead.
+    state: Path  # The file in which the monitor remembers failures.
+    missing: float  # Set by HAD_MONITOR_MISSING.
+    bound: float  # The longest time without a scheduler in a normal failover (`failover_bound`).
+    max_lag: float  # Set by REPLICATION_MAX_LAG.
+    command: tuple[str, ...]  # If empty, the monitor sends mail instead.
     sendmail: Path
     mail_to: str
 
 
 # --- The guarantees of a pool with this configuration, in numbers ---
 
-ROUND_SECONDS = 0.5  # An election round takes this long, as Rules.round_ms in the core says.
+ROUND_SECONDS = 0.5  # The length of an election round, as in the core's Rules.round_ms.
 
 
 def majority(config: Config) -> int:
@@ -304,30 +257,25 @@ def majority(config: Config) -> int:
 
 
 def survives(config: Config) -> int:
-    """Return how many members may fail at the same time without leaving the pool unable to have a
-    leader.
-    """
+    """Return how many members may fail at once while the pool can still have a leader."""
     if config.arbitration == "majority":
         return min(len(config.voters) - majority(config), len(config.members) - 1)
     return len(config.members) - 1
 
 
 def failover_bound(config: Config) -> float:
-    """Return the longest time, in seconds, from the last message of a failed leader to the start of
-    the next scheduler.
+    """Return the longest time from a failed leader's last message to the next scheduler's start.
 
-    This is a little more than the lease, and assumes idle machines.
+    This assumes idle machines.
     """
     return bound_of_lease(config.lease, config.arbitration)
 
 
 def bound_of_lease(lease: float, arbitration: str) -> float:
-    """Return the longest time, in seconds, that a failover takes with a lease of `lease` seconds in
-    the mode `arbitration`.
+    """Return the longest failover: the lease, the voters' extra wait, and one election round.
 
-    This is the lease, plus 1 % of the lease that the voters wait longer (at least 20 ms), plus one
-    round of the election. Mode lock adds a third of the lease, because the standbys read the lock
-    only three times in a lease.
+    Mode lock adds a third of the lease, because the standbys read the lock only three times in a
+    lease.
     """
     look = lease / 3 if arbitration == "lock" else 0.0
     return lease + max(0.02, lease / 100) + min(ROUND_SECONDS, lease / 2) + look

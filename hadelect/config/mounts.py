@@ -17,20 +17,20 @@ MOUNTINFO = Path("/proc/self/mountinfo")
 @frozen_struct
 class Mount:
     id: int
-    parent: int  # This is the id of the mount on which this one is mounted.
+    parent: int  # The id of the mount on which this one is mounted.
     point: Path
     file_system: str
     device: str
-    source: Path  # `source` is the directory or file within the device that is mounted.
+    source: Path  # The directory or file within the device that is mounted.
     is_writable: bool
     origin: str  # What `mount` was given, such as /dev/sda1.
     upper: Path | None  # The directory that gets the changes of an overlay.
 
 
 def mounts(pid: int | None = None) -> tuple[Mount, ...]:
-    """Return the mounts that the process `pid` sees, or those of this process if `pid` is None.
+    """Return the mounts that the process `pid` sees, the oldest first. None means this process.
 
-    The oldest mount comes first. The result is empty if /proc cannot be read.
+    The result is empty if /proc cannot be read.
     """
     table = Path(f"/proc/{pid}/mountinfo") if pid else MOUNTINFO
     try:
@@ -76,9 +76,7 @@ def mount_holding(directory: Path) -> Mount | None:
 
 
 def mounts_within(path: Path) -> list[Path]:
-    """Return the mount points at or below `path`. Mounts that are hidden by a later mount above
-    them are left out.
-    """
+    """Return the mount points at or below `path`, except those that a later mount hides."""
     path = Path(os.path.realpath(path.parent), path.name)
     prefix = f"{path}/"
     found = [mount for mount in mounts() if f"{mount.point}/".startswith(prefix)]
@@ -87,7 +85,6 @@ def mounts_within(path: Path) -> list[Path]:
 
 
 def _mount_id(directory: Path) -> int | None:
-    """Return the id of the mount that contains this directory, or None if that is unknown."""
     try:
         fd = os.open(directory, os.O_PATH | os.O_CLOEXEC)
         try:
@@ -100,9 +97,7 @@ def _mount_id(directory: Path) -> int | None:
 
 
 def file_system_of(path: Path) -> str:
-    """Return the type of the file system that contains `path`, such as "ext4". Return "" if it is
-    unknown.
-    """
+    """Return the type of the file system of `path`, such as "ext4", or "" if it is unknown."""
     mount = mount_above(path)
     return mount.file_system if mount else ""
 

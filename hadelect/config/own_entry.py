@@ -25,15 +25,12 @@ RESOLVE_SECONDS = 2.0
 
 @frozen_struct
 class Host:
-    """A Host contains the name and the IP addresses of this machine, and a function that resolves
-    host names.
-    """
+    """This machine."""
 
     name: str
     addresses: frozenset[str]
     resolve: Callable[[Iterable[str]], dict[str, frozenset[str]]]
-    # `waits` is True if this host has a network card, but only loopback addresses so far.
-    waits: bool = False
+    waits: bool = False  # The host has a network card, but only loopback addresses so far.
 
 
 def this_host() -> Host:
@@ -45,12 +42,10 @@ def this_host() -> Host:
 
 
 def find(entries: tuple[Address, ...], port: int | None, host: Host) -> Address:
-    """Return the entry that has one of this host's addresses. If `port` is given, the entry must
-    have that port.
+    """Return the entry that has an address of this host and, if `port` is given, that port.
 
-    Literal addresses and this host's own name are compared first. Names are resolved only if that
-    finds nothing. Raises Refused if no entry or several entries match, and Unresolved if a later
-    attempt may find the entry.
+    Raises Refused if no entry or several entries match, and Unresolved if a later attempt may find
+    the entry.
     """
     silent: set[str] = set()
     asked = [entry for entry in entries if port is None or entry.port == port]
@@ -81,8 +76,7 @@ def find(entries: tuple[Address, ...], port: int | None, host: Host) -> Address:
 
 
 def find_double(entries: tuple[Address, ...], host: Host) -> tuple[Address, Address] | None:
-    """Return two entries that are the same member under different names, or None if there are no
-    such entries.
+    """Return two entries that are the same member under different names, or None.
 
     Only likely pairs are compared: literal addresses, and names with the same first part, such as
     cm1 and cm1.example.org. No other names are resolved.
@@ -101,8 +95,7 @@ def find_double(entries: tuple[Address, ...], host: Host) -> tuple[Address, Addr
 def same_member(
     entries: tuple[Address, ...], found: Mapping[str, frozenset[str]]
 ) -> tuple[Address, Address] | None:
-    """Return two entries that have the same port and a common IP address, or None if there are no
-    such entries.
+    """Return two entries that have the same port and a common IP address, or None.
 
     `found` maps each resolved host name to its addresses.
     """
@@ -123,12 +116,9 @@ def same_member(
 def _no_entry_error(
     asked: list[Address], port: int | None, host: Host, silent: set[str]
 ) -> Refused:
-    """Return the error which says that none of the entries `asked`, from a list such as HAD_LIST,
-    has an address of this host.
+    """Return the error that no entry is this host's: Unresolved if a later attempt may succeed.
 
-    `port` is the port that the entry had to have, if any. `silent` has the host names that could
-    not be resolved. The error is of the subclass Unresolved if a later attempt may succeed, for
-    example because `silent` is not empty or this host has no address yet.
+    `silent` has the host names that could not be resolved.
     """
     with_port = f" with port {port}" if port is not None else ""
     own = ", ".join(sorted(host.addresses)) or host.name
@@ -145,16 +135,13 @@ def _no_entry_error(
 
 
 def is_loopback(host: str) -> bool:
-    """Return whether `host` is a loopback address or a name such as localhost. This asks no
-    resolver.
-    """
+    """Return whether `host` is a loopback address or a name like localhost, without a lookup."""
     if host.lower().rstrip(".") in {"localhost", "localhost.localdomain", "ip6-localhost"}:
         return True
     return is_literal(host) and ipaddress.ip_address(host).is_loopback
 
 
 def own_addresses() -> frozenset[str]:
-    """Return the IP addresses of this host's network interfaces, as the kernel lists them."""
     found = set()
     for match in re.finditer(r"\|-- ([0-9.]+)\s+/32 host LOCAL", _read(Path("/proc/net/fib_trie"))):
         found.add(match[1])
@@ -164,10 +151,7 @@ def own_addresses() -> frozenset[str]:
 
 
 def resolve_within_limit(names: Iterable[str]) -> dict[str, frozenset[str]]:
-    """Resolve all names in parallel, and return the IP addresses of each name.
-
-    A name that is not resolved within RESOLVE_SECONDS is left out of the result.
-    """
+    """Resolve all names in parallel. A name without an answer in RESOLVE_SECONDS is left out."""
     answers: dict[str, frozenset[str]] = {}
 
     def ask(name: str) -> None:
@@ -198,9 +182,6 @@ def _is_own(address: str, host: Host) -> bool:
 
 
 def _short(name: str) -> str:
-    """Return a host name up to its first dot, in lower case. An IP address is returned
-    unchanged.
-    """
     return name if is_literal(name) else name.lower().partition(".")[0]
 
 

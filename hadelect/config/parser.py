@@ -1,8 +1,7 @@
-"""Parses HTCondor's configuration language, in which hadelect.conf is written, into variables and
-their values. HTCondor calls these variables macros.
+"""Parses HTCondor's configuration language into variables, which HTCondor calls macros.
 
-The file has three parts. `Macros` stores the variables. `Language` parses the lines of a file.
-`read` goes through the files, the environment and --set in their order.
+`Macros` stores the variables. `Language` parses the lines of a file. `read` goes through the files,
+the environment and --set in their order.
 
 tests/config/test_htcondor.py compares the results with HTCondor's own parser.
 """
@@ -31,36 +30,32 @@ from hadelect.core.texts import pool_name
 # `$ENV()` is supported. Any other one is an error if hadelect uses the value that contains it.
 
 NAME = re.compile(r"[A-Za-z0-9_./]+")
-LONGEST_VALUE = 65_536  # A value has at most this many characters.
+LONGEST_VALUE = 65_536  # In characters.
 _REFERENCE = re.compile(r"\$([A-Za-z_]*)\(")
 _REFERENCED = re.compile(r"\$\(\s*([\w./]+)")
-# This matches $(NAME) and $(NAME:default). The default may contain references of its own.
+# Matches $(NAME) and $(NAME:default). The default may contain references of its own.
 _SIMPLE = re.compile(r"\$\(\s*([\w./]+)\s*(?::((?:[^()]|\([^()]*\))*))?\)")
 _SUBSYSTEM = "had."
 
 
 @frozen_struct
 class Definition:
-    name: str  # The name has the case in which it was written.
+    name: str  # In the case in which it was written.
     text: str  # The references in the text are not expanded.
     place: Place
 
 
 @dataclasses.dataclass(slots=True)
 class Macros:
-    """A Macros object stores all definitions that have been read so far, and expands $(NAME).
-
-    `builtin` contains the defaults, which apply only to names without a definition.
-    """
+    """All definitions that have been read so far."""
 
     environ: Mapping[str, str]
-    # The keys of `builtin` are in lower case.
+    # The defaults for names without a definition. The keys are in lower case.
     builtin: dict[str, str] = dataclasses.field(default_factory=dict)
     _own: dict[str, Definition] = dataclasses.field(default_factory=dict)
 
     def define(self, name: str, text: str, place: Place) -> None:
-        """Store the definition `name = text`. Raises Refused if the value grows beyond
-        LONGEST_VALUE.
+        """Store `name = text`. Raises Refused if the value grows beyond LONGEST_VALUE.
 
         If `text` refers to `name` itself, as in `A = $(A) x`, that reference is replaced at once by
         the previous value. The same applies to $(NAME) in a definition of HAD.NAME.
@@ -76,17 +71,11 @@ class Macros:
         self._own[key] = Definition(name, text, place)
 
     def append(self, name: str, separator: str, text: str, place: Place) -> None:
-        """Carry out `NAME += text`: append the separator and the text to the name's present
-        value.
-        """
+        """Carry out `NAME += text`."""
         before = self._written(name.lower())
         self.define(name, f"{before}{separator}{text.strip()}" if before else text, place)
 
     def _replace_self_references(self, key: str, text: str) -> str:
-        """Return the text with each reference to the variable `key` replaced by that variable's
-        previous value.
-        """
-
         def value(match: re.Match[str]) -> str:
             name = match[1].lower()
             if name not in itself:
@@ -130,26 +119,19 @@ class Macros:
         return self.find(name) is not None or bool(self.default(name))
 
     def expand(self, text: str) -> str:
-        """Return the text with every $(NAME) and $ENV(NAME) replaced by its value. Raises
-        Refused.
-        """
+        """Replace every $(NAME) and $ENV(NAME) in the text by its value. Raises Refused."""
         return (_Expansion(self).expand(text, ()) if "$" in text else text).strip()
 
     def undefined_in(self, text: str) -> tuple[str, ...]:
-        """Return the names that the text uses as $(NAME), but that have no value.
-
-        Such a name is the usual cause of an invalid value.
-        """
+        """Return the names that the text uses as $(NAME), but that have no value."""
         expansion = _Expansion(self)
         expansion.expand(text, ())
         return tuple(dict.fromkeys(expansion.undefined))
 
     def comment_in(self, text: str) -> Definition | None:
-        """Return the first definition that the text refers to and that contains a `# comment`, or
-        None if there is none.
+        """Return the first definition that the text uses and that has a `# comment`, or None.
 
-        Such a comment becomes part of the expanded text. Raises Refused if the text cannot be
-        expanded.
+        Raises Refused if the text cannot be expanded.
         """
         expansion = _Expansion(self)
         expansion.expand(text, ())
@@ -158,10 +140,7 @@ class Macros:
 
 @dataclasses.dataclass(slots=True)
 class _Expansion:
-    """An _Expansion replaces the $(NAME) references in one text.
-
-    It limits its number of steps and the length of the result, so that it always ends.
-    """
+    """Replaces the references in one text. Limits on steps and length ensure that it ends."""
 
     macros: Macros
     undefined: list[str] = dataclasses.field(default_factory=list)
@@ -229,9 +208,7 @@ class _Expansion:
 
 
 def _closing(text: str, start: int) -> int:
-    """Return the index just after the `)` that matches the `(` before the index `start`. Raises
-    Refused if there is none.
-    """
+    """Return the index after the `)` that matches the `(` before `start`, or raise Refused."""
     depth = 1
     for index in range(start, len(text)):
         depth += {"(": 1, ")": -1}.get(text[index], 0)
@@ -263,7 +240,7 @@ def _closing(text: str, start: int) -> int:
 DEEPEST_INCLUDE = 20
 DEEPEST_IF = 63  # HTCondor has the same limit.
 MOST_FILES = 1000
-LARGEST_FILE = 16 * 1024 * 1024  # The limit is in bytes.
+LARGEST_FILE = 16 * 1024 * 1024  # In bytes.
 MOST_ERRORS = 50  # A file with more errors than this is probably not a configuration file.
 TRUE = frozenset({"true", "t", "yes", "y", "1"})
 FALSE = frozenset({"false", "f", "no", "n", "0"})
@@ -274,12 +251,12 @@ _OLD_ASSIGNMENT = re.compile(r"([A-Za-z0-9_./]+)\s*:(.*)", re.DOTALL)
 _COMPUTED_NAME = re.compile(
     r"((?:[\w./]*\$\([\w./]+\))+[\w./]*)(\s*(?:=|:|\+[,;|&*]{0,2}=).*)", re.DOTALL
 )
-# This matches HOST:PORT at the beginning of a line. That is not a definition, but an entry of a
-# list whose previous line lacks its backslash.
+# HOST:PORT at the beginning of a line is not a definition, but an entry of a list whose previous
+# line lacks its backslash.
 _ADDRESS = re.compile(r"[\w.$()-]+:[\d$]")
 _BLOCK = re.compile(r"(\S+?)\s*@=\s*(\S+)")
-# This matches a line that begins a new definition or statement. After a comment inside a continued
-# value, such a line is not part of the value.
+# A line that begins a new definition or statement. After a comment inside a continued value, such a
+# line is not part of the value.
 _OWN_LINE = re.compile(
     r"[\w$][\w./$()]*\s*(?:=(?![=?!])|@=|\+[,;|&*]{0,2}=|:\s)|\[[^:]*\]$"
     r"|(?:if|elif|else|endif)\b|@?(?:include|use|error|warning)\b[^=]*:",
@@ -318,7 +295,7 @@ def read_file(path: Path) -> str:
         return found.decode("utf-32", "backslashreplace")
     if found.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # PowerShell writes this.
         return found.decode("utf-16", "backslashreplace")
-    # This is UTF-16 without a byte order mark, beginning with an ASCII character.
+    # UTF-16 without a byte order mark, beginning with an ASCII character.
     if b"\0" in found[:2]:
         return found.decode("utf-16-be" if found[:1] == b"\0" else "utf-16-le", "backslashreplace")
     return found.removeprefix(codecs.BOM_UTF8).decode("utf-8", "surrogateescape")
@@ -339,24 +316,20 @@ class _If:
 
 @dataclasses.dataclass(slots=True)
 class Language:
-    """A Language parses configuration files into `macros`, and collects the errors and warnings
-    about their lines.
-    """
+    """Parses configuration files into `macros`, and collects the errors and warnings."""
 
     macros: Macros
     read_text: Callable[[Path], str] = read_file
     errors: list[Finding] = dataclasses.field(default_factory=list)
     warnings: list[Finding] = dataclasses.field(default_factory=list)
     files: list[Path] = dataclasses.field(default_factory=list)
-    # `htcondors` contains the files that condor_master is assumed to read, too: included files,
-    # HTCondor's main file and its local files.
+    # The files that condor_master is assumed to read, too: included files, HTCondor's main file and
+    # its local files.
     htcondors: set[str] = dataclasses.field(default_factory=set)
-    # `not_utf8` contains the files that have bytes which are invalid in UTF-8.
     not_utf8: set[str] = dataclasses.field(default_factory=set)
-    # `followed` contains the files that were read because of LOCAL_CONFIG_DIR or LOCAL_CONFIG_FILE.
+    # The files that were read because of LOCAL_CONFIG_DIR or LOCAL_CONFIG_FILE.
     followed: set[Path] = dataclasses.field(default_factory=set)
-    # `_follows` is True while the files of LOCAL_CONFIG_DIR and LOCAL_CONFIG_FILE are being read.
-    _follows: bool = False
+    _follows: bool = False  # True while those files are being read.
 
     def read(self, path: Path, depth: int = 0) -> None:
         """Read one configuration file, and all files that it includes or lists.
@@ -379,11 +352,7 @@ class Language:
             self._follow(path)
 
     def _is_main_file(self, path: Path) -> bool:
-        """Return whether `path` is HTCondor's main configuration file, after which the files in
-        LOCAL_CONFIG_DIR and LOCAL_CONFIG_FILE must be read.
-
-        That is so if the file is called condor_config, or itself sets one of these two variables.
-        """
+        """Return whether `path` is HTCondor's main file, after which its local files are read."""
         found = [self.macros.find(name) for name in ("LOCAL_CONFIG_DIR", "LOCAL_CONFIG_FILE")]
         # A file that only includes the main file does not qualify, because its later lines must
         # override the files that these two variables list.
@@ -413,11 +382,7 @@ class Language:
         self.errors += [Finding(block.place, "if without endif", "add endif") for block in stack]
 
     def _line(self, stack: list[_If], line: str, place: Place, depth: int) -> None:
-        """Carry out a line that is not a plain `NAME = value`, such as `if` or `include`.
-
-        `stack` has the open `if` blocks, and `depth` says how deeply the includes are nested.
-        Raises Refused if the line is invalid.
-        """
+        """Carry out a line that is not a plain `NAME = value`. Raises Refused if it is invalid."""
         if line[0] == ":" and (stack or _CONDITIONAL.match(line, 1)):
             line = line[1:].lstrip()  # The colon hides the line from old versions of HTCondor.
         if match := _BLOCK.fullmatch(line):  # The end of the block is missing.
@@ -459,9 +424,7 @@ class Language:
         return bool(_CONFIGURATION.fullmatch(name)) or self._path(name, place).is_file()
 
     def _definition(self, line: str, place: Place) -> bool:
-        """Parse a definition in one of its rare forms, such as `NAME += value` or `NAME : value`.
-        Return False if the line is not a definition.
-        """
+        """Parse a rare definition, such as `NAME += value`. Return False for any other line."""
         if match := _COMPUTED_NAME.fullmatch(line):
             name = self.macros.expand(match[1])
             line = name + match[2] if NAME.fullmatch(name) else line
@@ -481,8 +444,7 @@ class Language:
         return True
 
     def _use(self, category: str, templates: str, place: Place) -> None:
-        """Carry out HTCondor's line `use CATEGORY : TEMPLATES`, which defines a ready-made group of
-        variables. `place` says where the line stands.
+        """Carry out `use CATEGORY : TEMPLATES`, which defines a ready-made group of variables.
 
         Only those variables of a template that hadelect reads are defined. Raises Refused for an
         unknown category.
@@ -556,9 +518,7 @@ class Language:
         return found.text if found else ""
 
     def _follow(self, main: Path) -> None:
-        """Read the files that LOCAL_CONFIG_DIR and LOCAL_CONFIG_FILE list, in the same order as
-        HTCondor does after its main file.
-        """
+        """Read the files of LOCAL_CONFIG_DIR and LOCAL_CONFIG_FILE, in HTCondor's order."""
         self._follows = True
         self.htcondors.add(str(main))
         directories = self._listed("LOCAL_CONFIG_DIR")
@@ -574,9 +534,7 @@ class Language:
         self._follows = False
 
     def _listed(self, name: str) -> list[str]:
-        """Return the files or directories that the variable `name` lists. If its value cannot be
-        used, add a warning and return an empty list.
-        """
+        """Return the paths that the variable lists. Warn and return [] if its value is unusable."""
         found = self.macros.find(name)
         try:
             text = self.macros.expand(found.text) if found else ""
@@ -608,9 +566,7 @@ class Language:
                     self._read_local(file, "LOCAL_CONFIG_DIR")
 
     def _read_local(self, path: Path, name: str) -> None:
-        """Read one of HTCondor's local configuration files. `name` is the variable that lists this
-        file.
-        """
+        """Read one of HTCondor's local files, which the variable `name` lists."""
         self.htcondors.add(str(path))
         try:
             self.read(path, 1)
@@ -618,12 +574,9 @@ class Language:
             self._not_read(path, name, error)
 
     def _not_read(self, path: Path, name: str, error: Exception) -> None:
-        """Report that `path` cannot be read because of `error`. `name` is HTCondor's variable that
-        lists `path`: LOCAL_CONFIG_FILE or LOCAL_CONFIG_DIR.
+        """Report that `path`, which the variable `name` lists, cannot be read.
 
-        This adds an error, because the file may contain settings of HAD. It adds only a warning if
-        the file does not exist, or if a user other than root may not read it. A missing file is
-        ignored if REQUIRE_LOCAL_CONFIG_FILE is false.
+        This is normally an error, because the file may contain settings of HAD.
         """
         needed = self._value("REQUIRE_LOCAL_CONFIG_FILE").lower()[:1] not in {"f", "0"}
         if isinstance(error, FileNotFoundError) and not needed:
@@ -704,9 +657,7 @@ class Language:
 
 
 def _is_read(stack: list[_If]) -> bool:
-    """Return whether lines inside these nested `if` blocks are read, which requires that every
-    block is in its chosen branch.
-    """
+    """Return whether every one of these nested `if` blocks is in its chosen branch."""
     return not stack or all(block.branch is _Branch.TAKEN for block in stack)
 
 
@@ -766,11 +717,9 @@ def _joined_lines(lines: list[str]) -> Iterator[tuple[int, str]]:
 
 
 def _continued(line: str, lines: list[str], at: int) -> tuple[str, int]:
-    """Return `line` joined with its continuation lines, and the index in `lines` of the first line
-    that was not used.
+    """Join `line` with its continuation lines, and also return the index of the next unused line.
 
-    A line that ends with a backslash is continued. `at` is the index of the line after `line`.
-    Comment lines between the parts are skipped.
+    `at` is the index of the line after `line`. Comment lines between the parts are skipped.
     """
     parts = [line]
     while parts[-1].endswith("\\"):
@@ -795,12 +744,7 @@ def _short(line: str) -> str:
 
 
 def _public(line: str) -> str:
-    """Return the prefix with which an error message may quote this line of a configuration file
-    without revealing a password.
-
-    The prefix is "NAME: " for `NAME = value`, the shortened line for a statement such as `include`,
-    and "" for any other line.
-    """
+    """Return as much of this line as an error message may quote without revealing a password."""
     if _STATEMENT.match(line):
         return f"{_short(line)}: "
     match = _ASSIGNMENT.fullmatch(line)
@@ -812,9 +756,7 @@ def _reason(error: Exception) -> str:
 
 
 def _files_in(directory: Path) -> list[Path]:
-    """Return the files in the directory, sorted by name. The result is empty if the directory does
-    not exist. Raises OSError.
-    """
+    """Return the sorted files in the directory, or [] if it does not exist. Raises OSError."""
     try:
         return sorted(file for file in directory.iterdir() if not file.is_dir())
     except (FileNotFoundError, NotADirectoryError):
@@ -835,12 +777,10 @@ _LINES = re.IGNORECASE | re.MULTILINE
 def read(
     path: Path | None, sets: Sequence[str], environ: Mapping[str, str], builtin: dict[str, str]
 ) -> Language:
-    """Read the configuration files, the variables in `environ` and the options --set (`sets`),
-    without checking the values.
+    """Read the configuration files, the environment and --set, without checking the values.
 
-    The result has the variables in its attribute `macros`, and lists the errors and warnings about
-    the syntax. `path` is the value of --config, and `builtin` has the default values. Raises
-    ConfigError if a file cannot be read.
+    `path` is the value of --config, and `builtin` has the default values. Raises ConfigError if a
+    file cannot be read.
     """
     main, beside = _files(path, environ, nothing_else=not (sets or _has_prefix(environ)))
     language = _read_files(main, beside, environ, builtin)
@@ -850,8 +790,7 @@ def read(
 
 
 def read_installed(path: Path, builtin: dict[str, str]) -> Language:
-    """Read the configuration files of a pool on this machine, without the environment and without
-    --set.
+    """Read the files of a pool on this machine, without the environment and without --set.
 
     The main file `path` need not exist. Raises ConfigError if a file cannot be read.
     """
@@ -877,9 +816,7 @@ def _read_files(
 
 
 def _sets_had_variables(file: Path) -> bool:
-    """Return whether this file sets a variable HAD_* or REPLICATION_*. Backups and other files that
-    HTCondor would skip give False.
-    """
+    """Return whether the file sets HAD_* or REPLICATION_*, and HTCondor would not skip it."""
     if re.search(schema.EXCLUDED, file.name) or not file.is_file():
         return False
     try:
@@ -899,10 +836,7 @@ def _read(language: Language, file: Path) -> None:
 def _files(
     path: Path | None, environ: Mapping[str, str], *, nothing_else: bool
 ) -> tuple[Path | None, list[Path]]:
-    """Return the main configuration file, and the files in the directory config.d beside it.
-
-    The main file is `path` (--config), or else $HADELECT_CONFIG, or else the pool's default file.
-    It is None if that default file does not exist.
+    """Return the main file (None if it is the default and is missing), and the files in config.d.
 
     `nothing_else` says that neither --set nor the environment sets a variable. If there is no file
     either, the configuration would be empty, and ConfigError is raised.

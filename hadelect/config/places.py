@@ -1,6 +1,4 @@
-"""Says where each pool on a machine has its configuration, and which defaults depend on the pool's
-name.
-"""
+"""Where each pool on a machine has its configuration, and which defaults depend on its name."""
 
 import contextlib
 from pathlib import Path
@@ -8,13 +6,12 @@ from pathlib import Path
 from hadelect.core.texts import pool_name
 
 DEFAULT_PATH = Path("/etc/hadelect/hadelect.conf")
-POOLS = "pools"  # This directory lies beside DEFAULT_PATH, and has one directory for each name.
+POOLS = "pools"  # A directory beside DEFAULT_PATH, with one subdirectory for each name.
 STATE_DIRS = "/var/lib/hadelect-pools"  # The unit templates in deploy/systemd use this path, too.
 
 
 def conf_of(name: str, root: Path = Path("/")) -> Path:
-    """Return the path of the main configuration file of the pool `name`. The name "" selects the
-    pool without a name.
+    """Return the main configuration file of a pool. The name "" selects the pool without a name.
 
     `root` is the directory given with `hadelect init --root`.
     """
@@ -25,8 +22,7 @@ def conf_of(name: str, root: Path = Path("/")) -> Path:
 def name_in(conf: Path) -> str | None:
     """Return the name of the pool whose main configuration file is `conf`.
 
-    Return "" for the pool without a name, and None if `conf` is not at the standard path of any
-    pool.
+    Return "" for the pool without a name, and None if `conf` is not at a standard path.
     """
     if conf.absolute() == DEFAULT_PATH:
         return ""
@@ -44,9 +40,5 @@ def pool_names(root: Path = Path("/")) -> list[str]:
 
 
 def defaults_of(name: str) -> dict[str, str]:
-    """Return the defaults that are different for a pool with this name. The result is empty for the
-    pool without a name.
-
-    A named pool must not use the HAD_STATE_DIR or the HTTP port of the pool without a name.
-    """
+    """Return a named pool's own defaults: it must not use the unnamed pool's directory or port."""
     return {"HAD_STATE_DIR": f"{STATE_DIRS}/{name}", "HAD_HTTP_ADDRESS": "off"} if name else {}

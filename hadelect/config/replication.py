@@ -18,22 +18,17 @@ from hadelect.config.values import Settings
 from hadelect.core.texts.pool_name import HADELECT
 
 LIST, KEY = "REPLICATION_LIST", "REPLICATION_KEY_FILE"
-SHORTEST_KEY = 16  # The limit is in bytes.
+SHORTEST_KEY = 16  # In bytes.
 
 
 def daemons_of(settings: Settings) -> tuple[Address, ...]:
-    """Return the entries of REPLICATION_LIST. The result is empty if HAD_USE_REPLICATION is
-    false.
-    """
     return settings.members(LIST) if settings.boolean("HAD_USE_REPLICATION") else ()
 
 
 def spec(settings: Settings, me: Address | None, log: LogSpec) -> ReplicationSpec | None:
-    """Return the settings of the replication daemon, such as STATE_FILE and REPLICATION_LIST, for
-    the member whose entry in HAD_LIST is `me`.
+    """Return the replication daemon's settings, or None on a witness and without replication.
 
-    Return None on a witness, and in a pool without replication. `log` has HAD's log settings, from
-    which the daemon takes over the format and the update interval.
+    `me` is our entry in HAD_LIST, and `log` has HAD's own log settings.
     """
     members = settings.members("HAD_LIST")
     daemons = settings.members(LIST)
@@ -67,11 +62,10 @@ def spec(settings: Settings, me: Address | None, log: LogSpec) -> ReplicationSpe
 
 
 def member_of(settings: Settings, port: int | None, host: own_entry.Host) -> str | None:
-    """Return the name in HAD_LIST of the head node whose entry in REPLICATION_LIST has an address
-    of `host` and the port `port`.
+    """Return the head node whose entry in REPLICATION_LIST has an address of `host` and this port.
 
-    If `port` is None, the port from -p in REPLICATION_ARGS is used. Return None if there is no such
-    port either. If no entry matches, add an error to `settings` and return None.
+    Return None if neither `port` nor REPLICATION_ARGS gives a port. If no entry matches, add an
+    error to `settings` and return None.
     """
     daemons, members = settings.members(LIST), settings.members("HAD_LIST")
     try:
@@ -196,11 +190,7 @@ def check_files(settings: Settings, config: Config, roots: tuple[Path, ...]) -> 
 
 
 def never(root: Path) -> Iterator[tuple[str, str]]:
-    """Yield each reason why this path can never be an entry of STATE_FILE, with its remedy.
-
-    The replication daemon must be able to exchange the path with another copy in one rename. That
-    is impossible for a mount point, for example.
-    """
+    """Yield each reason why this path can never be an entry of STATE_FILE, with its remedy."""
     if ".." in root.parts:
         yield "must not contain ..", "write the path itself"
     if root.is_symlink():
@@ -213,8 +203,7 @@ def never(root: Path) -> Iterator[tuple[str, str]]:
 
 
 def _check_no_own_files(settings: Settings, config: Config, root: Path) -> None:
-    """Add an error if this entry of STATE_FILE overlaps with HAD_STATE_DIR, a log file or the
-    control socket.
+    """Refuse an entry that overlaps with HAD_STATE_DIR, a log file or the control socket.
 
     Replication would overwrite these files with those of another head node, and a log would change
     the state all the time.
@@ -235,10 +224,7 @@ def _check_no_own_files(settings: Settings, config: Config, root: Path) -> None:
 
 
 def _check_parent_directory(settings: Settings, root: Path) -> None:
-    """Warn if the parent directory of this entry of STATE_FILE is missing or not writable.
-
-    The replication daemon stores a hidden second copy of the entry in that directory.
-    """
+    """Warn if the entry's parent directory, which also gets the shadow, cannot be written."""
     parent = root.parent
     if not parent.is_dir():
         settings.warn(

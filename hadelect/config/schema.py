@@ -1,7 +1,6 @@
 """The table of all configuration variables, followed by the names that HTCondor predefines.
 
-A row gives a variable's type, its default, whether a change needs a reload or a restart, and
-whether it should be equal on all members. The parser, the checks and the manual all use this table.
+The parser, the checks and the manual all use this table.
 
 `<X>` in a name stands for the name of the scheduler (HAD_CONTROLLEE). A default may refer to other
 variables. The default "" means that there is none. Times are in seconds, and sizes are in bytes.
@@ -40,9 +39,7 @@ PRIVATE = frozenset({Kind.ARGUMENTS, Kind.ENVIRONMENT})
 
 
 class Change(Enum):
-    """A Change says what is needed before a new value of a variable takes effect, for example a
-    reload or a restart.
-    """
+    """What is needed before a new value of a variable takes effect."""
 
     LIVE = "reload"
     NEXT_START = "next start of <X>"  # `hadelect restart` causes such a start.
@@ -59,12 +56,10 @@ class Variable:
     help: str
     low: float | None = None
     high: float | None = None
-    words: tuple[str, ...] = ()  # These are the allowed values of a Kind.WORD.
+    words: tuple[str, ...] = ()  # The allowed values of a Kind.WORD.
     change: Change = Change.RESTART
-    # If `equal` is True, the value should be the same on all members, and is part of the digest.
-    equal: bool = False
-    # As in HTCondor, `NAME =` gives a variable its default. If `may_be_empty` is True, that line
-    # gives it no value instead.
+    equal: bool = False  # The value should be the same on all members, and is part of the digest.
+    # With this flag, `NAME =` means no value. Otherwise it means the default, as in HTCondor.
     may_be_empty: bool = False
 
     @property
@@ -213,8 +208,7 @@ def builtins(
 ) -> dict[str, str]:
     """Return the default value of every variable and predefined name, with the names in lower case.
 
-    Some defaults depend on the pool's name. Pass `pool` to get the defaults for another pool of
-    this machine than the one that this process has chosen.
+    Pass `pool` to get the defaults for another pool than the one that this process has chosen.
     """
     defaults = {row.name: row.default for row in VARIABLES if "<X>" not in row.name}
     defaults |= places.defaults_of(pool_name.chosen() if pool is None else pool)
@@ -278,8 +272,7 @@ MOVED_BY: dict[str, dict[str, str]] = {
     "release_dir": {"lib": "$(RELEASE_DIR)/lib", "libexec": "$(RELEASE_DIR)/libexec"},
 }
 
-# These are the categories and templates of `use CATEGORY : TEMPLATE`. All other templates of these
-# categories set nothing that HAD reads.
+# For `use CATEGORY : TEMPLATE`. All other templates of these categories set nothing that HAD reads.
 CATEGORIES = frozenset({"role", "security", "feature", "policy"})
 _CENTRAL_MANAGER = {"DAEMON_LIST": "$(DAEMON_LIST) COLLECTOR NEGOTIATOR"}
 TEMPLATES: dict[tuple[str, str], dict[str, str]] = {
@@ -299,8 +292,7 @@ TEMPLATES: dict[tuple[str, str], dict[str, str]] = {
     },
 }
 
-# This is the default of LOCAL_CONFIG_DIR_EXCLUDE_REGEXP. Files in LOCAL_CONFIG_DIR that match it
-# are not read.
+# The default of LOCAL_CONFIG_DIR_EXCLUDE_REGEXP.
 EXCLUDED = (
     r"^((\..*)|(.*\.pl)|(.*\.py)|(.*\.sh)|(.*~)|(#.*)|(.*\.rpmsave)|(.*\.rpmnew)"
     r"|(.*\.dpkg-old)|(.*\.dpkg-dist)|(.*\.cfsaved))$"
@@ -308,9 +300,7 @@ EXCLUDED = (
 
 
 def of_this_host(name: str, addresses: Iterable[str]) -> dict[str, str]:
-    """Return HTCondor's predefined variables that depend on the machine, such as HOSTNAME and
-    IP_ADDRESS.
-    """
+    """Return HTCondor's predefined variables that depend on the machine."""
     parsed = [ipaddress.ip_address(address) for address in addresses]
     v4 = _most_public([address for address in parsed if address.version == 4])
     v6 = _most_public([address for address in parsed if address.version == 6])
@@ -328,11 +318,9 @@ def of_this_host(name: str, addresses: Iterable[str]) -> dict[str, str]:
 
 
 def _most_public(addresses: list[ipaddress.IPv4Address | ipaddress.IPv6Address]) -> str:
-    """Return the address that HTCondor would choose for this host: a public one before a private,
-    link-local or loopback one.
+    """Return the address that HTCondor would choose for this host.
 
-    Return "" if there is no address, or if several are equally good, because hadelect does not
-    guess.
+    Return "" if there is none, or if several are equally good, because hadelect does not guess.
     """
 
     def rank(address: ipaddress.IPv4Address | ipaddress.IPv6Address) -> int:
@@ -346,9 +334,7 @@ def _most_public(addresses: list[ipaddress.IPv4Address | ipaddress.IPv6Address])
 
 
 def home_of_condor() -> str:
-    """Return the home directory of the user condor, which is the value of $(TILDE). Return "" if
-    there is no such user.
-    """
+    """Return the home directory of the user condor, which is $(TILDE), or "" without that user."""
     with contextlib.suppress(KeyError):
         return pwd.getpwnam("condor").pw_dir
     return ""

@@ -16,9 +16,7 @@ Ip = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
 def parse(text: str) -> ServiceAddress:
-    """Parse a service address in the form that keepalived and `ip` use, such as `10.0.0.100/24 dev
-    eth0`. Raises Refused if the text is invalid.
-    """
+    """Parse keepalived's form, such as `10.0.0.100/24 dev eth0`, or raise Refused."""
     found = re.fullmatch(r"([0-9a-f:.]+/[0-9]+)(?:\s+dev\s+([\w.-]{1,15}))?", text, re.IGNORECASE)
     try:
         interface = ipaddress.ip_interface(found[1] if found else "")
@@ -44,23 +42,17 @@ def service_address_of(settings: Settings) -> ServiceAddress | None:
 
 
 def ips_of(texts: Iterable[str]) -> frozenset[Ip]:
-    """Parse IP addresses in the form that the resolver returns. The zone of an IPv6 address, such
-    as %eth0, is dropped.
-    """
+    """Parse IP addresses from the resolver, and drop an IPv6 zone such as %eth0."""
     return frozenset(ipaddress.ip_address(text.partition("%")[0]) for text in texts)
 
 
 def owned_by(address: ServiceAddress, machines: Mapping[str, frozenset[Ip]]) -> str:
-    """Return the name of the first of these machines that has the service address as one of its own
-    addresses, or "" if there is none.
-    """
+    """Return the first machine that has the service address as its own address, or else ""."""
     return next((name for name, ips in machines.items() if address.interface.ip in ips), "")
 
 
 def replication_hosts(config: Config) -> dict[str, str]:
-    """Return a map from the name of each head node to its host in REPLICATION_LIST. That host may
-    be in another network than the one in HAD_LIST.
-    """
+    """Map each head node to its host in REPLICATION_LIST, which may be in another network."""
     daemons = config.replication.daemons if config.replication else ()
     return {member.name: one.host for member, one in zip(config.members, daemons, strict=False)}
 

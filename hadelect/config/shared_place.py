@@ -1,6 +1,4 @@
-"""Finds out on which file systems the lock and a shared state lie, and warns about file systems
-that are unsuitable or not mounted.
-"""
+"""Warns if the file system of the lock or of a shared state is unsuitable or not mounted."""
 
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
@@ -31,23 +29,18 @@ NO_ATOMIC_RENAME = ("fuse.gcsfuse", "fuse.glusterfs", "fuse.rclone", "fuse.s3fs"
 
 
 def are_all_here(members: Iterable[Address]) -> bool:
-    """Return whether all these members are listed with a loopback address, and so run on this
-    machine.
-    """
+    """Return whether all these members are listed with a loopback address."""
     return all(is_loopback(entry.host) for entry in members)
 
 
 def is_private(lock_file: Path, members: Iterable[Address]) -> str:
-    """Return the type of the lock's file system if it is a local one, which the other members
-    probably cannot see. Otherwise return "".
-    """
+    """Return the type of the lock's file system if other members probably cannot see it, or ""."""
     kind = file_system_of(lock_file.parent)
     return kind if kind in LOCAL_FILE_SYSTEMS and not are_all_here(members) else ""
 
 
 def place_warnings(config: Config) -> Iterator[str]:
-    """Yield the warnings of `check config` about the directory and the file system of
-    HAD_LOCK_FILE.
+    """Yield the warnings of `check config` about the directory and file system of HAD_LOCK_FILE.
 
     A member does not run these checks when it starts, because the file server may hang.
     """
@@ -77,10 +70,7 @@ def place_warnings(config: Config) -> Iterator[str]:
 
 
 def place_advice(config: Config) -> Iterator[str]:
-    """In mode lock, yield advice for `check config` about the file system of HAD_LOCK_FILE.
-
-    For example, on NFSv4 a restart of the file server stops the scheduler for up to 90 s.
-    """
+    """Yield the advice of `check config` about the file system of HAD_LOCK_FILE."""
     if config.arbitration != "lock" or config.lock_file is None:
         return
     kind = file_system_of(config.lock_file.parent)
@@ -97,9 +87,7 @@ def place_advice(config: Config) -> Iterator[str]:
 
 
 def unmounted(path: Path) -> str:
-    """Return the mount point in /etc/fstab to which `path` belongs, if nothing is mounted there.
-    Otherwise return "".
-    """
+    """Return the mount point of `path` in /etc/fstab if nothing is mounted there, or else ""."""
     nearest = _nearest(path, _places_in_fstab())
     return str(nearest) if nearest != ROOT and not nearest.is_mount() else ""
 
@@ -110,8 +98,7 @@ def mount_point_of(path: Path) -> Path:
 
 
 def mounts_to_guard(state: Iterable[Path], lock_file: Path | None) -> list[Path]:
-    """Return the mount points of a shared state that must be checked before each start of the
-    scheduler.
+    """Return the mount points of a shared state to check before each start of the scheduler.
 
     A file system that is not mounted looks like an empty state. The file system of the lock needs
     no check, because a head node cannot get the lock without it.
@@ -121,9 +108,7 @@ def mounts_to_guard(state: Iterable[Path], lock_file: Path | None) -> list[Path]
 
 
 def guard_command(points: Sequence[Path]) -> str:
-    """Return a command for HAD_PRE_START that fails unless a file system is mounted at each of
-    these points.
-    """
+    """Return a command for HAD_PRE_START that fails unless all these points are mounted."""
     if len(points) < 2:
         return f"{MOUNTPOINT} -q {shlex.quote(str(points[0]))}" if points else ""
     each = f'for point; do {MOUNTPOINT} -q "$point" || exit; done'

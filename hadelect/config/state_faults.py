@@ -16,22 +16,14 @@ WILDCARDS = frozenset("*?[")
 
 
 def path_faults(roots: Sequence[Path]) -> Iterator[str]:
-    """Yield a message for each wildcard in these entries of STATE_FILE, and for each mount point at
-    or below an entry or its shadow.
-
-    These checks are cheap.
-    """
+    """Yield a message for each wildcard or mount point in the state. These checks are cheap."""
     yield from wildcards(roots)
     yield from mounts_in_state(roots)
     yield from mounts_in_shadows(roots)
 
 
 def wildcards(roots: Sequence[Path]) -> Iterator[str]:
-    """Yield a message for each entry of STATE_FILE that contains a wildcard, because hadelect does
-    not expand wildcards.
-
-    An existing file that really has such a character in its name is accepted.
-    """
+    """Yield a message for each entry with a wildcard, unless a file really has that name."""
     for root in roots:
         patterns = (path for path in (root, *root.parents) if WILDCARDS & set(path.name))
         if not all(map(os.path.lexists, patterns)):
@@ -55,10 +47,9 @@ def mounts_in_state(roots: Sequence[Path]) -> Iterator[str]:
 
 
 def mounts_in_shadows(roots: Sequence[Path]) -> Iterator[str]:
-    """Yield a message for each mount point in the shadow of an entry of STATE_FILE.
+    """Yield a message for each mount point in the shadow (bind_mounts.py) of an entry.
 
-    The shadow is a hidden copy beside the entry. The replication daemon writes to it for every
-    version, even on the leader.
+    The replication daemon writes to the shadow for every version, even on the leader.
     """
     for root in roots:
         for point in mounts_within(second_copy_of(root)):
@@ -69,9 +60,7 @@ def mounts_in_shadows(roots: Sequence[Path]) -> Iterator[str]:
 
 
 def is_same(one: Path, other: Path) -> bool:
-    """Return whether both paths lead to the same directory entry, perhaps through symbolic links or
-    bind mounts. The entry need not exist yet.
-    """
+    """Return whether both paths lead to the same directory entry, which need not exist yet."""
     try:
         return one.name == other.name and one.parent.samefile(other.parent)
     except OSError:

@@ -39,7 +39,7 @@ def _leading_out(roots: Sequence[Path]) -> Iterator[tuple[Path, Path]]:
 
 
 def _links_below(root: Path) -> Iterator[Path]:
-    """Yield the links of root and of the state's owner. A job's links are its user's own matter."""
+    """Yield the links that the user root or the state's owner owns, and so not those of jobs."""
     try:
         owners = {0, root.stat().st_uid}
     except OSError:

@@ -69,9 +69,6 @@ def boolean(text: str) -> bool:
 
 
 def number(text: str) -> float:
-    """Parse a number, or an arithmetic expression such as `10 * 60`. Raises Refused if the text is
-    neither.
-    """
     value = _evaluated(text)
     if value is None or isinstance(value, bool):
         raise Refused("must be a number", usual_remedy(text))
@@ -81,9 +78,7 @@ def number(text: str) -> float:
 
 
 def _evaluated(text: str) -> float | bool | None:
-    """Return the value of an expression of constants in HTCondor's syntax, or None if the text is
-    not such an expression.
-    """
+    """Evaluate an expression of constants in HTCondor's syntax. Return None for any other text."""
     if len(text) > 200 or "#" in text:
         return None
     for theirs, ours in _AS_PYTHON:
@@ -118,9 +113,7 @@ def _value(node: ast.expr) -> float | bool:
 
 
 def size(text: str) -> int:
-    """Parse a size such as `640000`, `10 MB` or `64k`, and return the number of bytes. Raises
-    Refused if the text is invalid.
-    """
+    """Parse a size such as `640000`, `10 MB` or `64k` into bytes."""
     match = _SIZE.fullmatch(text.strip())
     try:
         found = number(text) if match is None else float(match[1]) * _UNITS[match[2].lower()]
@@ -140,14 +133,11 @@ def path(text: str) -> Path:
 
 
 def paths(text: str) -> tuple[Path, ...]:
-    """Parse a list of absolute paths. Raises Refused if an entry is not an absolute path."""
     return tuple(path(entry) for entry in entries(text))
 
 
 def signal_number(text: str) -> int:
-    """Return the number of a signal that is written as TERM, SIGTERM or 15. Raises Refused for an
-    unknown signal.
-    """
+    """Parse a signal that is written as TERM, SIGTERM or 15."""
     word = text.upper().removeprefix("SIG")
     numbers = {item.name.removeprefix("SIG"): int(item) for item in signal.Signals}
     if word.isascii() and word.isdigit() and int(word) in numbers.values():
@@ -164,9 +154,7 @@ def entries(text: str) -> tuple[str, ...]:
 
 
 def address(entry: str) -> Address:
-    """Parse one entry of a list such as HAD_LIST. The entry is HOST:PORT, and may be enclosed in
-    `<>`. Raises Refused if it is invalid.
-    """
+    """Parse one entry of a list such as HAD_LIST: HOST:PORT, perhaps enclosed in `<>`."""
     bare = entry.removeprefix("<").removesuffix(">")
     if "?" in bare:
         raise Refused(
@@ -188,12 +176,7 @@ def address(entry: str) -> Address:
 
 
 def shared_port(name: str, listed: Iterable[str]) -> Refused:
-    """Return the error for a list whose entries `listed` use the port of HTCondor's
-    condor_shared_port, which hadelect does not support.
-
-    `name` is the list's variable, such as HAD_LIST. The error's remedy shows the list with a port
-    that only the daemon uses.
-    """
+    """Return the error for the list `name`, whose entries use HTCondor's condor_shared_port."""
     port, argument = (41450, "REPLICATION") if name == "REPLICATION_LIST" else (51450, "HAD")
     hosts = [entry.strip("<>").partition("?")[0].rpartition(":")[0] for entry in listed]
     line = ", ".join(f"{host}:{port}" for host in hosts)
@@ -213,11 +196,7 @@ def is_literal(host: str) -> bool:
 
 
 def http_address(text: str) -> tuple[str, int] | None:
-    """Parse `:PORT`, `*:PORT`, `HOST:PORT` or `[V6]:PORT` into a host and a port. Return None for
-    `off`.
-
-    Port 0 means any free port. Raises Refused if the text is invalid.
-    """
+    """Parse `:PORT`, `*:PORT`, `HOST:PORT` or `[V6]:PORT`. Return None for `off`."""
     if text.lower() in {"off", "none", "false"}:
         return None
     host, colon, port = text.rpartition(":")
@@ -228,9 +207,7 @@ def http_address(text: str) -> tuple[str, int] | None:
 
 
 def usual_remedy(text: str) -> str:
-    """Return advice if an invalid value shows a habit from other configuration languages, such as
-    quotes, a unit or a trailing comment. Otherwise return "".
-    """
+    """Return advice for a habit from other configuration languages, such as quotes, or else ""."""
     if "#" in text:
         return COMMENT_REMEDY
     if re.fullmatch(r"\d+,\d+", text):
@@ -241,9 +218,7 @@ def usual_remedy(text: str) -> str:
 
 
 def has_comment(text: str) -> bool:
-    """Return whether the text seems to end with a `# comment`. In this language, such a comment is
-    part of the value.
-    """
+    """Return whether the text seems to end with a `# comment`, which is then part of the value."""
     return COMMENT.search(text) is not None
 
 
@@ -260,9 +235,6 @@ def has_comment(text: str) -> bool:
 
 
 def arguments(text: str) -> tuple[str, ...]:
-    """Split the value of a variable into the arguments of a command. Raises Refused if a quote is
-    not closed.
-    """
     if len(text) > 1 and text[0] == text[-1] == '"' and '"' not in text[1:-1].replace('""', ""):
         return _new_syntax(text)
     words = shlex.shlex(text.replace('\\"', "\0").replace("\\'", "\1"), posix=True)
@@ -274,9 +246,6 @@ def arguments(text: str) -> tuple[str, ...]:
 
 
 def environment(text: str) -> tuple[tuple[str, str], ...]:
-    """Parse environment variables such as `A=1;B=2` into pairs of name and value, in their written
-    order. Raises Refused if the text is invalid.
-    """
     if text.startswith('"'):
         items = _new_syntax(text)
     else:
@@ -326,11 +295,7 @@ def _new_syntax(text: str) -> tuple[str, ...]:
 
 
 def port_of(text: str) -> int | None:
-    """Return the PORT of `-p PORT` in the value of HAD_ARGS or REPLICATION_ARGS, or None if the
-    value has no -p.
-
-    Raises Refused for an invalid port or an unknown option.
-    """
+    """Return the PORT of `-p PORT` in HAD_ARGS or REPLICATION_ARGS, or None if there is no -p."""
     words = arguments(" ".join(text.split()))
     port: int | None = None
     expected = iter(words)
@@ -358,9 +323,8 @@ def port_of(text: str) -> int | None:
 T = TypeVar("T")
 DEFAULT = Place("default")
 PRESET = Place("HAD_PRESET")
-MOST_VOTERS = 64  # This equals the core's TERM_STRIDE. With more voters, terms would not be unique.
-# At most this many unknown names are examined, because finding a similar name takes a millisecond
-# each time.
+MOST_VOTERS = 64  # The core's TERM_STRIDE. With more voters, terms would not be unique.
+# Only so many unknown names are examined, because each search for a similar name takes about 1 ms.
 MOST_UNKNOWN = 50
 # Similarity ranges from 0 to 1. Below this value, two names have little in common.
 LEAST_SIMILARITY = 0.7
@@ -369,28 +333,20 @@ INSTEAD = {"HAD_PORT": "HAD_ARGS = -p PORT"}
 
 
 class Settings:
-    """A Settings object returns the typed value of each configuration variable, and collects errors
-    and warnings in the order in which they are found.
-
-    Reading an invalid value adds an error and returns the variable's default.
-    """
+    """The typed values of the variables, and the errors and warnings in the order of discovery."""
 
     def __init__(self, language: Language) -> None:
         self.macros: Macros = language.macros
         self.language = language
         self.errors: list[str] = [finding.line for finding in language.errors]
-        # `unresolved` is True if this member's entry cannot be found now, but may be found later,
-        # for example when a name resolves.
-        self.unresolved = False
-        self.whose = False  # `whose` is True if we cannot tell which entry is this member's.
-        self.absent: set[str] = set()  # These errors were added with `absence_error`.
-        # `is_client` is True if the settings are read by a client, which only contacts the members.
-        self.is_client = False
-        # `refused` contains the variables whose value was invalid, and was replaced by the default.
-        self.refused: set[str] = set()
+        self.unresolved = False  # Our entry cannot be found now, but may be found later.
+        self.whose = False  # We cannot tell which entry is this member's.
+        self.absent: set[str] = set()  # The errors that were added with `absence_error`.
+        self.is_client = False  # The reader is a client, which only contacts the members.
+        self.refused: set[str] = set()  # The variables whose value was invalid.
         self.warnings: list[str] = [finding.line for finding in language.warnings]
         self._preset: dict[str, str] = {}
-        # `_htcondors` contains the defaults that come from HTCondor's variables.
+        # The defaults that come from HTCondor's variables.
         self._htcondors: dict[str, tuple[str, Place]] = {}
         self._rows = {row.name: row for row in VARIABLES if "<X>" not in row.name}
         self.controllee = self._parsed("HAD_CONTROLLEE", _controllee_name)
@@ -399,26 +355,17 @@ class Settings:
 
     @property
     def variables(self) -> tuple[tuple[str, Variable], ...]:
-        """Return the name and the schema row of every variable. In the names, <X> is replaced by
-        the scheduler's name.
-        """
+        """Return each variable's name, with <X> replaced by the scheduler's name, and its row."""
         return tuple(self._rows.items())
 
     def set_htcondor_defaults(self, defaults: dict[str, tuple[str, Place]]) -> None:
-        """Replace the defaults of some of hadelect's variables by values derived from HTCondor's
-        variables, such as HAD_LOCK_FILE from HA_LOCK_URL.
-
-        `defaults` maps the name of hadelect's variable to its value, and to where HTCondor's
-        variable is set, for error messages. A value that the administrator has set still wins.
-        """
+        """Replace some defaults by values from HTCondor's variables, such as HA_LOCK_URL."""
         self._htcondors = defaults
 
     # --- Reading values ---
 
     def text(self, name: str) -> str:
-        """Return the variable's value or default as text, with all references expanded. Return ""
-        if it has neither.
-        """
+        """Return the value or default with all references expanded, or "" if there is neither."""
         return self._parsed(name, str)
 
     def boolean(self, name: str) -> bool:
@@ -494,11 +441,7 @@ class Settings:
         return os.path.exists(state_dir / RECORD_FILE)  # noqa: PTH110 - it never raises
 
     def _names_shared_port(self, texts: Iterable[str]) -> bool:
-        """Return whether one of these list entries uses the port of HTCondor's condor_shared_port.
-
-        This is checked only if the scheduler is one of HTCondor's daemons, or if
-        HAD_USE_SHARED_PORT is set.
-        """
+        """Return whether one of these list entries uses the port of condor_shared_port."""
         is_htcondor = self.controllee.upper() in HTCONDOR_DAEMONS
         if not is_htcondor and not self.is_set("HAD_USE_SHARED_PORT"):
             return False
@@ -509,9 +452,7 @@ class Settings:
         return any(entry.strip("<>").endswith(f":{port}") for entry in texts)
 
     def is_set(self, name: str) -> bool:
-        """Return whether the administrator has given this variable a value, even one that equals
-        the default.
-        """
+        """Return whether the administrator has set a value, even one that equals the default."""
         return self.macros.find(name) is not None
 
     def is_default(self, name: str) -> bool:
@@ -519,9 +460,7 @@ class Settings:
         return self._raw(name)[1] in (DEFAULT, PRESET)
 
     def undefined(self, name: str) -> tuple[str, ...]:
-        """Return the names that this variable's value uses as $(NAME), but that nobody has
-        defined.
-        """
+        """Return the undefined names that this variable's value uses as $(NAME)."""
         try:
             return self.macros.undefined_in(self._raw(name)[0])
         except Refused:
@@ -533,11 +472,9 @@ class Settings:
         self._note(self.errors, name, allowed, remedy)
 
     def absence_error(self, name: str, allowed: str, remedy: str) -> None:
-        """Add an error which says that the file or user in the variable `name` does not exist, and
-        note that this may be temporary.
+        """Add an error about a missing file or user, and note that this may be temporary.
 
-        A later mount may bring the file, or a directory service the user. `allowed` is the message
-        that says what is wrong, and `remedy` says what to do.
+        A later mount may bring the file, or a directory service may bring the user.
         """
         before = len(self.errors)
         self.error(name, allowed, remedy)
@@ -584,11 +521,7 @@ class Settings:
         return " ".join(setting.split()[:3]) if is_program else setting
 
     def _refuse(self, name: str, refused: Refused) -> None:
-        """Add an error for the invalid value of this variable.
-
-        If the value uses an undefined $(NAME), the error mentions it, because that is the usual
-        cause.
-        """
+        """Add an error for an invalid value, and name any undefined $(NAME), the usual cause."""
         raw, place = self._raw(name)
         if place is DEFAULT and any(f"$({other})" in raw for other in self.refused):
             return  # The other variable has been reported.
@@ -602,21 +535,13 @@ class Settings:
     # --- All variables at once ---
 
     def in_force(self) -> tuple[tuple[str, str], ...]:
-        """Return a pair of name and value for each of hadelect's variables. The value is the
-        configured or default text, with all $(NAME) expanded.
-
-        This also checks all values, and adds an error to `self.errors` for each invalid one.
-        """
+        """Return all names with their expanded texts, and add an error for each invalid value."""
         for name, row in self._rows.items():
             self.value(name, row)
         return tuple((name, self.text(name)) for name in self._rows)
 
     def value(self, name: str, row: Variable) -> object:
-        """Return the value of the variable `name`, or None if it is empty.
-
-        `row` is the variable's description in schema.py. It decides the type of the result, such as
-        a bool, a number of seconds or a Path.
-        """
+        """Return the variable's value in the type that `row` gives, or None if it is empty."""
         if not self.text(name):
             return None
         ask: dict[Kind, Callable[[str], object]] = {
@@ -637,11 +562,7 @@ class Settings:
         return ask[row.kind](name)
 
     def warn_unknown(self) -> None:
-        """Warn about each defined name that looks like one of hadelect's variables but is unknown,
-        because it is probably misspelt.
-
-        A name that the configuration uses as $(NAME) is not reported.
-        """
+        """Warn about names that look like misspelt variables, unless a $(NAME) uses them."""
         known = {*(name.upper() for name in self._rows), *WITHOUT_EFFECT, "HAD", "REPLICATION"}
         referenced = self.macros.referenced()
         unknown = 0
@@ -666,8 +587,7 @@ class Settings:
     # --- Internal ---
 
     def _scheduler_prefix(self) -> str:
-        """Return the prefix, such as "SLURMCTLD_", that marks a variable as one of hadelect's own
-        for this scheduler. An unknown name with this prefix is probably misspelt.
+        """Return the prefix of hadelect's own variables for this scheduler, such as "SLURMCTLD_".
 
         For an HTCondor daemon, the prefix is narrower, such as "NEGOTIATOR_CHECK", because HTCondor
         has many NEGOTIATOR_* variables of its own.
@@ -723,11 +643,7 @@ class Settings:
 
 
 def _nearest(name: str, known: Iterable[str]) -> str:
-    """Return the known variable that is most similar to the unknown `name`, or "" if none is
-    similar enough.
-
-    A known variable also matches if `name` is similar only to its beginning.
-    """
+    """Return the known variable whose name or beginning is most similar to `name`, or else ""."""
     prefix, _, word = name[:80].partition("_")
     rows = [row for row in known if row.upper().startswith(f"{prefix}_")]
 
@@ -743,11 +659,7 @@ def _nearest(name: str, known: Iterable[str]) -> str:
 
 
 def margin(settings: Settings) -> float:
-    """Return HAD_LEASE_MARGIN in seconds.
-
-    If it is not set, return a sixth of the lease, but at least 0.25 s if the lease is longer than
-    0.5 s.
-    """
+    """Return HAD_LEASE_MARGIN, or its default for the configured lease, in seconds."""
     lease = settings.seconds("HAD_LEASE_DURATION")
     return settings.seconds("HAD_LEASE_MARGIN") or max(lease / 6, 0.25 if lease > 0.5 else 0)
 
@@ -773,14 +685,12 @@ def _controllee_name(text: str) -> str:
 #    host.
 
 LONGEST_LEASE = LONGEST_LEASE_MS / 1000
-LEAST_MARGIN = 1 / 6  # This is a fraction of the lease.
+LEAST_MARGIN = 1 / 6  # A fraction of the lease.
 
 
 @frozen_struct
 class Timing:
-    """A Timing contains the heartbeat interval, the length of the lease, and the margin, all in
-    seconds.
-    """
+    """All values are in seconds."""
 
     heartbeat: float
     lease: float
@@ -788,12 +698,7 @@ class Timing:
 
 
 def timing_written(settings: Settings) -> Timing:
-    """Return the heartbeat interval, lease and margin as they are configured, without correcting
-    unsafe values that the administrator has set.
-
-    If HAD_HEARTBEAT_INTERVAL is not set and its default is too long for the lease, the interval is
-    a sixth of the lease.
-    """
+    """Return the configured timing, without correcting unsafe values of the administrator."""
     heartbeat = settings.seconds("HAD_HEARTBEAT_INTERVAL")
     lease, its_margin = settings.seconds("HAD_LEASE_DURATION"), margin(settings)
     fits = 4 * heartbeat <= lease and its_margin + 2 * heartbeat <= lease
@@ -803,12 +708,7 @@ def timing_written(settings: Settings) -> Timing:
 
 
 def timing_in_force(settings: Settings) -> Timing:
-    """Return the heartbeat interval, lease and margin that this member really uses.
-
-    Mode none uses the configured values. The other modes make the margin at least a sixth of the
-    lease, and the heartbeat interval at most a quarter of the lease. Mode majority also limits the
-    lease to LONGEST_LEASE.
-    """
+    """Return the timing that this member really uses, made safe by the rules above."""
     asked, mode = timing_written(settings), settings.word("HAD_ARBITRATION")
     if mode == "none":
         return asked

@@ -20,7 +20,7 @@ TEMPORARY = (Path("/tmp"), Path("/var/tmp"))  # noqa: S108 - Nothing is written 
 
 
 def volatile_warnings(config: Config, file: Path | None) -> Iterator[str]:
-    """Yield the warning, unless the pool is a trial. `file` is the configuration's, if known."""
+    """Yield the warning, unless the pool is a trial. `file` is the configuration file, if known."""
     if not _is_trial(config, file) and (why := why_volatile(config.state_dir)):
         yield (
             f"HAD_STATE_DIR = {config.state_dir}: {why}. This member then forgets its vote and its"

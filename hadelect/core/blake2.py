@@ -1,4 +1,4 @@
-"""This module computes BLAKE2b with a digest of 8 bytes, the same on every build of Python.
+"""Computes BLAKE2b with a digest of 8 bytes, the same on every build of Python.
 
 The flight record stores these digests, so their values must never change. In FIPS mode, RHEL's
 hashlib has only the BLAKE2b of 64 bytes, and a shorter digest is not a part of the longer one. On
@@ -13,8 +13,7 @@ from math import isqrt
 _DIGEST_BYTES = 8
 _BLOCK_BYTES = 128
 _WORD = (1 << 64) - 1
-# These are the first 64 bits after the point of the square roots of the first eight primes (section
-# 2.6).
+# The first 64 bits after the point of the square roots of the first eight primes (section 2.6).
 _IV = tuple(isqrt(prime << 128) & _WORD for prime in (2, 3, 5, 7, 11, 13, 17, 19))
 # Each round takes the 16 words of a block in this order, one hex digit each (section 2.7).
 _SIGMA = (
@@ -41,7 +40,6 @@ _MIXINGS = tuple(
 
 
 def short_digest(message: bytes) -> str:
-    """Return the 8-byte BLAKE2b digest of `message` as 16 hex digits."""
     try:
         return hashlib.blake2b(message, digest_size=_DIGEST_BYTES).hexdigest()
     except (AttributeError, TypeError, ValueError):
@@ -50,10 +48,7 @@ def short_digest(message: bytes) -> str:
 
 
 def without_hashlib(message: bytes) -> str:
-    """Compute the 8-byte BLAKE2b digest of `message` in pure Python, as 16 hex digits.
-
-    This is some hundred times slower than hashlib.
-    """
+    """Compute the digest in pure Python, which is some hundred times slower than hashlib."""
     state = [_IV[0] ^ 0x01010000 ^ _DIGEST_BYTES, *_IV[1:]]
     for begin in range(0, len(message) or 1, _BLOCK_BYTES):
         end = min(begin + _BLOCK_BYTES, len(message))
@@ -63,11 +58,7 @@ def without_hashlib(message: bytes) -> str:
 
 
 def _compress(state: list[int], block: bytes, bytes_so_far: int, *, is_last: bool) -> list[int]:
-    """Mix one block of the message into the hash state, and return the new hash state.
-
-    This is the function F of RFC 7693, section 3.2, with the mixing function G written into its
-    loop.
-    """
+    """Compute the function F of RFC 7693, section 3.2, with the function G written into it."""
     words = struct.unpack("<16Q", block)
     square = [*state, *_IV]
     square[12] ^= bytes_so_far

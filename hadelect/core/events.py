@@ -1,4 +1,4 @@
-"""This module defines the events: everything that can happen to a member, as input for the core.
+"""The events: everything that can happen to a member, as input for the core.
 
 An order, such as Handover or Drain, has an `id`. The core replies with an Answer that has the same
 `id`.
@@ -22,16 +22,15 @@ from hadelect.core.vocabulary import (
 
 @frozen_struct
 class Tick:
-    """A Tick wakes the core, so that it can act on its timeouts."""
+    """Wakes the core, so that it can act on its timeouts."""
 
-    # `due` is when the core wanted to wake up. If the present time is much later, the kernel has
-    # not scheduled this process.
+    # When the core wanted to wake up. If it is much later now, this process was not scheduled.
     due: Millis
 
 
 @frozen_struct
 class Received:
-    """A Received says that a message from a peer has arrived.
+    """A message from a peer has arrived.
 
     The runtime has already checked the pool, the sender and (except in a Hello) the sender's
     settings.
@@ -43,7 +42,7 @@ class Received:
 
 @frozen_struct
 class PeerRefused:
-    """A PeerRefused tells the core that the runtime has refused a connection with `sender`.
+    """The runtime has refused a connection with `sender`.
 
     For example, that HAD has another mode or list of members, uses our own name, or speaks another
     protocol. In mode lock, this event also reports that the lock file cannot be used. `sender` is
@@ -56,21 +55,14 @@ class PeerRefused:
 
     sender: Name
     because: str
-    # `hello` is the peer's Hello, or None if there is no Hello that can be believed.
-    hello: Hello | None = None
-    # `lacks_state` is set only if `sender` is the lock. It says why the scheduler's state is
-    # missing on this machine, too.
-    lacks_state: str = ""
-    # `is_twin` says that the caller is a second machine under a peer's name (membership/twins.py).
-    is_twin: bool = False
+    hello: Hello | None = None  # None if there is no Hello that can be believed.
+    lacks_state: str = ""  # Only for the lock: why the scheduler's state is missing here, too.
+    is_twin: bool = False  # A second machine calls under a peer's name (membership/twins.py).
 
 
 @frozen_struct
 class HandshakeFailed:
-    """A HandshakeFailed says that the hadelect at a peer's address cannot be verified.
-
-    That hadelect has another certificate authority or another TLS setting than ours.
-    """
+    """The hadelect at a peer's address has another certificate authority or TLS setting."""
 
     peer: Name
     because: str
@@ -78,7 +70,7 @@ class HandshakeFailed:
 
 @frozen_struct
 class DeathNotice:
-    """A DeathNotice says that a leader's supervisor has announced the death of its scheduler.
+    """A leader's supervisor has announced the death of its scheduler.
 
     The core believes the notice only if the secret in `proof` matches the hash in that leader's
     heartbeats.
@@ -89,17 +81,15 @@ class DeathNotice:
 
 @frozen_struct
 class SupervisorReady:
-    """A SupervisorReady says that no process of an earlier scheduler is left on this machine."""
+    """No process of an earlier scheduler is left on this machine."""
 
-    # `secret_hash` is the SHA-256 of the secret for this member's next leadership.
-    secret_hash: str
-    # `has_program` is False if HAD was started as a witness, and so cannot run the scheduler.
-    has_program: bool = True
+    secret_hash: str  # The SHA-256 of the secret for this member's next leadership.
+    has_program: bool = True  # False if HAD was started as a witness.
 
 
 @frozen_struct
 class OrphanStillRunning:
-    """An OrphanStillRunning says that a process of an earlier scheduler may still run here.
+    """A process of an earlier scheduler may still run here.
 
     The member is then unfit, until the supervisor reports that no such process is left.
     """
@@ -109,62 +99,42 @@ class OrphanStillRunning:
 
 @frozen_struct
 class ForeignControllee:
-    """A ForeignControllee says that a scheduler runs on this machine that hadelect did not start.
+    """A scheduler runs on this machine that hadelect did not start."""
 
-    If `because` is empty, that scheduler has exited.
-    """
-
-    because: str
+    because: str  # Empty if that scheduler has exited.
 
 
 @frozen_struct
 class ActivationChanged:
-    """An ActivationChanged says whether the cut-over (`hadelect activate`) is in force here.
+    """Says whether `hadelect activate` is in force here. If not, this member may not lead."""
 
-    Before the cut-over, and after `hadelect deactivate`, this member may not lead.
-    """
-
-    # `because` says that the member waits for `hadelect activate`, or was deactivated. It is "" if
-    # the member is activated.
-    because: str
-    # `is_deactivated` says that the member was deactivated. Then it does not vote either.
-    is_deactivated: bool = False
+    because: str  # Why the member is not activated, or "" if it is.
+    is_deactivated: bool = False  # After `hadelect deactivate`, the member does not vote either.
 
 
 @frozen_struct
 class ReadinessChanged:
-    """A ReadinessChanged says that this head node has become "ready" or "not ready".
+    """This head node has become "ready" or "not ready".
 
     A head node is not ready if a scheduler here would not serve users well, for example because its
     slurm.conf differs from the leader's.
     """
 
-    # `because` says why the member is not ready. It is "" if the member is ready.
-    because: str
-    # `is_unable` says that the reason is grave, such as a service address or a state that the
-    # member cannot take.
-    is_unable: bool = False
+    because: str  # Empty if the member is ready.
+    is_unable: bool = False  # See `Fitness.is_unable`.
     name: str = ""  # From fault_names.py.
 
 
 @frozen_struct
 class ServiceChanged:
-    """A ServiceChanged brings new results of this member's checks whether the scheduler works.
-
-    For example, the runtime queries the scheduler as a user would, and reports that it gets no
-    answer.
-    """
+    """New results of this member's checks whether the scheduler serves users."""
 
     report: ServiceReport
 
 
 @frozen_struct
 class ServiceLogged:
-    """A ServiceLogged asks the core to write `event` to the log and the history.
-
-    It comes from the runtime's checks of the scheduler, for example when the scheduler has begun to
-    answer queries.
-    """
+    """An event for the log and the history, from the runtime's checks of the scheduler."""
 
     event: LogEvent
     warning: bool = False
@@ -172,10 +142,7 @@ class ServiceLogged:
 
 @frozen_struct
 class SchedulerStuck:
-    """A SchedulerStuck says that the scheduler of this term will never answer again.
-
-    So the leader ends the scheduler without waiting for further health probes.
-    """
+    """The scheduler will never answer again, so the leader ends it without further probes."""
 
     term: Term
     because: str
@@ -183,29 +150,22 @@ class SchedulerStuck:
 
 @frozen_struct
 class ControlleeChanged:
-    """A ControlleeChanged says that the scheduler of `term` has started, ended or cannot be killed.
-
-    The supervisor has verified this. The state STOPPED means that no process of the scheduler is
-    left.
-    """
+    """The supervisor has verified that the scheduler has started, has ended or cannot be killed."""
 
     term: Term
     state: ControlleeState
     pid: int = 0
     since: str = ""
     because: str = ""
-    # `asked` says that the leadership has ended for good, so its scheduler can never start again.
-    # It is False after a crash, and after a stop for a restart.
+    # The leadership has ended for good, so its scheduler can never start again. False after a
+    # crash, and after a stop for a restart.
     asked: bool = False
-    # `exec_failed` says that the scheduler's program could not be executed.
     exec_failed: bool = False
-    # `lacks_state` says that the scheduler was not started, because its state files are gone.
-    lacks_state: bool = False
-    # `secret` proves the end of this leadership to the other members. It is set only with `asked`,
-    # and only if the supervisor has answered.
+    lacks_state: bool = False  # The scheduler was not started, because its state files are gone.
+    # Proves the end of this leadership to the other members. It is set only with `asked`, and only
+    # if the supervisor has answered.
     secret: str = ""
-    # With `asked`, `next_secret_hash` replaces the hash for this member's next leadership.
-    next_secret_hash: str = ""
+    next_secret_hash: str = ""  # With `asked`, the new hash for this member's next leadership.
     # Why the scheduler was killed, or "" if it has ended by itself or by its stop signal. With
     # `asked`, `because` only says why the stop was ordered. After a kill, `since` is its time.
     killed: str = ""
@@ -220,10 +180,7 @@ class KilledStopFound:
 
 @frozen_struct
 class ActionFinished:
-    """An ActionFinished says how a hook, a probe or another action has ended.
-
-    `id` is the id of the Run effect that asked for the action.
-    """
+    """The result of the Run effect with this `id`."""
 
     id: int
     outcome: Outcome
@@ -232,19 +189,15 @@ class ActionFinished:
 
 @frozen_struct
 class ReplicaChanged:
-    """A ReplicaChanged brings the local replication daemon's report about our copy of the state."""
+    """The local replication daemon's report about our copy of the state."""
 
     replica: Replica
-    # `silent` says that the daemon does not answer. Then `replica` is not its own report.
-    silent: bool = False
+    silent: bool = False  # The daemon does not answer, so `replica` is not its own report.
 
 
 @frozen_struct
 class ReplicationLogged:
-    """A ReplicationLogged brings a line for log and history from the replication daemon.
-
-    For example, the daemon has made a saved copy, or an operator has accepted a loss.
-    """
+    """A line for the log and the history, from the replication daemon."""
 
     because: str
     warning: bool = False
@@ -252,21 +205,14 @@ class ReplicationLogged:
 
 @frozen_struct
 class Persisted:
-    """A Persisted says that a write of the member's record has reached the disk.
-
-    The writes are numbered. This event confirms the write with the number `serial`, and all earlier
-    ones.
-    """
+    """The write `serial` of the record, and all earlier writes, have reached the disk."""
 
     serial: int
 
 
 @frozen_struct
 class PersistFailed:
-    """A PersistFailed says that the member's record could not be written to disk, and why.
-
-    `serial` is the number of the write that has failed.
-    """
+    """The write `serial` of the record has failed."""
 
     serial: int
     because: str
@@ -274,57 +220,44 @@ class PersistFailed:
 
 @frozen_struct
 class Handover:
-    """A Handover is an operator's order to move the leadership to another head node."""
+    """An operator's order to move the leadership to another head node."""
 
     id: int
-    # `to` is the successor, or None if the leader shall choose one.
-    to: Name | None
+    to: Name | None  # None if the leader shall choose the successor.
     because: str
-    # `force` moves the leadership even if the scheduler cannot be killed, if no other head node is
-    # fit, or if changes would be lost.
+    # Move the leadership even if the scheduler cannot be killed, if no other head node is fit, or
+    # if changes would be lost.
     force: bool = False
     dry_run: bool = False
-    # `even_if_not_ready` moves the leadership even if the successor cannot take the service address
-    # or the state.
+    # Move the leadership even if the successor cannot take the service address or the state.
     even_if_not_ready: bool = False
 
 
 @frozen_struct
 class MakeWay:
-    """A MakeWay is hadelect's own order to hand over to `to` because of trouble on the leader.
-
-    The leader has found that its scheduler cannot serve users here, and that `to` could do better.
-    """
+    """An automatic order to hand over, because the scheduler cannot serve users on this leader."""
 
     id: int
     to: Name
     because: str
-    # `cannot_save` says that the leader's disk is full. The leader then hands over even if its last
-    # changes cannot be copied.
+    # The leader's disk is full, so the leader hands over even if its last changes cannot be copied.
     cannot_save: bool = False
-    unsaved_ms: Millis = Millis(0)  # For so long, the full disk has taken no save.
+    unsaved_ms: Millis = Millis(0)  # For how long the full disk has prevented saving the state.
 
 
 @frozen_struct
 class Drain:
-    """A Drain is an operator's order to drain or undrain this member.
-
-    A drained member does not lead, but still votes.
-    """
+    """An operator's order to drain or undrain. A drained member does not lead, but still votes."""
 
     id: int
     drained: bool
     because: str
-    # `force` drains the member even if no other head node could lead.
-    force: bool = False
+    force: bool = False  # Drain the member even if no other head node could lead.
 
 
 @frozen_struct
 class Retry:
-    """A Retry is an operator's order to forget this member's failures and its cooldown.
-
-    The operator gives this order after repairing the cause of the failures.
-    """
+    """An operator's order to forget this member's failures and its cooldown, after a repair."""
 
     id: int
     because: str
@@ -332,25 +265,23 @@ class Retry:
 
 @frozen_struct
 class ChangePool:
-    """A ChangePool is an operator's order to give the pool these head nodes and witnesses."""
+    """An operator's order to give the pool these head nodes and witnesses."""
 
     id: int
     members: tuple[Name, ...]
     witnesses: tuple[Name, ...]
     because: str
-    # `seen` is the id of the agreed configuration that the operator wants to change. The order is
-    # refused if the pool has another configuration by now.
+    # The agreed configuration that the operator wants to change. The order is refused if the pool
+    # has another configuration by now.
     seen: ConfigId
-    # `lease_ms` is the new lease, or 0 if the lease stays as it is.
-    lease_ms: Millis = Millis(0)
-    # `force` makes the change even if a new member does not answer.
-    force: bool = False
+    lease_ms: Millis = Millis(0)  # 0 if the lease stays as it is.
+    force: bool = False  # Make the change even if a new member does not answer.
     dry_run: bool = False
 
 
 @frozen_struct
 class ForcePool:
-    """A ForcePool is an operator's order to go on without the `lost` members (`member force`).
+    """An operator's order to go on without the `lost` members (`member force`).
 
     The operator vouches that these members are gone for good. The order is for a pool that cannot
     elect a leader without them.
@@ -363,52 +294,41 @@ class ForcePool:
 
 @frozen_struct
 class HoldPool:
-    """A HoldPool is an operator's order to begin or to end a pause or disable.
-
-    During a pause or disable, the scheduler stays on one member, and no other member may lead.
-    """
+    """An operator's order to begin or to end a pause or disable."""
 
     id: int
-    # `hold` is the pause or disable to begin. It is None if the present one shall end.
-    hold: Hold | None
+    hold: Hold | None  # None if the present hold shall end.
     because: str
-    # `lost` names the member that keeps the scheduler, if that member is gone and so cannot end the
-    # pause or disable itself.
-    lost: Name | None = None
-    # `absent` names the lost members without which the pause or disable begins.
-    absent: tuple[Name, ...] = ()
+    lost: Name | None = None  # The holder, if it is gone and so cannot end the hold itself.
+    absent: tuple[Name, ...] = ()  # The lost members without which the hold begins.
     dry_run: bool = False
 
 
 @frozen_struct
 class Restart:
-    """A Restart is an operator's order to restart the scheduler on the same leader."""
+    """An operator's order to restart the scheduler on the same leader."""
 
     id: int
     because: str
-    # With `stop_only`, the scheduler stays stopped until the next Restart, or until a pause or
-    # disable ends.
+    # The scheduler stays stopped until the next Restart, or until a hold ends.
     stop_only: bool = False
 
 
 @frozen_struct
 class Shutdown:
-    """A Shutdown asks this daemon to stop cleanly, for example after SIGTERM."""
+    """Asks this daemon to stop cleanly, for example after SIGTERM."""
 
     because: str
 
 
 @frozen_struct
 class Reloaded:
-    """A Reloaded says that the configuration file was read again."""
+    """The configuration file was read again."""
 
-    # `rules` are valid from the next step on. Their identity is always the old one.
-    rules: Rules
+    rules: Rules  # Valid from the next step on. Their identity is always the old one.
     because: str
-    # `warning` says that the new configuration was refused, in whole or in part.
-    warning: bool = False
-    # `unchanged` says that every variable has the same value as before.
-    unchanged: bool = False
+    warning: bool = False  # The new configuration was refused, in whole or in part.
+    unchanged: bool = False  # Every variable has the same value as before.
 
 
 # The sender of an Order waits for an Answer.

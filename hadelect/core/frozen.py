@@ -1,4 +1,4 @@
-"""This module makes immutable classes that are written like dataclasses, but built by msgspec.
+"""Makes immutable classes that are written like dataclasses, but built by msgspec.
 
 A daemon has some 200 such classes, and each step makes a few new values. Real dataclasses are too
 slow: generating their methods takes a fifth of the daemon's start, and running these methods takes
@@ -17,8 +17,7 @@ if TYPE_CHECKING:
     from dataclasses import replace as replace  # noqa: PLC0414 - re-exported
 
     class Frozen(msgspec.Struct):
-        """Frozen is a base class for an immutable struct (State) that has a mutable subclass
-        (Draft).
+        """The base class for an immutable struct (State) that has a mutable subclass (Draft).
 
         mypy forbids a mutable subclass of a frozen class. So mypy sees this definition, which is
         not frozen. At run time, a frozen definition replaces it.
@@ -48,7 +47,6 @@ astuple = msgspec.structs.astuple
 
 
 def is_frozen(kind: Any) -> bool:
-    """Return whether `kind` is a msgspec.Struct class, such as `frozen_struct` makes."""
     return isinstance(kind, type) and issubclass(kind, msgspec.Struct)
 
 
@@ -81,7 +79,6 @@ def stored_names(kind: Any) -> dict[str, str]:
 
 
 def as_stored(value: Any) -> dict[str, Any]:
-    """Return the fields of a frozen struct as a dict whose keys are their names on disk."""
     return {key: getattr(value, name) for key, name in stored_names(type(value)).items()}
 
 

@@ -1,4 +1,4 @@
-"""This module has the entry points of the core: `boot`, `step` and `wake_at`.
+"""The entry points of the core.
 
 The runtime calls `boot` once, `step` for every event, and `wake_at` to learn when the next Tick is
 due.
@@ -114,7 +114,7 @@ from hadelect.core.vocabulary import (
 
 __all__ = ["boot", "step", "wake_at"]
 
-# Two log lines about the same refused peer are at least REFUSAL_QUIET_MS apart.
+# The least time between two log lines about the same refused peer.
 REFUSAL_QUIET_MS = 10_000
 
 
@@ -186,10 +186,7 @@ def boot(rules: Rules, found: Record | None, same_boot: bool, now: Millis) -> De
 
 
 def restore_promise(rules: Rules, state: Draft, found: Record, *, same_boot: bool) -> None:
-    """Restore from the record the promise to a leader that this member made before it restarted.
-
-    After a clean stop in the same boot, also restore the time until which the member may not vote.
-    """
+    """Restore the last promise from the record, and the vote embargo after a clean stop."""
     exact = found.clean and same_boot
     if exact and found.embargo_until > state.now:
         state.embargo_until = found.embargo_until
@@ -238,8 +235,7 @@ def hold_of(state: State) -> Hold | None:
 def handle(rules: Rules, state: Draft, event: Event) -> None:
     """Pass the event to its handler, and then advance every operation that takes several events.
 
-    These are, for example, a drain, a resignation, a change of the mode and a clean stop. A leader
-    whose lease has ended leaves its role first, so that no handler acts on an ended lease.
+    A leader whose lease has ended leaves its role first, so that no handler acts on an ended lease.
     """
     if state.leading and state.now >= state.leading.authority_until:
         why = logged(Kind.LOCK_RAN_OUT if rules.uses_lock else Kind.LEASE_RAN_OUT)
@@ -263,8 +259,8 @@ def handle(rules: Rules, state: Draft, event: Event) -> None:
 def update_state_mark(rules: Rules, state: Draft) -> None:
     """Keep this leader's state mark up to date, and start the scheduler if it waits for that mark.
 
-    The mark says in which term and on which state the scheduler runs. The first start waits until
-    enough voters have stored the mark. So a new mark goes out in a heartbeat at once.
+    The first start waits until enough voters have stored the mark. So a new mark goes out in a
+    heartbeat at once.
     """
     start_gate.ask_again_if_outdated(rules, state)
     if start_gate.mark_start(rules, state):
@@ -273,10 +269,7 @@ def update_state_mark(rules: Rules, state: Draft) -> None:
 
 
 def on_quitting(state: Draft, event: Event) -> None:
-    """Handle an event while HAD is stopping and waits only for the last write of its record.
-
-    Exit if the event says that this write has succeeded or failed. Ignore every other event.
-    """
+    """Exit when the last write of the record has ended, and ignore every other event."""
     # The last record lists all promises of the member, so the member must not make another one.
     match event:
         case Persisted(serial):
@@ -358,11 +351,7 @@ def dispatch_command(rules: Rules, state: Draft, event: Command) -> None:
 
 
 def on_persisted(rules: Rules, state: Draft, written: Persisted) -> None:
-    """Go on with all that has waited for this write of the member's record to reach the disk.
-
-    For example, a candidate may count its own vote only now, and a standby tells the leader that it
-    has stored the state mark.
-    """
+    """Go on with everything that has waited for this write of the record to reach the disk."""
     if state.durable < state.mode_serial:  # The other members wait to hear of our stored mode.
         state.report_due = state.now
     has_new_mark = state.durable < state.mark_serial <= written.serial
@@ -419,8 +408,7 @@ def on_handshake_failed(rules: Rules, state: Draft, failed: HandshakeFailed) -> 
 def is_refusal_news(view: PeerView, because: str, now: Millis) -> bool:
     """Return whether this reason for refusing a peer should be logged.
 
-    A reason is logged if it is new, but at most once in REFUSAL_QUIET_MS. Two HADs with one name
-    would otherwise fill the log, because they change the reason again and again.
+    Two HADs with one name change the reason again and again, and must not fill the log.
     """
     changed = because != view.refused_because or because != view.logged_refusal
     return changed and now - view.logged_refusal_at >= REFUSAL_QUIET_MS
@@ -462,11 +450,7 @@ def is_from_counted_machine(rules: Rules, state: State, sender: Name, message: M
 
 
 def note_sender(rules: Rules, state: Draft, sender: Name, message: Message) -> None:
-    """Store that `sender` is alive and what it reports about itself, and then handle its message.
-
-    If the report names a leader, a standby waits for that leader, too. A heartbeat or a request for
-    a vote is dropped if its term does not have the sender's term offset.
-    """
+    """Store that `sender` is alive and what it reports about itself, then handle its message."""
     view, peer_state = state.peer(sender), peer_state_in(message)
     if not uses_own_term(rules, sender, message):
         if sender in rules.guests:  # It uses another list of members, so only note its report.
@@ -491,9 +475,8 @@ def note_sender(rules: Rules, state: Draft, sender: Name, message: Message) -> N
 def watch_for_lock_copy(rules: Rules, state: Draft, lock: PeerState) -> None:
     """Make this member unfit if its lock file is only a copy of the shared one (mode lock).
 
-    `lock` says which leader and term our lock file shows now. The file is taken for a copy if it
-    shows no leader for two leases, although we hear a leader's heartbeats. The member is fit again
-    when the file shows that leader.
+    The file is taken for a copy if it shows no leader for two leases, although we hear a leader's
+    heartbeats. The member is fit again when the file shows that leader.
     """
     # A leader renews the lock within every lease, even a lock that was restored from a backup. Only
     # during a pause or disable it need not.
@@ -509,11 +492,7 @@ def watch_for_lock_copy(rules: Rules, state: Draft, lock: PeerState) -> None:
 
 
 def uses_own_term(rules: Rules, sender: Name, message: Message) -> bool:
-    """Return whether the term in which `sender` leads or asks for votes is one that it may use.
-
-    A member may use only terms whose remainder by 64 is its term offset. Return True for all
-    messages but Alive, VoteRequest and Leader.
-    """
+    """Return False if `sender` leads or asks for votes in a term without its own term offset."""
     match message:
         case Alive(term) | VoteRequest(term) | Leader(term):
             return term > 0 and term % TERM_STRIDE == rules.term_offset(sender)
@@ -522,11 +501,7 @@ def uses_own_term(rules: Rules, sender: Name, message: Message) -> bool:
 
 
 def as_heard(view: PeerView, now: Millis, peer_state: PeerState | None = None) -> PeerView:
-    """Return `view`, our knowledge of one peer, updated for a message that it has sent us at `now`.
-
-    The peer then counts as alive and compatible. `peer_state` is the peer's new report about
-    itself, or None if the message had none.
-    """
+    """Mark the peer as alive and compatible, and store its new report if there is one."""
     view = replace(
         view, heard_at=now, gone=False, refused_because="", lacks_state="", unverified_because=""
     )
@@ -545,11 +520,7 @@ def after_restart(peer_state: PeerState) -> PeerState:
 
 
 def with_vote(view: PeerView, message: Message, now: Millis) -> PeerView:
-    """Return `view`, our knowledge of one peer, updated with what that peer's vote tells us.
-
-    A Vote carries the voter's state mark, and a report about its copy of the state. Return `view`
-    unchanged if `message` is not a Vote.
-    """
+    """If `message` is a Vote, add its state mark and its report on the voter's copy to `view`."""
     peer_state = view.peer_state
     if type(message) is not Vote or peer_state is None:
         return view
@@ -654,9 +625,7 @@ def on_tick(rules: Rules, state: Draft, tick: Tick) -> None:
 def on_stall(rules: Rules, state: Draft, late: Millis) -> None:
     """Postpone the timeout for a silent leader, because this process was frozen for `late` ms.
 
-    The leader's heartbeats may be waiting unread. The timeout moves by `late`, but by at most one
-    lease in all. In mode none, a member that was frozen for a whole lease also stops being a
-    candidate.
+    The leader's heartbeats may be waiting unread.
     """
     carry_peers_over(rules, state, late)
     if late >= rules.lease_ms and not rules.counts_votes:
@@ -670,11 +639,7 @@ def on_stall(rules: Rules, state: Draft, late: Millis) -> None:
 
 
 def carry_peers_over(rules: Rules, state: Draft, late: Millis) -> None:
-    """Add `late` ms to the time at which each reachable peer was last heard.
-
-    This process was frozen for that long. Without the correction, the peers would seem to have been
-    silent.
-    """
+    """Add our stall to the time when each reachable peer was heard, so that none seems silent."""
     before = Millis(state.now - late)
     state.peers = tuple(
         replace(peer, heard_at=min(state.now, Millis(peer.heard_at + late)))
@@ -687,10 +652,9 @@ def carry_peers_over(rules: Rules, state: Draft, late: Millis) -> None:
 
 
 def report(rules: Rules, state: Draft) -> None:
-    """Send this member's peer state to the peers in a Report, if one is due.
+    """Send a Report to the peers, if one is due.
 
-    A leader sends no Reports. A leader that we have just heard gets none, because our answers to
-    its heartbeats carry the same peer state.
+    A leader that we have just heard gets none, because our acks carry the same peer state.
     """
     if state.role is Role.LEADER or state.now < state.report_due:
         return
@@ -701,21 +665,14 @@ def report(rules: Rules, state: Draft) -> None:
 
 
 def report_length(rules: Rules, state: State) -> int:
-    """Return the interval in milliseconds at which this member sends Reports to its peers.
-
-    That is `rules.report_ms`, or less if a third of the leader's lease is shorter.
-    """
+    """Return the interval between Reports in ms, shortened if the leader's lease is short."""
     if not state.lease_ms:
         return rules.report_ms
     return min(rules.report_ms, max(rules.stall_ms, state.lease_ms // 3))
 
 
 def tick_passive(rules: Rules, state: Draft) -> None:
-    """Do what is due on a standby: probe a silent leader, or become a candidate after the wait.
-
-    While the leader is alive, the primary asks it to hand over. A member that may not lead, such as
-    a witness, only checks whether the time limit of a pause or disable is over.
-    """
+    """Do what is due on a standby: probe a silent leader, or become a candidate after the wait."""
     if rules.never_leads:
         hold.tick(rules, state)
         return
@@ -739,7 +696,6 @@ def patience_is_over(rules: Rules, state: State) -> bool:
 def listens_until(rules: Rules, state: State) -> Millis:
     """Return until when this member waits for a leader before it tries to become the leader.
 
-    Usually that is about one lease after the leader was last heard, or after this member's start.
     The wait after a start is shorter if all peers have answered, and their answers show that nobody
     leads.
     """
@@ -788,11 +744,6 @@ def could_lead(rules: Rules, state: State) -> bool:
 
 
 def tick_leader(rules: Rules, state: Draft) -> None:
-    """Do what is due on a leader: restart the scheduler, probe its health, or send a heartbeat.
-
-    Also end a pause or disable whose time is over, repeat a failed request for a permit to start,
-    and resign if too many voters were stopped.
-    """
     if state.record.hold_expired:
         hold.end_expired(state)
     resign.resign_if_deserted(rules, state)
@@ -820,7 +771,6 @@ def wake_at(own: Rules, state: State) -> Millis:
 
 
 def role_instants(rules: Rules, state: State) -> list[Millis]:
-    """Return the times at which the timeouts of the member's present role are due."""
     match state.role:
         case Role.PRE:
             return [state.report_due]
@@ -838,7 +788,6 @@ def role_instants(rules: Rules, state: State) -> list[Millis]:
 
 
 def passive_instants(rules: Rules, state: State) -> list[Millis]:
-    """Return the times at which a standby must check on its leader, or become a candidate."""
     if rules.never_leads:
         return []
     probe = candidate.probe_due(rules, state)

@@ -1,4 +1,4 @@
-"""This module defines the messages between members. `runtime/net/wire.py` encodes them.
+"""The messages between members. `runtime/net/wire.py` encodes them.
 
 Every `sent_at` is a time on the clock of the member that asked. A receiver only sends it back, and
 does not calculate with it. Every message travels in an envelope (pool, sender, protocol version,
@@ -26,7 +26,7 @@ from hadelect.core.vocabulary import (
 
 @frozen_struct
 class DeathProof:
-    """A DeathProof proves that the scheduler of one leadership is dead.
+    """Proves that the scheduler of one leadership is dead.
 
     The proof is a secret that the leader's supervisor reveals only after all processes of the
     scheduler have ended.
@@ -34,72 +34,59 @@ class DeathProof:
 
     term: Term
     leader: Name
-    # `secret` is in hex, and its SHA-256 was in every Alive of that leadership. It is "" if the
-    # sender does not know the secret. Then only the leader itself is believed.
+    # In hex. Its SHA-256 was in every Alive of that leadership. It is "" if the sender does not
+    # know the secret. Then only the leader itself is believed.
     secret: str
 
 
 @frozen_struct
 class Controllee:
-    """A Controllee says whether the scheduler runs on a member, and as which process.
-
-    `hadelect status` shows it, and peers use it for their decisions.
-    """
+    """Whether the scheduler runs on a member, and as which process."""
 
     name: str = ""
     state: ControlleeState = ControlleeState.STOPPED
-    # `pid` is the scheduler's process id as the host sees it, or 0 if there is none.
-    pid: int = 0
-    # `since` is when the scheduler started, in ISO 8601 and UTC. It is only shown to people.
-    since: str = ""
-    # `restarts` counts the restarts after failures. It begins at 0 in each leadership.
-    restarts: int = 0
+    pid: int = 0  # As the host sees it, or 0 if there is no process.
+    since: str = ""  # The time of the start, in ISO 8601 and UTC. It is only shown to people.
+    restarts: int = 0  # The restarts after failures in this leadership.
 
 
-# Facts are pairs of a key and a value. Only the module of the scheduler knows what they mean.
+# Pairs of a key and a value. Only the module of the scheduler knows what they mean.
 Facts = tuple[tuple[str, str], ...]
 
 
 @frozen_struct
 class JobIds:
-    """JobIds say which job ids the scheduler has given out, and which ones were skipped.
+    """Which job ids the scheduler has given out, and which ones were skipped.
 
     The leader sends them to all members. So after a failover, no new job gets the id of a lost job.
     """
 
-    # `serial` grows with each new entry. It is 0 if there is no entry yet.
-    serial: int = 0
-    # All job ids before `next_id` are used. It is 0 if that is unknown.
-    next_id: int = 0
-    # `is_closed` says that the scheduler was stopped as planned, and has saved `next_id`.
-    is_closed: bool = False
-    # `lost_at` is the time of the last start that had to skip job ids, in seconds since 1970. It is
-    # 0 if there was no such start.
+    serial: int = 0  # Grows with each new entry. 0 means that there is no entry yet.
+    next_id: int = 0  # All lower job ids are used. 0 means unknown.
+    is_closed: bool = False  # The scheduler was stopped as planned, and has saved `next_id`.
+    # The last start that had to skip job ids, in seconds since 1970, or 0 if there was none.
     lost_at: int = 0
     # That start skipped the ids from `first_void` to `last_void`.
     first_void: int = 0
     last_void: int = 0
-    # `lost_jobs` is how many jobs are known to have been lost before that start.
-    lost_jobs: int = 0
-    # The running scheduler has contradicted the id that we read in its state, so nobody edits it.
+    lost_jobs: int = 0  # How many jobs are known to have been lost before that start.
+    # The running scheduler has contradicted the id that we read in its state, so nobody edits the
+    # state.
     is_misread: bool = False
 
 
 @frozen_struct
 class ServiceReport:
-    """A ServiceReport holds the results of a member's checks whether the scheduler serves users.
+    """The results of a member's checks whether the scheduler serves users (HAD_SCHEDULER).
 
-    For example, it says why the member's own queries get no answer. Only a member with
-    HAD_SCHEDULER makes such a report. The election only carries it to the other members.
+    The election only carries the report to the other members.
     """
 
-    # `unserved` says why the sender gets no answer from the scheduler of `term`, or is "".
-    unserved: str = ""
+    unserved: str = ""  # Why the sender gets no answer from the scheduler of `term`, or "".
     term: Term = Term(0)
     facts: Facts = ()
     ids: JobIds = JobIds()
-    # `faults` are the findings that make the pool degraded.
-    faults: tuple[str, ...] = ()
+    faults: tuple[str, ...] = ()  # The findings that make the pool degraded.
     warnings: tuple[str, ...] = ()
     # The sender has had an answer lately. A witness without the scheduler's commands has neither
     # this nor `unserved`.
@@ -122,75 +109,52 @@ class KilledStop:
 
 @frozen_struct
 class PeerState:
-    """A PeerState is a member's report about itself. Most messages carry one."""
+    """A member's report about itself. Most messages carry one."""
 
     role: Role
-    # `term` is the term that the sender leads or follows, or last led or followed.
-    term: Term
-    # `leader` is the leader that the sender follows, or the sender if it leads. It is None if the
-    # sender waits for no leader.
+    term: Term  # The term that the sender leads or follows, or last led or followed.
+    # The leader that the sender follows, or the sender itself. None if it waits for no leader.
     leader: Name | None
-    # `leader_heard_ms` is how long ago `leader` was last heard, by the sender or by a peer that
-    # told the sender. It is 0 if the sender leads or has no leader.
+    # How long ago `leader` was last heard, by the sender or by a peer that told the sender. It is 0
+    # if the sender leads or has no leader.
     leader_heard_ms: Millis
-    # `known_term` is the highest term that the sender has voted for, followed, led or learned from
-    # a leader or from its copy. It does not repeat the `known_term` of others, so that a wrong
-    # number does not spread.
+    # The highest term that the sender has voted for, followed, led or learned from a leader or from
+    # its copy. It does not repeat the `known_term` of others, so that a wrong number does not
+    # spread.
     known_term: Term
-    # `never_saw_leader` says that the sender knows of no leadership at all: it is new.
     never_saw_leader: bool
-    # `vote_embargoed` says that neither the sender's votes nor its acks count yet. It may have
-    # forgotten a promise, or its mode is not confirmed.
+    # Neither the sender's votes nor its acks count yet. The sender may have forgotten a promise, or
+    # its mode is not confirmed.
     vote_embargoed: bool
-    # `fit` is True exactly if `unfit_because` is "".
-    fit: bool
+    fit: bool  # True exactly if `unfit_because` is "".
     unfit_because: str
-    # `drained` is already True while a drain of the sender waits for its decision.
-    drained: bool
-    # `hears` names the peers from which the sender has had a message within one lease.
-    hears: tuple[Name, ...]
+    drained: bool  # Already True while a drain of the sender waits for its decision.
+    hears: tuple[Name, ...]  # The peers from which the sender has had a message within one lease.
     controllee: Controllee = Controllee()
-    # `replica` describes the sender's copy of the state. It is None if the sender replicates
-    # nothing.
-    replica: Replica | None = None
-    # `led` is the highest term that any member has led, as far as the sender knows.
-    led: Term = NO_TERM
-    # `longest_lease_ms` is the longest lease that the sender relies on or may have promised. A
-    # member that has lost its record waits that long before it votes.
+    replica: Replica | None = None  # The sender's copy, or None if the sender replicates nothing.
+    led: Term = NO_TERM  # The highest term that any member has led, as far as the sender knows.
+    # The longest lease that the sender relies on or may have promised. A member that has lost its
+    # record waits that long before it votes.
     longest_lease_ms: Millis = Millis(0)
-    # `config` is the id of the sender's agreed configuration.
     config: ConfigId = NO_CONFIG
     drained_because: str = ""
-    # `unready_because` says why the sender is not ready, or is "". A leader sets it only while its
-    # scheduler is stopped.
+    # Empty if the sender is ready. A leader sets it only while its scheduler is stopped.
     unready_because: str = ""
-    # `other_mode` says that the sender's disk may still have another mode than its file
-    # (membership/mode.py).
+    # The sender's disk may still have another mode than its file (membership/mode.py).
     other_mode: bool = False
-    # In mode lock, `lock` is the id of the lock that the sender's leader uses. It is "" if the
-    # sender does not know that id.
-    lock: str = ""
-    # `mark` is the state mark in the sender's record (scheduler/marks.py). An earlier release sends
-    # None.
+    lock: str = ""  # In mode lock, the id of the lock that the leader uses, or "" if it is unknown.
+    # The state mark in the sender's record (scheduler/marks.py). An earlier release sends None.
     mark: StateMark | None = None
-    # `mark_is_stored` says that `mark` has reached the sender's disk.
-    mark_is_stored: bool = False
-    # `is_unable` says that `unready_because` is so grave that a planned move to the sender would do
-    # harm.
-    is_unable: bool = False
-    # `declines` says that a planned move to the sender cannot succeed, so a leader should not wait
-    # for the sender.
+    mark_is_stored: bool = False  # The mark has reached the sender's disk.
+    is_unable: bool = False  # The reason in `unready_because` would make a planned move harmful.
+    # A planned move to the sender cannot succeed, so a leader should not wait for the sender.
     declines: bool = False
-    # `has_made_way` says that the sender has handed over because of trouble on its own machine
-    # (scheduler/cooldown.py).
+    # The sender has handed over because of trouble on its own machine (scheduler/cooldown.py).
     has_made_way: bool = False
-    # `twins` are the names under each of which the sender has seen two machines.
-    twins: tuple[Name, ...] = ()
-    # `faults` say what makes the pool degraded. The sender may be fit all the same.
-    faults: tuple[str, ...] = ()
-    # `service` is None if the sender runs without HAD_SCHEDULER.
-    service: ServiceReport | None = None
-    # The newest one that the sender knows of, on any member (election/killed_stop.py).
+    twins: tuple[Name, ...] = ()  # The names under each of which the sender has seen two machines.
+    faults: tuple[str, ...] = ()  # What makes the pool degraded. The sender may still be fit.
+    service: ServiceReport | None = None  # None without HAD_SCHEDULER.
+    # The newest killed stop that the sender knows of, on any member (election/killed_stop.py).
     killed_stop: KilledStop | None = None
     # The names (fault_names.py) for `unfit_because`, `unready_because` and each of `faults`.
     # Releases before 0.5.0 send none.
@@ -201,39 +165,32 @@ class PeerState:
 
 @frozen_struct
 class Hello:
-    """A Hello is the first message on every stream between two members.
+    """The first message on every stream between two members.
 
     It carries in full the settings that must be equal on both members, so that a refusal can name
     the difference.
     """
 
     identity: Identity
-    # `version` is the sender's release of hadelect.
-    version: str
-    # `life` is a random id of the sender's process. Two such ids at the same time under one name
-    # mean that two daemons use that name.
+    version: str  # The sender's release of hadelect.
+    # A random id of the sender's process. Two such ids at the same time under one name mean that
+    # two daemons use that name.
     life: str
-    # `role` tells an incompatible peer, which reads no other message, whether the sender leads
-    # (queries.py).
+    # Tells an incompatible peer, which reads no other message, whether the sender leads.
     role: Role = Role.PRE
-    # `config` is the sender's agreed configuration, or None if the sender knows of none.
-    config: PoolConfig | None = None
-    # `agrees` says that the sender can store an agreed configuration. The first release cannot.
-    agrees: bool = True
-    # `replication` is HOST:PORT of the sender's replication daemon. It is "" if the sender has no
-    # such daemon, or does not say.
+    config: PoolConfig | None = None  # None if the sender knows of no agreed configuration.
+    agrees: bool = True  # The sender can store an agreed configuration. The first release cannot.
+    # HOST:PORT of the sender's replication daemon, or "" if the sender has none or does not say.
     replication: str = ""
-    # `double` says that the sender refuses the receiver, because the sender already hears another
-    # process under the receiver's name.
+    # The sender refuses the receiver, because it already hears another process under that name.
     double: bool = False
-    # `machine` is the id of the sender's machine (membership/twins.py). An earlier release sends
-    # "".
+    # The id of the sender's machine (membership/twins.py). An earlier release sends "".
     machine: str = ""
 
 
 @frozen_struct
 class Report:
-    """A Report shows that a member that does not lead is alive, and carries that member's state.
+    """Shows that a member that does not lead is alive.
 
     It is sent at regular intervals, and at once when the peers need to know of a change.
     """
@@ -243,35 +200,29 @@ class Report:
 
 @frozen_struct
 class Alive:
-    """An Alive is the leader's heartbeat. The members' answers to it renew the lease."""
+    """The leader's heartbeat. The members' answers to it renew the lease."""
 
     term: Term
     sent_at: Millis
-    # `lease_ms` is the leader's lease. Voters promise this lease, whatever their own files say.
-    lease_ms: Millis
-    # `secret_hash` is the SHA-256 of the secret that will prove the end of this leadership.
-    secret_hash: str
+    lease_ms: Millis  # Voters promise this lease, whatever their own files say.
+    secret_hash: str  # The SHA-256 of the secret that will prove the end of this leadership.
     peer_state: PeerState
 
 
 @frozen_struct
 class AliveAck:
-    """An AliveAck answers the heartbeat (Alive) that the leader sent at `sent_at`.
-
-    The answer renews the leader's lease only if `peer_state` names that leader.
-    """
+    """Answers an Alive. It renews the lease only if `peer_state` names that leader."""
 
     term: Term
     sent_at: Millis
-    # `lease_ms` is the lease that the sender promises, and that its disk knows of. It is 0 if the
-    # sender promises nothing.
+    # The lease that the sender promises, and that its disk knows of. 0 means no promise.
     lease_ms: Millis
     peer_state: PeerState
 
 
 @frozen_struct
 class Leader:
-    """With a Leader message, a new leader announces itself once to all members."""
+    """Announces a new leader once to all members."""
 
     term: Term
     lease_ms: Millis
@@ -280,60 +231,53 @@ class Leader:
 
 @frozen_struct
 class PreVote:
-    """A PreVote asks whether the receiver would vote for the sender. The answer is no promise."""
+    """Asks whether the receiver would vote for the sender. The answer is no promise."""
 
-    # `round` identifies the question. The answer repeats it.
-    round: Millis
-    # `silent` is the leadership that the sender has stopped hearing, if there is one.
-    silent: Leadership | None
+    round: Millis  # Identifies the question. The answer repeats it.
+    silent: Leadership | None  # The leadership that the sender has stopped hearing.
     proof: DeathProof | None
     peer_state: PeerState
 
 
 @frozen_struct
 class PreVoteReply:
-    """A PreVoteReply says whether the sender would vote for the candidate that has asked."""
-
     round: Millis
-    # `refusal` is None if the sender would vote for the candidate.
-    refusal: VoteDenial | None
+    refusal: VoteDenial | None  # None if the sender would vote for the candidate.
     peer_state: PeerState
 
 
 @frozen_struct
 class VoteRequest:
-    """With a VoteRequest, a candidate asks for a vote in `term`. HTCondor calls it SEND_ID."""
+    """Asks for a vote in `term`. HTCondor calls this message SEND_ID."""
 
     term: Term
     # If the candidate wins, its first lease runs from `sent_at` for `lease_ms`.
     sent_at: Millis
     lease_ms: Millis
     secret_hash: str
-    # `proof` frees the voter from its promise to the leadership that the proof names.
-    proof: DeathProof | None
-    # `config` is the id of the agreed configuration by which the candidate counts the votes. A
-    # voter with a newer configuration refuses.
+    proof: DeathProof | None  # Frees the voter from its promise to the proof's leadership.
+    # The candidate counts the votes by this configuration. A voter with a newer one refuses.
     config: ConfigId = NO_CONFIG
 
 
 @frozen_struct
 class Vote:
-    """A Vote says that the sender votes for the candidate, and has stored that vote on disk.
+    """The sender votes for the candidate, and has stored that vote on disk.
 
     The sender promises to support no other leader for the lease that the candidate asked for.
     """
 
     term: Term
     sent_at: Millis
-    # `replica` and `mark` are the voter's copy of the state and its state mark, which a winner must
-    # know. A PeerState has both, too, but may be a second old.
+    # A winner must know the voter's copy and state mark. A PeerState has both, too, but may be a
+    # second old.
     replica: Replica | None = None
     mark: StateMark | None = None
 
 
 @frozen_struct
 class Refused:
-    """A Refused says that the sender does not vote for the candidate in this term, and why."""
+    """The sender does not vote for the candidate in this term."""
 
     term: Term
     refusal: VoteDenial
@@ -342,36 +286,29 @@ class Refused:
 
 @frozen_struct
 class Withdraw:
-    """A Withdraw says that the candidate will count no more votes of this term.
-
-    So the members that have voted for the candidate may vote for another one at once.
-    """
+    """The candidate counts no more votes of this term, so its voters may vote again at once."""
 
     term: Term
 
 
 @frozen_struct
 class Resign:
-    """A Resign tells all members that a leadership is over, and that its scheduler is dead.
+    """Tells all members that a leadership is over, and that its scheduler is dead.
 
     The members may then vote for a new leader at once, without waiting for the end of the lease.
     """
 
-    # If `proof` has no secret, the message is believed only from the leader itself.
-    proof: DeathProof
-    # `successor` becomes a candidate at once, and the other head nodes wait for it.
-    successor: Name | None
+    proof: DeathProof  # Without a secret, the message is believed only from the leader itself.
+    successor: Name | None  # Becomes a candidate at once, and the other head nodes wait for it.
     because: str
-    # `planned` says that the leader resigns in a planned move, and not because of a failure.
-    planned: bool = False
-    # `unflushed` is the term of the leader's versions, if a planned stop could not copy them all.
-    # Otherwise it is NO_TERM.
+    planned: bool = False  # False if the leader resigns because of a failure.
+    # The term of the leader's versions if a planned stop could not copy them all, or else NO_TERM.
     unflushed: Term = NO_TERM
 
 
 @frozen_struct
 class AskHandover:
-    """With an AskHandover, the primary asks the leader of `term` to hand over to the primary."""
+    """The primary asks the leader of `term` to hand over to the primary."""
 
     term: Term
     because: str
@@ -379,19 +316,15 @@ class AskHandover:
 
 @frozen_struct
 class AskState:
-    """An AskState asks the receiver for a fresh report about itself.
+    """Asks for a fresh report before a standby accepts a drain (membership/drain.py)."""
 
-    A standby sends it before it accepts a drain (membership/drain.py).
-    """
-
-    # `round` identifies the question. The answer repeats it.
-    round: Millis
+    round: Millis  # Identifies the question. The answer repeats it.
     peer_state: PeerState
 
 
 @frozen_struct
 class StateReply:
-    """A StateReply answers an AskState with a report that was made after the question arrived."""
+    """Answers an AskState with a report that was made after the question arrived."""
 
     round: Millis
     peer_state: PeerState
@@ -399,7 +332,7 @@ class StateReply:
 
 @frozen_struct
 class OffersConfig:
-    """An OffersConfig carries the pool's agreed settings to a peer that may not have them.
+    """Carries the pool's agreed settings to a peer that may not have them.
 
     The sender has this configuration already, or is the leader and proposes it
     (membership/pool_config.py).
@@ -410,17 +343,14 @@ class OffersConfig:
 
 @frozen_struct
 class HoldsConfig:
-    """A HoldsConfig confirms that the sender has the agreed configuration with this id on disk."""
+    """Confirms that the sender has the agreed configuration with this id on disk."""
 
     id: ConfigId
 
 
 @frozen_struct
 class ProposesLease:
-    """A ProposesLease asks the leader to change the pool's lease.
-
-    A member sends it after HAD_LEASE_DURATION has changed in the member's own file.
-    """
+    """Asks the leader for a new lease, after HAD_LEASE_DURATION changed in the sender's file."""
 
     lease_ms: Millis
     because: str
@@ -428,14 +358,14 @@ class ProposesLease:
 
 @frozen_struct
 class Goodbye:
-    """A Goodbye says that the sender's HAD is being stopped on purpose."""
+    """The sender's HAD is being stopped on purpose."""
 
     because: str
 
 
 @frozen_struct
 class Probe:
-    """A Probe is a datagram that asks a silent leader whether it is alive."""
+    """A datagram that asks a silent leader whether it is alive."""
 
     term: Term
     sent_at: Millis
@@ -443,11 +373,10 @@ class Probe:
 
 @frozen_struct
 class ProbeReply:
-    """A ProbeReply is the datagram with which a member answers whether it still leads."""
+    """The datagram with which a member answers whether it still leads."""
 
     sent_at: Millis
-    # `leads` is the term that the sender leads. It is NO_TERM if the sender does not lead, or if
-    # the deadline of its scheduler has passed.
+    # NO_TERM if the sender does not lead, or if the deadline of its scheduler has passed.
     leads: Term
 
 

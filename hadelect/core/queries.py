@@ -1,7 +1,6 @@
-"""This module has the functions that only read what a member knows, and change nothing.
+"""Answers questions about a member's state, such as which peers it reaches.
 
-They answer questions such as: Which peers does this member reach? Why is it unfit? Which head node
-should lead next? Which is the highest known term? How large is a copy's lag now?
+Nothing here changes the state. A function that returns "why" returns "" if there is no such reason.
 """
 
 from collections.abc import Iterator
@@ -55,7 +54,7 @@ from hadelect.core.vocabulary import (
 # 4. Disbelief weakens no promise, because the record is always believed. A member that has lost its
 #    record learns no term from a peer that it does not believe (`has_learned`).
 
-# Two log lines about the wrong terms of one peer are at least QUIET_MS apart.
+# The least time between two log lines about the wrong terms of one peer.
 QUIET_MS = Millis(10_000)
 
 
@@ -73,10 +72,7 @@ def proven_term(state: State) -> Term:
 
 
 def led_term(state: State) -> Term:
-    """Return the highest term in which the pool has had a leader, as far as this member knows.
-
-    That is the term that it leads or follows, or a higher one from its record.
-    """
+    """Return the highest term in which the pool has had a leader, as far as this member knows."""
     return max(state.record.led, state.term)
 
 
@@ -87,26 +83,17 @@ def last_led(state: State) -> Term:
 
 
 def credible(state: State, term: Term) -> bool:
-    """Return whether a term that a peer reports is plausible: at most TERM_LEAP above our own."""
     return term <= proven_term(state) + TERM_LEAP
 
 
 def highest_credible_term(state: State, *terms: Term) -> Term:
-    """Return the highest of `terms` and of the terms that this member has voted in or followed.
-
-    The terms on this member's disk count, too. Any of `terms` that is more than 2**32 (TERM_LEAP)
-    above all of the member's own is taken for an error, and is ignored.
-    """
+    """Return the highest of the proven term and of those `terms` that are credible."""
     proven = proven_term(state)
     return Term(max(proven, *(term for term in terms if term <= proven + TERM_LEAP), NO_TERM))
 
 
 def known_term(state: State) -> Term:
-    """Return the highest term that this member knows of, as it reports that term to its peers.
-
-    This includes plausible terms from leaders, candidates, the state mark and the replication
-    daemon.
-    """
+    """Return the highest term that this member knows itself, as it reports it to its peers."""
     named = [entry.leadership.term for entry in state.known]
     marked = state.record.mark.term if state.record.mark else NO_TERM
     return highest_credible_term(state, *named, marked, term_known_to(state.replica))
@@ -122,12 +109,9 @@ def term_known_to(copy: Replica | None) -> Term:
 def with_term_warning(
     state: State, view: PeerView, peer_state: PeerState
 ) -> tuple[PeerView, tuple[Emit, ...]]:
-    """Check whether a peer's report names an implausibly high term, and make a warning if it does.
+    """Return `view` and a warning if the peer's term is not credible, or else no effect.
 
-    `view` is what we know about that peer. Return `view` with the warning noted in it, and the
-    effect that logs the warning. Return `view` unchanged and no effect if the term is plausible, if
-    we have just warned of that same term, or if the last warning about this peer is less than 10 s
-    old.
+    The returned view remembers the warning, so that the warning is not repeated.
     """
     if credible(state, peer_state.known_term) or state.now - view.logged_refusal_at < QUIET_MS:
         return view, ()
@@ -166,10 +150,7 @@ def role_to_tell(state: State) -> Role:
 
 
 def blocking_misfits(rules: Rules, state: State) -> tuple[PeerView, ...]:
-    """Return the incompatible peers that might run a scheduler, and so forbid an election here.
-
-    The result is empty if this member leads without votes because of a pause or disable.
-    """
+    """Return the incompatible peers that might run a scheduler, and so forbid an election here."""
     if rules.elects_itself:
         return ()
     stands_ms = rules.refused_ms + rules.lease_ms
@@ -182,7 +163,7 @@ def blocking_misfits(rules: Rules, state: State) -> tuple[PeerView, ...]:
 
 
 def incompatibility_in_words(rules: Rules, state: State) -> str:
-    """Return why an incompatible or unlisted peer forbids an election here, or "" if none does."""
+    """Return why an incompatible or unlisted peer forbids an election here."""
     for peer in blocking_misfits(rules, state):
         return f"{peer.name} might lead beside us: {peer.refused_because}"
     for peer in state.peers:
@@ -192,12 +173,7 @@ def incompatibility_in_words(rules: Rules, state: State) -> str:
 
 
 def might_lead(rules: Rules, misfit: Hello | None) -> bool:
-    """Return whether an incompatible peer might lead, now or soon. `misfit` is its first message.
-
-    In modes majority and lock, return True if the peer leads, or is a candidate in another mode
-    than ours. In mode none, return True if the peer leads, or is in mode none, too. If the peer's
-    role is unknown, as when `misfit` is None, return True only in mode none.
-    """
+    """Return whether the incompatible peer with this Hello might lead, by rules 1 and 2 above."""
     if misfit is None or misfit.identity == rules.identity:
         # The peer uses a name twice, or speaks another protocol. So its role is unknown.
         return not rules.counts_votes
@@ -209,10 +185,7 @@ def might_lead(rules: Rules, misfit: Hello | None) -> bool:
 
 
 def misfit_leaders(rules: Rules, state: State, now: Millis) -> list[Name]:
-    """Return the names of the incompatible peers whose last Hello says that they lead.
-
-    A peer is left out if we last refused it more than a lease and 3 s ago.
-    """
+    """Return the incompatible peers whose recent Hello says that they lead."""
     return [
         peer.name
         for peer in state.peers
@@ -221,21 +194,18 @@ def misfit_leaders(rules: Rules, state: State, now: Millis) -> list[Name]:
 
 
 def last_hello(rules: Rules, peer: PeerView, now: Millis) -> Hello | None:
-    """Return the last Hello of an incompatible peer, if we have refused it within a lease and 3 s.
-
-    Otherwise return None.
-    """
+    """Return the last Hello of an incompatible peer, or None unless we have refused it recently."""
     is_there = peer.refused_because and now - peer.refused_at < rules.lease_ms + CALL_MS
     return peer.misfit if is_there else None
 
 
 def clone_refusal(rules: Rules, state: State) -> str:
-    """Return why this member must run no scheduler because another HAD may use its name, or "".
+    """Return why this member must run no scheduler because another HAD may use its name.
 
     That happens if the machine was cloned. It matters only if this member would lead without votes,
     as in a pause, because then no voter can choose between the two machines.
     """
-    # If a peer reports the second HAD, the reason lasts for a lease and 3 s after that report,
+    # If a peer reports the second HAD, the reason lasts for a lease and CALL_MS after that report,
     # because the other daemon may not know of the conflict yet.
     if state.may_be_clone:
         return (
@@ -250,15 +220,12 @@ def clone_refusal(rules: Rules, state: State) -> str:
 
 
 def is_calling(rules: Rules, peer: PeerView, now: Millis) -> bool:
-    """Return whether a second machine has tried to connect under this peer's name.
-
-    Attempts that are older than a lease and 3 s are ignored.
-    """
+    """Return whether a second machine has recently tried to connect under this peer's name."""
     return peer.twin is not None and now - peer.twin.at < rules.lease_ms + CALL_MS
 
 
 def unverified_peer(rules: Rules, state: State) -> str:
-    """Return why this member must not lead because the TLS handshake with a peer fails, or "".
+    """Return why this member must not lead because the TLS handshake with a peer fails.
 
     There is such a reason only in mode none, on a member that has never known a leader and reaches
     no majority. That member might have a wrong certificate, and would start a second scheduler.
@@ -280,11 +247,7 @@ STAYS_FIRST = (Arbitration.MAJORITY, Arbitration.LOCK, Arbitration.NONE)
 
 
 def yields_to(rules: Rules, sender: Name, theirs: Identity) -> bool:
-    """Return whether this leader must step down for `sender`, an incompatible peer that leads, too.
-
-    `theirs` has that peer's mode and list of members. If the modes differ, mode majority wins over
-    lock, and lock over none. Otherwise the leader with the higher priority wins.
-    """
+    """Return whether this leader must step down for `sender`, an incompatible leader."""
     ours = rules.identity
     if rules.counts_votes and theirs.pool != ours.pool and rules.me not in theirs.voters:
         return False  # That machine has moved to another pool.
@@ -296,8 +259,8 @@ def yields_to(rules: Rules, sender: Name, theirs: Identity) -> bool:
 def may_stay(rules: Rules, sender: Name, theirs: Identity) -> bool:
     """Return whether `sender`, an incompatible peer that leads, has a higher priority than we have.
 
-    `theirs` has that peer's HAD_LIST, which may differ from ours. If the two HAD_LISTs contradict
-    each other, the alphabetical order decides, so that both members choose the same winner.
+    If the two HAD_LISTs contradict each other, the alphabetical order decides, so that both members
+    choose the same winner.
     """
     # If the other list spells both names differently, the member whose list sorts first wins. If
     # the two lists order us differently, the name that sorts first wins.
@@ -328,11 +291,7 @@ def mode_waits_for(rules: Rules, state: State) -> list[PeerView]:
 
 
 def confirms_mode(rules: Rules, peer: PeerView, now: Millis) -> bool:
-    """Return whether this peer confirms a change of the pool's mode to the mode in our file.
-
-    It does if we reach it, it has finished starting, and it reports that its record has no other
-    mode.
-    """
+    """Return whether this peer confirms a change of the pool's mode to the mode in our file."""
     # While a peer is starting, a scheduler of the old mode may be left there.
     peer_state = peer.peer_state
     ready = peer_state is not None and peer_state.role is not Role.PRE and not peer_state.other_mode
@@ -340,11 +299,7 @@ def confirms_mode(rules: Rules, peer: PeerView, now: Millis) -> bool:
 
 
 def needs_majority(rules: Rules, state: State, peer: PeerView) -> bool:
-    """Return whether this incompatible peer could lead only with a majority of our own voters.
-
-    That is so if its last greeting (Hello) shows mode majority and the same agreed list of members
-    as ours. Return False if the peer leads already, or if its HAD is still starting.
-    """
+    """Return whether this incompatible peer could lead only with a majority of our own voters."""
     hello = last_hello(rules, peer, state.now)
     if hello is None or hello.role in (Role.PRE, Role.LEADER):
         return False
@@ -353,11 +308,7 @@ def needs_majority(rules: Rules, state: State, peer: PeerView) -> bool:
 
 
 def mode_trouble(rules: Rules, state: State) -> str:
-    """Return why this member may neither lead nor vote because HAD_ARBITRATION in its file is new.
-
-    The text names the members that must still confirm the new mode. Return "" if the file has the
-    mode that the pool has confirmed.
-    """
+    """Return why this member may neither lead nor vote because its HAD_ARBITRATION is new."""
     if mode_is_confirmed(rules, state):
         return ""
     missing = mode_waits_for(rules, state)
@@ -385,10 +336,7 @@ UNKNOWN_LAG_SECONDS = 365 * 86_400  # A lag of a year or more stands for "unknow
 
 
 def copy_now(state: State, now: Millis) -> Replica | None:
-    """Return the report about our own copy of the state, with the lag as it is at `now`.
-
-    Return None if this member replicates nothing.
-    """
+    """Return our own copy's report with the lag as it is at `now`, or None without replication."""
     leads = state.role is Role.LEADER
     # A daemon that is silent also sets `problem`.
     fresh = state.replica is not None and not state.replica.problem
@@ -396,10 +344,7 @@ def copy_now(state: State, now: Millis) -> Replica | None:
 
 
 def copy_of(state: State, peer: PeerView, now: Millis) -> Replica | None:
-    """Return a peer's report about its copy of the state, with the lag as it is at `now`.
-
-    Return None if the peer has reported no copy.
-    """
+    """Return a peer's copy with the lag as it is at `now`, or None if the peer reported none."""
     leads = state.leader == peer.name
     since = now - peer.copy_reported_at
     lease_ms = peer.peer_state.longest_lease_ms if peer.peer_state and not peer.gone else 0
@@ -408,11 +353,10 @@ def copy_of(state: State, peer: PeerView, now: Millis) -> Replica | None:
 
 
 def copy_for_peers(replica: Replica | None, reached: tuple[Name, ...]) -> Replica | None:
-    """Return `replica`, the report about our copy of the state, shortened for sending to the peers.
+    """Return the report about our copy, shortened for sending to the peers.
 
-    The report lists the head nodes that our replication daemon cannot talk to. Only those stay in
-    that list whose HAD we do reach (`reached`). So a heartbeat stays short, however many machines
-    are off.
+    An unreachable replication daemon stays in the report only if we do reach its HAD. So a
+    heartbeat stays short, however many machines are off.
     """
     if replica is None or not replica.unreachable:
         return replica
@@ -427,13 +371,10 @@ def reported_copy(peer: PeerView) -> Replica | None:
 def with_current_lag(
     state: State, copy: Replica | None, since: int, *, leads: bool, fresh: bool
 ) -> Replica | None:
-    """Return `copy`, a report about a copy of the state, with its lag raised by the report's age.
+    """Return `copy` with its lag raised by `since`, the age of the report in ms.
 
-    `since` is that age in ms. `leads` says that the copy is the leader's. `fresh` says that we
-    would have heard by now if the copy had fallen behind.
-
-    Return `copy` unchanged if it is None or the leader's, if nobody leads, or if it is fresh and
-    has the lag 0.
+    `leads` says that the copy is the leader's. `fresh` says that we would have heard by now if the
+    copy had fallen behind.
     """
     if copy is None or leads or state.leader is None or (fresh and not copy.lag_ms):
         return copy
@@ -441,18 +382,13 @@ def with_current_lag(
 
 
 def lag_in_words(lag_seconds: float, length: str = "") -> str:
-    """Return a lag as text, such as `3.1 s behind` or `lag unknown`.
-
-    If `length` is given, it replaces the `3.1 s`, so that the caller can use other units.
-    """
+    """Return a text such as `3.1 s behind`. If `length` is given, it replaces the `3.1 s`."""
     if lag_seconds >= UNKNOWN_LAG_SECONDS:
         return "lag unknown"
     return f"{length or f'{lag_seconds:.1f} s'} behind"
 
 
 # --- Which peers a member reaches, which are fit, which is next, and why the member waits ---
-#
-# Every question has one answer, which is given in one place.
 
 
 def reaches(rules: Rules, peer: PeerView, now: Millis) -> bool:
@@ -467,16 +403,11 @@ def reaches(rules: Rules, peer: PeerView, now: Millis) -> bool:
 
 
 def reached(rules: Rules, state: State, now: Millis) -> tuple[Name, ...]:
-    """Return the names of the compatible peers that we have heard within one lease."""
     return tuple([peer.name for peer in state.peers if reaches(rules, peer, now)])
 
 
 def leader_lives(state: State, now: Millis) -> bool:
-    """Return whether this member still takes its leader for alive.
-
-    That is so if it has a leader, its wait for that leader is not over, and nothing has proven the
-    end of the leadership.
-    """
+    """Return whether this member still takes its leader for alive."""
     if state.leader is None or now >= state.patience_until:
         return False
     return not is_proven_over(state, state.term, state.leader)
@@ -505,11 +436,7 @@ def active_promise(state: State, now: Millis) -> Promise | None:
 
 
 def next_own_term(rules: Rules, state: State, now: Millis) -> Term:
-    """Return the term in which this member would ask for votes now.
-
-    That is the lowest term that has this member's term offset, and is above all terms that this
-    member and its reachable peers know of. Implausibly high terms are ignored.
-    """
+    """Return the term in which this member would ask for votes now."""
     # A member that has started without a record also considers the peers that it does not reach any
     # more.
     terms = (
@@ -523,11 +450,7 @@ def next_own_term(rules: Rules, state: State, now: Millis) -> Term:
 
 
 def is_vote_embargoed(rules: Rules, state: State, now: Millis) -> bool:
-    """Return whether this member's votes and its answers to heartbeats must not count at `now`.
-
-    That is so while it may have forgotten a promise to a leader, and while its mode is not
-    confirmed.
-    """
+    """Return whether this member's votes and acks must not count at `now`."""
     return now < state.embargo_until or not mode_is_confirmed(rules, state)
 
 
@@ -542,27 +465,18 @@ def is_idle(state: State) -> bool:
 
 
 def why_stopped(state: State) -> str:
-    """Return why this leader is "not ready", if its scheduler is stopped.
-
-    For example, a restore of the state is not finished. Return "" if the leader is ready, or if its
-    scheduler is not stopped.
-    """
+    """Return why this leader is "not ready", but only while its scheduler is stopped."""
     return state.fitness.unready if state.controllee.state is ControlleeState.STOPPED else ""
 
 
 def unfit_because(rules: Rules, state: State) -> str:
-    """Return why this member is unfit to lead, or "" if it is fit."""
     return (
         barred_because(rules, state) or cooling_because(rules, state) or waits_because(rules, state)
     )
 
 
 def barred_because(rules: Rules, state: State) -> str:
-    """Return why this member cannot lead however long it waits, or "" if there is no such reason.
-
-    For example, it is a witness, it is not activated, it cannot write its record, or a pause or
-    disable keeps the scheduler on another member.
-    """
+    """Return why this member cannot lead however long it waits."""
     if other_mode := mode_trouble(rules, state):
         return other_mode
     if rules.witness:
@@ -577,10 +491,7 @@ def barred_because(rules: Rules, state: State) -> str:
 
 
 def cooling_because(rules: Rules, state: State) -> str:
-    """Return the failure as leader that makes this member unfit during its cooldown, or else "".
-
-    Either its scheduler has failed, or it could not get the newest state.
-    """
+    """Return why this member is unfit during its cooldown."""
     fitness = state.fitness
     if fitness.controllee:
         return f"{fitness.controllee}; once that is repaired: `{HADELECT} retry {rules.me}`"
@@ -588,11 +499,7 @@ def cooling_because(rules: Rules, state: State) -> str:
 
 
 def waits_because(rules: Rules, state: State) -> str:
-    """Return why this member cannot lead yet, if that reason may end by itself, or else "".
-
-    For example, its supervisor is not ready, the lock does not answer, its copy has a problem, or
-    an incompatible peer might lead.
-    """
+    """Return why this member cannot lead yet, if that reason may end by itself."""
     if state.controllee.state is ControlleeState.STOP_FAILED:
         return "stop_failed: its scheduler cannot be killed"
     if state.role is Role.PRE:
@@ -611,13 +518,8 @@ def waits_because(rules: Rules, state: State) -> str:
 
 
 def declines(rules: Rules, state: State) -> bool:
-    """Return whether a planned move to this member cannot succeed, so that no leader should try it.
-
-    For example, the member cannot take the state or the service address, or it is not activated.
-    The answer is also True on a leader whose HAD is stopping.
-    """
-    # A standby whose daemon is only being restarted does not decline, because it is worth waiting
-    # for.
+    """Return whether a planned move to this member cannot succeed, so no leader should try it."""
+    # A standby that is only being restarted does not decline, because it is worth waiting for.
     if state.ending and state.leading is not None:
         return True
     copy = state.replica
@@ -633,7 +535,7 @@ def is_drained(state: State) -> bool:
 
 
 def lock_trouble(rules: Rules, state: State) -> str:
-    """Return why this member could not take the lock of mode lock now, or "" if it could."""
+    """Return why this member could not take the lock of mode lock now."""
     lock = state.peer(LOCK)
     if not reaches(rules, lock, state.now):
         return lock.refused_because or "the file system with HAD_LOCK_FILE does not answer"
@@ -649,10 +551,10 @@ def lock_trouble(rules: Rules, state: State) -> str:
 
 
 def lacks_state(rules: Rules, state: State) -> str:
-    """Return why the scheduler's state on the shared disk is missing on this machine, or "".
+    """Return why the scheduler's state on the shared disk is missing on this machine.
 
-    This is checked only in mode lock, on the member that keeps the scheduler in a pause or disable.
-    That member needs no lock, so nothing else shows that the shared disk is mounted.
+    This is checked only in mode lock, on the holder of a pause or disable. The holder needs no
+    lock, so nothing else shows that the shared disk is mounted.
     """
     return state.peer(LOCK).lacks_state if rules.uses_lock and rules.holds else ""
 
@@ -664,16 +566,12 @@ def lock_of_leader(rules: Rules, state: State) -> str:
 
 
 def drained(why: str) -> Reason:
-    """Return "this member is drained" as one of the reasons why it does not become a candidate.
-
-    `why` is the reason that the operator gave for the drain. If it is empty, "an operator asked" is
-    used.
-    """
+    """Return the obstacle "this member is drained", with the operator's reason `why`."""
     return hindrance(Topic.DRAINED, because=why or "an operator asked")
 
 
 def obstacle(rules: Rules, state: State, now: Millis) -> str:
-    """Return the gravest reason why this member may not become a candidate now, or "" if it may."""
+    """Return the gravest reason why this member may not become a candidate now."""
     first = next(obstacles(rules, state, now), None)
     return because(first) if first else ""
 
@@ -711,23 +609,19 @@ def obstacles(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
 
 
 def cooldown_left(state: State, now: Millis) -> dict[str, float]:
-    """Return the rest of this member's cooldown as {"left_seconds": …}, or {} if it is in none."""
     until = state.fitness.until
     return {} if until is None else {"left_seconds": seconds(until - now)}
 
 
 def seconds(length_ms: int) -> float:
-    """Return a length in milliseconds as seconds. A negative length gives 0."""
     return max(0, length_ms) / 1000
 
 
 def unheard_at_start(rules: Rules, state: State, now: Millis) -> str:
-    """Return the peers that this member must hear before it may lead, because it has just started.
-
-    The names are joined by commas. Return "" if the member need not wait for any peer.
+    """Return the peers that a member must hear after its start before it may lead, or "".
 
     A member waits only if it could become the leader without a majority's votes: in mode none, or
-    if a pause or disable keeps the scheduler on this member.
+    as the holder of a pause or disable.
     """
     # In mode none, a candidate asks all peers that it reaches. It does not know these peers yet in
     # the first lease after its start, or after a stall of a lease or longer. In the other modes,
@@ -755,11 +649,7 @@ def asks_until(rules: Rules, state: State) -> Millis:
 
 
 def was_stalled(rules: Rules, state: State, now: Millis) -> bool:
-    """Return whether this process has just been frozen for a whole lease or longer.
-
-    The sign is that its regular report to the peers is overdue by a lease. Always return False on a
-    leader.
-    """
+    """Return whether this member is no leader, and has just been frozen for a lease or longer."""
     # The Tick that reports such a stall may come only after other events.
     return state.role is not Role.LEADER and now - state.report_due >= rules.lease_ms
 
@@ -818,11 +708,7 @@ def is_tree_dead(state: State) -> bool:
 
 
 def is_candidate_peer(rules: Rules, peer: PeerView, now: Millis) -> bool:
-    """Return whether this peer could become the leader now.
-
-    The peer must be a head node that we reach, that is fit, and that is neither drained nor
-    starting. It must hear enough voters. During a pause or disable, no peer could.
-    """
+    """Return whether this peer could become the leader now."""
     peer_state = peer.peer_state
     if peer_state is None or not reaches(rules, peer, now) or rules.hold:
         return False
@@ -838,10 +724,7 @@ def fit_members(rules: Rules, state: State, now: Millis) -> int:
 
 
 def failures_left(rules: Rules, state: State, now: Millis) -> int:
-    """Return how many more members may fail while the pool can still have a leader.
-
-    A member that may not vote yet is not counted as a voter.
-    """
+    """Return how many more members may fail while the pool can still have a leader."""
     left = fit_members(rules, state, now) - 1
     if rules.identity.arbitration is Arbitration.MAJORITY:
         waiting = [p.name for p in state.peers if p.peer_state and p.peer_state.vote_embargoed]
@@ -858,11 +741,7 @@ def electors_heard(rules: Rules, state: State, now: Millis) -> int:
 
 
 def is_backed(rules: Rules, name: Name, peer_state: PeerState) -> bool:
-    """Return whether the member `name` hears a majority of the voters, and so could be elected.
-
-    `peer_state` is that member's report about itself. Always return True in mode none, and for a
-    member that is still in its vote embargo.
-    """
+    """Return whether the member `name` reports that it hears enough voters to be elected."""
     # A member in its vote embargo has just started, and has not yet said which peers it hears.
     if not rules.counts_votes or peer_state.vote_embargoed:
         return True
@@ -870,23 +749,17 @@ def is_backed(rules: Rules, name: Name, peer_state: PeerState) -> bool:
 
 
 def leads(rules: Rules, peer: PeerView, now: Millis) -> bool:
-    """Return whether we reach this peer and the peer says that it leads."""
     says = peer.peer_state is not None and peer.peer_state.role is Role.LEADER
     return says and reaches(rules, peer, now)
 
 
-# A Turn orders the head nodes: the one with the lowest Turn becomes a candidate first. Its parts
-# are whether the head node is unable to serve, whether it is not ready, and its position in
-# HAD_LIST.
+# The head node with the lowest Turn becomes a candidate first. The parts are whether the head node
+# is unable to serve, whether it is not ready, and its position in HAD_LIST.
 Turn = tuple[bool, bool, int]
 
 
 def unready_because(state: State) -> str:
-    """Return why this member is "not ready", or "" if it is ready.
-
-    For example, its slurm.conf differs, or there is a warning about its copy of the state. A member
-    that is not ready leads only if no other head node can.
-    """
+    """Return why this member is "not ready". Such a member leads only if no other head node can."""
     fitness = state.fitness
     if fitness.unready or fitness.trouble:
         return fitness.unready or fitness.trouble
@@ -895,16 +768,10 @@ def unready_because(state: State) -> str:
 
 
 def own_turn(rules: Rules, state: State) -> Turn:
-    """Return the sort key that decides how early this member becomes a candidate: lowest first.
-
-    Ready head nodes come first. Those that cannot take the service address or the state come last.
-    Among equals, the order of HAD_LIST decides.
-    """
     return (state.fitness.is_unable, bool(unready_because(state)), rules.position(rules.me))
 
 
 def turn_of(rules: Rules, peer: PeerView) -> Turn:
-    """Return the sort key that decides how early this peer becomes a candidate: lowest first."""
     says, position = peer.peer_state, rules.position(peer.name)
     if says is None:
         return (False, False, position)
@@ -914,7 +781,7 @@ def turn_of(rules: Rules, peer: PeerView) -> Turn:
 def seniors_ahead(rules: Rules, state: State, gone: Name | None, now: Millis) -> int:
     """Return how many head nodes could lead and should become a candidate before this member.
 
-    `gone` is the old leader, which is not counted. The result 0 means that it is our turn.
+    `gone` is the old leader, which is not counted.
     """
     mine = own_turn(rules, state)
     return sum(
@@ -942,7 +809,6 @@ def waits_for_embargoed_senior(rules: Rules, state: State, now: Millis) -> bool:
 
 
 def candidates(rules: Rules, state: State, now: Millis) -> Iterator[PeerView]:
-    """Return the peers that could become the leader now."""
     return (peer for peer in state.peers if is_candidate_peer(rules, peer, now))
 
 
@@ -956,8 +822,7 @@ def best_successor(rules: Rules, state: State, now: Millis) -> Name | None:
 def outranks(rules: Rules, one: Leadership, other: Leadership) -> bool:
     """Return whether the leader of `one` has a higher priority than the leader of `other`.
 
-    If the priorities are equal, the higher term wins, and then the name that sorts first. In mode
-    none, this decides which of two leaders goes on leading.
+    In mode none, this decides which of two leaders goes on leading.
     """
     own, others = rules.priority(one.leader), rules.priority(other.leader)
     if own != others:

@@ -1,4 +1,4 @@
-"""This module defines the flight record: a member's events and decisions, written for replay.
+"""The flight record: a member's events and decisions, written for replay.
 
 It also has the codec that converts the core's values to JSON and back.
 """
@@ -34,31 +34,24 @@ IS = "is"
 
 
 class NotPlain(ValueError):
-    """NotPlain is raised if a JSON value does not fit the type that was asked for."""
+    """A JSON value does not fit the type that was asked for."""
 
 
 @frozen_struct
 class Codec:
-    """A Codec is the pair of functions that convert values of one type to JSON types and back."""
+    """The functions that convert values of one type to JSON types and back."""
 
     encode: Callable[[Any], Any]
-    # `decode` takes the JSON value, and the path to that value for error messages.
-    decode: Callable[[Any, str], Any]
+    decode: Callable[[Any, str], Any]  # Takes the JSON value, and its path for error messages.
 
 
 def encode(kind: Any, value: Any) -> Any:
-    """Convert `value` to JSON types. `kind` is the type of the value, or a union that includes it.
-
-    Raise TypeError if there is no codec for `kind`.
-    """
+    """Convert a value of the type `kind` to JSON types. Raise TypeError if there is no codec."""
     return codec_of(kind).encode(value)
 
 
 def decode(kind: Any, plain: Any) -> Any:
-    """Convert the JSON value `plain` to a value of type `kind`.
-
-    Raise NotPlain if the value does not fit the type.
-    """
+    """Convert a JSON value to the type `kind`. Raise NotPlain if the value does not fit."""
     return codec_of(kind).decode(plain, "")
 
 
@@ -129,7 +122,6 @@ def sequence(arguments: tuple[Any, ...]) -> Codec:
 
 
 def structured(kind: type) -> Codec:
-    """Return the JSON codec for a frozen struct, which becomes an object with all its fields."""
     hints = typing.get_type_hints(kind)
     names = stored_names(kind)
     codecs = [(key, name, codec_of(hints[name])) for key, name in names.items()]
@@ -150,10 +142,7 @@ def structured(kind: type) -> Codec:
 
 
 def union(arguments: tuple[Any, ...]) -> Codec:
-    """Return the codec for a union of several frozen structs, or for a union of one type and None.
-
-    Raise TypeError for any other union.
-    """
+    """Raise TypeError unless the union consists of frozen structs, or of one type and None."""
     structures: dict[str, Any] = {public_name(k): k for k in arguments if is_frozen(k)}
     others = [kind for kind in arguments if not is_frozen(kind)]
     optional = type(None) in others
@@ -174,11 +163,7 @@ def union(arguments: tuple[Any, ...]) -> Codec:
 
 
 def tagged(structures: dict[str, Any]) -> Codec:
-    """Return a JSON codec for a value that may be of any one of several frozen struct classes.
-
-    `structures` maps names to these classes. The JSON object names its class under the key "is", as
-    in {"is": "Tick", "due": 500}.
-    """
+    """Return a codec that names the struct's class in the object: {"is": "Tick", "due": 500}."""
     codecs = {name: codec_of(kind) for name, kind in structures.items()}
 
     def write(value: Any) -> Any:
@@ -204,88 +189,71 @@ def tagged(structures: dict[str, Any]) -> Codec:
 # 4. The record of another release is replayed as long as our core makes the same decisions. From
 #    the first difference on, it is shown as recorded, because our core cannot judge another core.
 
-# FORMAT is the version of Head, and of the keys that people read in other lines: `is`, `now`,
-# `does`, `said` and the event's kind. Raise FORMAT when one of these changes. All other values
-# depend on the software that Head names. A core that does not know these values shows the texts
-# instead (Foreign).
+# The version of Head, and of the keys that people read in other lines: `is`, `now`, `does`, `said`
+# and the event's kind. Raise the number when one of these changes. All other values depend on the
+# software that Head names. A core that does not know these values shows the texts (Foreign).
 FORMAT = 2
 
 
 @frozen_struct
 class Head:
-    """A Head is the first line of each file of the flight record. It names the writer's release."""
+    """The first line of each file. It names the writer's release."""
 
     format: int
     software: str
-    # `wall` and `now` are the same instant on the wall clock and on the member's own clock.
+    # The same instant on the wall clock and on the member's own clock.
     wall: str
     now: Millis
 
 
 @frozen_struct
 class Beginning:
-    """A Beginning is the line of the flight record for a member's start.
-
-    It has the arguments of `boot`.
-    """
+    """The line for a member's start, with the arguments of `boot`."""
 
     rules: Rules
     found: Record | None
     same_boot: bool
     now: Millis
-    # `digest` is the digest of the effects that `boot` returned.
-    digest: str
-    # `pool_name` is needed for a replay, because the texts in the effects contain it.
-    pool_name: str = ""
+    digest: str  # The digest of the effects that `boot` returned.
+    pool_name: str = ""  # A replay needs the name, because the texts in the effects contain it.
 
 
 @frozen_struct
 class Snapshot:
-    """A Snapshot is a line of the flight record with the member's whole state.
-
-    A file that begins while the member runs needs this line, so that it can be replayed alone.
-    """
+    """The member's whole state, so that a file that begins in mid-run can be replayed alone."""
 
     rules: Rules
     state: State
-    # `continues` says that no event is missing between the previous file and this one.
-    continues: bool
-    # `pool_name` has the same meaning as in Beginning.
-    pool_name: str = ""
+    continues: bool  # No event is missing between the previous file and this one.
+    pool_name: str = ""  # As in Beginning.
 
 
 @frozen_struct
 class NewRules:
-    """A NewRules is the line of the flight record for a reload. Later lines use these rules."""
+    """The line for a reload. Later lines use these rules."""
 
     rules: Rules
 
 
 @frozen_struct
 class Step:
-    """A Step is the line of the flight record for one event and the core's decision about it."""
+    """The line for one event and the core's decision about it."""
 
     now: Millis
     event: Event
-    # `digest` is the digest of the effects. It is "" if there were no effects, and None if the core
-    # never returned from the step.
+    # Empty if there were no effects, and None if the core never returned from the step.
     digest: str | None
-    # `does` lists the kinds of the effects, and `said` has the logged texts. Both are for people.
+    # For people: the kinds of the effects, and the logged texts.
     does: str
     said: tuple[str, ...]
 
 
 @frozen_struct
 class Foreign:
-    """A Foreign stands for a line of the flight record that this release cannot decode.
+    """What can still be shown of a line that this release cannot decode."""
 
-    It holds the decoder's error, and what can still be shown: the time, the kind of event, the
-    kinds of effects, and the logged texts.
-    """
-
-    # `unknown` is the error that names the unknown value.
-    unknown: str
-    # `now` is None and `event`, the event's kind, is "" if the line is not a Step.
+    unknown: str  # The decoder's error, which names the unknown value.
+    # The time and the kind of the event. They are None and "" if the line is not a Step.
     now: Millis | None = None
     event: str = ""
     does: str = ""
@@ -296,7 +264,7 @@ RecordLine = Head | Beginning | Snapshot | NewRules | Step
 
 
 class NewerFormat(ValueError):
-    """NewerFormat is raised for a flight record whose format is too new for this release."""
+    """The flight record's format is too new for this release."""
 
 
 def encode_line(line: RecordLine) -> str:
@@ -324,10 +292,7 @@ def decode_line(text: str) -> RecordLine | Foreign:
 
 
 def _foreign(plain: Any, error: NotPlain) -> Foreign:
-    """Return the readable parts of a line that our codec has rejected with `error`.
-
-    Raise `error` if no release writes such a line.
-    """
+    """Return the readable parts of a rejected line. Raise `error` if no release writes it."""
     match plain:
         case {"is": "Beginning" | "Snapshot" | "NewRules"}:
             return Foreign(str(error))
@@ -343,10 +308,7 @@ def _foreign(plain: Any, error: NotPlain) -> Foreign:
 
 
 def stepped(now: Millis, event: Event, effects: tuple[Effect, ...] | None) -> Step:
-    """Return the line of the flight record for an event and the effects that it caused.
-
-    `effects` is None if the core never returned from the step.
-    """
+    """Return the line for a step. `effects` is None if the core never returned from the step."""
     if effects is None:
         return Step(now, event, None, "", ())
     lines = tuple(change(effect) for effect in effects if isinstance(effect, Emit))
@@ -366,23 +328,17 @@ def digest(effects: tuple[Effect, ...]) -> str:
 
 @frozen_struct
 class Played:
-    """A Played is the result of replaying one line of a flight record through our core.
-
-    It holds the line, the effects that our core has decided on, and a text that says how these
-    differ from the recorded decision.
-    """
+    """The result of replaying one line through our core."""
 
     line: RecordLine | Foreign
     now: Millis
     effects: tuple[Effect, ...] = ()
-    # `difference` says how our core's decision differs from the recorded one, or is "".
-    difference: str = ""
-    # `as_recorded` says that our core has not decided, so the line is shown as it was recorded.
-    as_recorded: bool = False
+    difference: str = ""  # How our core's decision differs from the recorded one, or "".
+    as_recorded: bool = False  # Our core has not decided, so the line is shown as it was recorded.
 
 
 class Replay:
-    """A Replay feeds one member's flight record to the core, and compares the decisions.
+    """Feeds one member's flight record to the core, and compares the decisions.
 
     As a side effect, this process takes the pool name of the record, because the logged texts
     contain that name.
@@ -391,25 +347,17 @@ class Replay:
     def __init__(
         self, core_step: Callable[..., Decision] = member.step, software: str | None = None
     ) -> None:
-        """Prepare to replay a flight record through `core_step`, which handles one event.
-
-        `software` names our own release. A file that another release wrote is replayed only up to
-        the first decision that differs, and the rest is shown as recorded. If `software` is None,
-        the writer's release is not checked.
-        """
+        """`software` names our own release. If it is None, the writer's release is not checked."""
         self._step = core_step
         self._software = software
-        self._is_ours = True  # This says that our own software wrote the present file.
+        self._is_ours = True  # Our own software wrote the present file.
         self._as_recorded = False
         self._now = Millis(0)
         self._rules: Rules | None = None
         self._state: State | None = None
 
     def play(self, line: RecordLine | Foreign) -> Played:
-        """Replay the next line, and return the core's decision and how it differs from the record.
-
-        Raise ValueError if the line cannot follow the lines before it.
-        """
+        """Replay the next line. Raise ValueError if the line cannot follow the lines before it."""
         if self._is_ours or isinstance(line, Head):
             return self._decide(line)
         if self._as_recorded:
@@ -425,11 +373,7 @@ class Replay:
         return played
 
     def _open(self, head: Head) -> Played:
-        """Begin to replay the next file of the flight record, whose first line is `head`.
-
-        Note whether our own release wrote the file. Raise ValueError if the file's format is too
-        new.
-        """
+        """Begin to replay the next file. Raise ValueError if the file's format is too new."""
         # A decision that differs is an error only in a file of our own release. If we could not
         # replay the previous file to its end, its rules and state are of no use.
         if head.format > FORMAT:
@@ -477,11 +421,7 @@ class Replay:
         return Played(line, line.now, decision.effects, words)
 
     def _snapshot(self, line: Snapshot) -> Played:
-        """Replace the replayed member's state and rules by those that `line` has recorded.
-
-        If no event is missing before `line`, the replayed state should equal the recorded one. The
-        result then names the fields that differ.
-        """
+        """Take over the recorded state. Report fields that differ, unless events are missing."""
         pool_name.choose(line.pool_name)
         before = self._state
         self._rules, self._state = line.rules, line.state
@@ -503,6 +443,5 @@ class Replay:
 
 
 def decision_in_words(line: Step) -> str:
-    """Return the kinds of a recorded step's effects and its logged texts, as one line."""
     text = "".join(f" «{words}»" for words in line.said)
     return f"{line.does or 'nothing'}{text}"

@@ -58,7 +58,6 @@ DENIALS: dict[VoteDenial | None, str] = {
 
 
 def peer_state_of(rules: Rules, state: State, now: Millis) -> PeerState:
-    """Return the report about itself that this member sends to its peers."""
     unfit = unfit_because(rules, state)
     leads = state.role is Role.LEADER
     live = leads or leader_lives(state, now)

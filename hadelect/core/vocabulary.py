@@ -1,4 +1,4 @@
-"""This module defines the basic types of the core: names, times, terms, roles, causes and rules.
+"""The basic types of the core: names, times, terms, roles, causes and rules.
 
 1. All times are whole milliseconds of the member's own CLOCK_BOOTTIME, rounded down.
 2. A time of one host is never compared with a time of another host.
@@ -11,32 +11,30 @@ from typing import NewType
 
 from hadelect.core.frozen import frozen_struct, replace
 
-# A Name is a member's entry in HAD_LIST or HAD_WITNESS_LIST, such as "cm1:51450".
+# A member's entry in HAD_LIST or HAD_WITNESS_LIST, such as "cm1:51450".
 Name = NewType("Name", str)
-# A Term is the number of one leadership. The scheduler may use it as a fencing token.
+# The number of one leadership. The scheduler may use it as a fencing token.
 Term = NewType("Term", int)
-# A Millis is a point in time on CLOCK_BOOTTIME, or a length of time, in milliseconds.
+# A point in time on CLOCK_BOOTTIME, or a length of time.
 Millis = NewType("Millis", int)
 
 # A member may only take terms whose remainder by TERM_STRIDE is its own term offset. That rule
 # keeps terms unique.
 TERM_STRIDE = 64
 NO_TERM = Term(0)
-# No decoder accepts a term above MAX_TERM, because JSON readers round larger numbers.
+# No decoder accepts a higher term, because JSON readers round larger numbers.
 MAX_TERM = Term(2**53)
-# In mode majority, no member may have a longer lease than LONGEST_LEASE_MS.
-LONGEST_LEASE_MS = Millis(15_000)
-# Within CALL_MS after a member has started, every peer that misses it has dialled it.
+LONGEST_LEASE_MS = Millis(15_000)  # The limit in mode majority.
+# Within this time after a member has started, every peer that misses it has dialled it.
 CALL_MS = 3000
 # In mode lock, the core treats the lock as a peer with this name (election/lock.py).
 LOCK = Name("lock")
-# A record has NO_MODE while its member has left the old mode, and the new mode is not confirmed.
+# The mode in a record whose member has left the old mode, while the new mode is not confirmed.
 NO_MODE = "changing"
-# No working member is more than TERM_LEAP behind the newest term. That would take one leadership a
-# second for two years.
+# No working member is further behind the newest term. That would take one leadership a second for
+# two years.
 TERM_LEAP = 2**32
-# `member force` raises the term by FORCE_LEAP, which is 16,384 leaderships, because the surviving
-# member may have missed some.
+# `member force` raises the term by so much, because the survivor may have missed some terms.
 FORCE_LEAP = 2**20
 
 # These messages, events and effects have another name in flight records and metrics than in the
@@ -62,11 +60,7 @@ def public_name(kind: type) -> str:
 
 
 class Role(Enum):
-    """A Role is a member's part in the election: PRE, PASSIVE, ELECTION or LEADER.
-
-    PRE means that the member is still starting, PASSIVE that it is a standby or a witness, and
-    ELECTION that it is a candidate. The names are those of HTCondor's HAD.
-    """
+    """A member's part in the election. The names are those of HTCondor's HAD."""
 
     PRE = "PRE"  # The member is starting. A process of an earlier run may be left.
     PASSIVE = "PASSIVE"  # The member follows a leader, or waits for one.
@@ -75,7 +69,7 @@ class Role(Enum):
 
 
 class Arbitration(Enum):
-    """An Arbitration is the pool's mode: the rule that decides who may lead."""
+    """The pool's mode: the rule that decides who may lead."""
 
     NONE = "none"
     MAJORITY = "majority"
@@ -83,23 +77,15 @@ class Arbitration(Enum):
 
 
 class ControlleeState(Enum):
-    """A ControlleeState says whether the scheduler is stopped, starting, running or stopping.
-
-    A fifth value, STOP_FAILED, says that the scheduler cannot be killed.
-    """
-
-    # STOPPED means that no process of the scheduler is left.
-    STOPPED = "stopped"
-    # STARTING includes the time in which a leader waits for its state or for HAD_PRE_START.
-    STARTING = "starting"
+    STOPPED = "stopped"  # No process of the scheduler is left.
+    STARTING = "starting"  # Includes the leader's wait for its state or for HAD_PRE_START.
     RUNNING = "running"
     STOPPING = "stopping"
-    # STOP_FAILED means that a process has survived SIGKILL.
-    STOP_FAILED = "stop_failed"
+    STOP_FAILED = "stop_failed"  # A process has survived SIGKILL.
 
 
 class Cause(Enum):
-    """A Cause says why a member's role changed. The metrics and the history show it."""
+    """Why a member's role changed. The metrics and the history show it."""
 
     BOOT = "boot"
     COLD_START = "cold_start"  # The member has heard no leader since its start.
@@ -122,9 +108,8 @@ PLANNED = (Cause.HANDOVER, Cause.PRIMARY, Cause.SHUTDOWN)
 
 
 class ActionKind(Enum):
-    """An ActionKind names work that the core asks for and that ends later.
+    """Work that the core asks for and that ends later.
 
-    The work is a hook, the health probe, the fence command, or a request to the replication daemon.
     The value of a hook or of the fence command is the name of its configuration variable.
     """
 
@@ -147,7 +132,7 @@ OF_STATE = (ActionKind.PREPARE_STATE, ActionKind.FLUSH_STATE, ActionKind.COMPARE
 
 
 class Outcome(Enum):
-    """An Outcome is the result of a hook, a probe or another action: DONE, FAILED or UNKNOWN."""
+    """The result of a hook, a probe or another action."""
 
     DONE = "done"
     FAILED = "failed"  # The action reported a failure, or took too long.
@@ -155,7 +140,7 @@ class Outcome(Enum):
 
 
 class VoteDenial(Enum):
-    """A VoteDenial says why a member does not vote for a candidate."""
+    """Why a member does not vote for a candidate."""
 
     LEADER_ALIVE = "LEADER_ALIVE"  # The voter leads, or still waits for its leader.
     HIGHER_PRIORITY = "HIGHER_PRIORITY"  # The voter becomes a candidate itself.
@@ -173,11 +158,7 @@ class VoteDenial(Enum):
 
 @frozen_struct
 class Leadership:
-    """A Leadership is one term together with the member that leads in that term.
-
-    The term alone is not enough to identify a leadership, because a pool that has lost its records
-    may use a term again.
-    """
+    """A term with its leader, because a pool that has lost its records may use a term again."""
 
     term: Term
     leader: Name
@@ -185,20 +166,13 @@ class Leadership:
 
 @frozen_struct
 class Identity:
-    """An Identity holds the settings that must be equal on all members of a pool.
-
-    These are the pool's name, the lists of head nodes and witnesses, the mode, and the scheduler's
-    name. Two members that differ in these settings refuse each other.
-    """
+    """The settings that must be equal on all members. Members that differ refuse each other."""
 
     pool: str
-    # `members` are the head nodes of the HAD_LIST in force, with the highest priority first.
-    members: tuple[Name, ...]
-    # `witnesses` is the HAD_WITNESS_LIST in force. A witness votes, but never leads.
-    witnesses: tuple[Name, ...]
+    members: tuple[Name, ...]  # The head nodes in force, with the highest priority first.
+    witnesses: tuple[Name, ...]  # The witnesses in force. A witness votes, but never leads.
     arbitration: Arbitration
-    # `controllee` is the scheduler's name (HAD_CONTROLLEE).
-    controllee: str
+    controllee: str  # The scheduler's name (HAD_CONTROLLEE).
 
     @cached_property
     def voters(self) -> tuple[Name, ...]:
@@ -207,49 +181,43 @@ class Identity:
 
 @frozen_struct
 class Hold:
-    """A Hold is a `hadelect pause` or a `hadelect disable` (membership/hold.py).
+    """A `hadelect pause` or a `hadelect disable` (membership/hold.py).
 
     While a hold lasts, the scheduler stays on one member, the holder, and no other member may lead.
     """
 
     holder: Name
-    # `is_pause` is True for `pause`, in which a scheduler that exits is not restarted. It is False
-    # for `disable`.
-    is_pause: bool
+    is_pause: bool  # False for `disable`. In a pause, a scheduler that exits is not restarted.
     because: str
-    # `since` is when the hold was asked for, in seconds since 1970. The core uses only the
-    # difference to `until`, so wall clocks need not agree.
+    # When the hold was asked for, in seconds since 1970. The core uses only the difference to
+    # `until`, so wall clocks need not agree.
     since: int
-    # `until` is when the holder ends the hold by itself, in seconds since 1970. It is 0 if only an
-    # operator ends the hold.
+    # When the holder ends the hold, in seconds since 1970. It is 0 if only an operator ends it.
     until: int = 0
-    # `asked_at` is when the holder got the order, on the holder's clock. It also tells two holds
-    # apart.
+    # When the holder got the order, on the holder's clock. This time also tells two holds apart.
     asked_at: Millis = Millis(0)
 
     @property
     def length_ms(self) -> Millis:
-        """Return the time limit of this pause or disable as a length, or 0 if it has no limit."""
+        """Return the length of the hold, or 0 if it has no time limit."""
         return Millis((self.until - self.since) * 1000 if self.until else 0)
 
 
-# Machines has an entry for each name under which two machines were seen. The entry gives the id of
-# the one machine that may vote under that name (membership/twins.py).
+# For each name under which two machines were seen, the id of the one machine that may vote under
+# that name (membership/twins.py).
 Machines = tuple[tuple[Name, str], ...]
 
 
 @frozen_struct
 class PoolSettings:
-    """PoolSettings are what all members agree on: who votes, the lease, and a pause or disable."""
+    """What all members agree on."""
 
-    # `members` are the head nodes, with the highest priority first.
-    members: tuple[Name, ...]
+    members: tuple[Name, ...]  # The head nodes, with the highest priority first.
     witnesses: tuple[Name, ...]
-    # `term_offsets` has one entry for each of `voters`. A member's entry never changes while the
-    # member belongs to the pool, so that terms stay unique.
+    # One for each of `voters`. A member's offset never changes while the member belongs to the
+    # pool, so that terms stay unique.
     term_offsets: tuple[int, ...]
     lease_ms: Millis
-    # `hold` is None unless the pool is paused or disabled.
     hold: Hold | None = None
     machines: Machines = ()
 
@@ -258,26 +226,24 @@ class PoolSettings:
         return self.members + self.witnesses
 
 
-# A ConfigId is the `term` and the `number` of a PoolConfig. The newer one is greater.
+# The `term` and the `number` of a PoolConfig. The newer id is greater.
 ConfigId = tuple[Term, int]
 NO_CONFIG: ConfigId = (NO_TERM, 0)
 
 
 @frozen_struct
 class PoolConfig:
-    """A PoolConfig is one numbered edition of the settings that all members agree on.
+    """The agreed configuration: one numbered edition of the PoolSettings.
 
-    It is called the agreed configuration. A leader writes it, and it is in force when a majority
-    has it on disk (membership/pool_config.py).
+    A leader writes it, and it is in force when a majority has it on disk
+    (membership/pool_config.py).
     """
 
-    # `term` is the term of the leader that wrote this configuration.
-    term: Term
-    # `number` grows by one with each of the two writes of a change.
-    number: int
+    term: Term  # The term of the leader that wrote this configuration.
+    number: int  # Grows by one with each of the two writes of a change.
     now: PoolSettings
-    # `before` has the old settings while a change is under way, and is None otherwise. While it is
-    # set, a leader needs a majority under both `now` and `before`.
+    # The old settings while a change is under way, or else None. During the change, a leader needs
+    # a majority under both `now` and `before`.
     before: PoolSettings | None = None
 
     @property
@@ -286,87 +252,73 @@ class PoolConfig:
 
     @property
     def hold(self) -> Hold | None:
-        """Return the pause or disable that is in force, or None.
-
-        A pause or disable stays in force until the change that ends it is complete.
-        """
+        """Return the hold in force. It stays in force until the change that ends it is complete."""
         return self.now.hold or (self.before.hold if self.before else None)
 
 
 @frozen_struct
 class Rules:
-    """Rules are the part of one member's configuration that the core needs.
+    """The part of one member's configuration that the core needs.
 
-    They are first made from the member's own file. `membership/pool_config.py` then puts in the
-    member lists and the lease that the pool has agreed on. All lengths of time are in milliseconds.
+    The rules are first made from the member's own file. `membership/pool_config.py` then puts in
+    the member lists and the lease that the pool has agreed on.
     """
 
     me: Name
     identity: Identity
     heartbeat_ms: Millis = Millis(500)
     lease_ms: Millis = Millis(3000)
-    # The scheduler is killed `margin_ms` before the leader's lease ends.
-    margin_ms: Millis = Millis(500)
+    margin_ms: Millis = Millis(500)  # The scheduler is killed so long before the lease ends.
     use_primary: bool = False
-    # A primary that could lead waits `preempt_delay_ms` before it asks for the leadership.
+    # A primary that could lead waits so long before it asks for the leadership.
     preempt_delay_ms: Millis = Millis(0)
-    # A leader hands over when its scheduler has exited `restart_limit` times within
-    # `restart_window_ms`.
+    # A leader hands over when its scheduler has exited so many times within `restart_window_ms`.
     restart_limit: int = 3
     restart_window_ms: Millis = Millis(300_000)
     unfit_cooldown_ms: Millis = Millis(360_000)
-    # `actions` are the hooks and other commands that the administrator has configured.
-    actions: tuple[ActionKind, ...] = ()
+    actions: tuple[ActionKind, ...] = ()  # The commands that the administrator has configured.
     check_interval_ms: Millis = Millis(10_000)
-    # The scheduler is ended after `check_failures` failed health probes in a row.
-    check_failures: int = 3
-    # `check_digest` is a digest of the probe's command. It shows whether a reload has changed that
-    # command.
-    check_digest: str = ""
-    # For `start_grace_ms` after a start, failed probes are ignored until one probe has passed.
+    check_failures: int = 3  # The scheduler is ended after so many failed probes in a row.
+    check_digest: str = ""  # Shows whether a reload has changed the probe's command.
+    # For so long after a start, failed probes are ignored until one probe has passed.
     start_grace_ms: Millis = Millis(30_000)
-    # `replicates` says that a replication daemon on each head node copies the state.
-    replicates: bool = False
-    # A planned move is refused if the successor's copy has more lag than `max_lag_ms`.
+    replicates: bool = False  # A replication daemon on each head node copies the state.
+    # A planned move is refused if the successor's copy has a greater lag.
     max_lag_ms: Millis = Millis(300_000)
 
     # The next fields are not configurable (docs/developer/election-timing.md). `with_short_waits`
     # fits them to a short lease.
     #
-    # `round_ms` is how long a candidate waits for answers before it asks again. So it is also the
-    # delay that an objection or a silent voter causes.
+    # How long a candidate waits for answers before it asks again. So this is also the delay that an
+    # objection or a silent voter causes.
     round_ms: Millis = Millis(500)
-    # Before a member becomes a candidate, it waits `stagger_ms` for each head node whose turn comes
-    # earlier.
+    # Before it becomes a candidate, a member waits so long for each head node with an earlier turn.
     stagger_ms: Millis = Millis(150)
     # A silent leader is asked `probe_count` times whether it lives, once in `probe_gap_ms`.
     probe_gap_ms: Millis = Millis(50)
     probe_count: int = 3
-    # If a leader has named its successor, the other head nodes wait `successor_ms` for it.
+    # If a leader has named its successor, the other head nodes wait so long for the successor.
     successor_ms: Millis = Millis(300)
-    # If we wake up more than `stall_ms` late, the kernel has not scheduled this process.
+    # If we wake up later than this, the kernel has not scheduled this process.
     stall_ms: Millis = Millis(50)
-    # An incompatible peer is taken as present for `refused_ms` and a lease after its last call.
+    # An incompatible peer is taken as present for this time and a lease after its last call.
     refused_ms: Millis = Millis(15_000)
 
     # The next fields come from the agreed configuration. They are empty in the rules of a file.
     #
-    # `lists` has the names whose votes count. A leader needs a majority of each list. There are two
-    # lists during a change, and one list otherwise.
+    # The names whose votes count. A leader needs a majority of each list. There are two lists
+    # during a change, and one list otherwise.
     lists: tuple[tuple[Name, ...], ...] = ()
-    # `term_offsets` has one entry for each of `voters`. If it is empty, a member's term offset is
-    # its position in `voters`.
+    # One for each of `voters`. If empty, a member's term offset is its position in `voters`.
     term_offsets: tuple[int, ...] = ()
-    # `guests` are members that we talk to although their votes do not count. They are being added,
-    # or only our own file names them.
+    # Members that we talk to although their votes do not count. They are being added, or only our
+    # own file names them.
     guests: tuple[Name, ...] = ()
-    # `hold` is the pause or disable that binds this member. It is None if the member has waited
-    # until the time limit was over.
+    # The hold that binds this member. It is None once the member has waited out the time limit.
     hold: Hold | None = None
     machines: Machines = ()
 
-    # `machine` is the id of this member's own machine.
-    machine: str = ""
+    machine: str = ""  # The id of this member's own machine.
 
     @cached_property
     def voters(self) -> tuple[Name, ...]:
@@ -374,12 +326,10 @@ class Rules:
 
     @cached_property
     def others(self) -> tuple[Name, ...]:
-        """Return the other members that this member talks to over the network."""
         return tuple(name for name in self.voters + self.guests if name != self.me)
 
     @cached_property
     def peers(self) -> tuple[Name, ...]:
-        """Return the other members that this member talks to, and in mode lock also the lock."""
         return self.others + ((LOCK,) if self.uses_lock else ())
 
     @cached_property
@@ -388,26 +338,17 @@ class Rules:
 
     @cached_property
     def counts_votes(self) -> bool:
-        """Return whether a leader needs a majority or the lock, as in every mode but none.
-
-        In mode none, a candidate needs only the consent of the members that it reaches.
-        """
+        """Return whether a leader needs a majority or the lock, as in every mode but none."""
         return self.identity.arbitration is not Arbitration.NONE
 
     @cached_property
     def electors(self) -> tuple[Name, ...]:
-        """Return the names whose votes normally count: all members, or in mode lock only the lock.
-
-        This ignores a pause, a disable, and a change of the members that is under way.
-        """
+        """Return the names whose votes count, apart from a hold or a change of the members."""
         return (LOCK,) if self.uses_lock else self.voters
 
     @cached_property
     def electorates(self) -> tuple[tuple[Name, ...], ...]:
-        """Return the lists of voters in each of which a leader needs a majority.
-
-        There are two lists while the agreed settings are being changed. The new list comes first.
-        """
+        """Return the lists in each of which a leader needs a majority, with the new list first."""
         return self.lists or (self.electors,)
 
     @cached_property
@@ -417,11 +358,7 @@ class Rules:
 
     @cached_property
     def never_leads(self) -> bool:
-        """Return whether this member is barred from leading by the pool's settings.
-
-        That is so if it is a witness, if it is in no list, or if a pause or disable keeps the
-        scheduler on another member.
-        """
+        """Return whether the pool's settings bar this member from leading."""
         return self.me not in self.identity.members or (self.hold is not None and not self.holds)
 
     @cached_property
@@ -431,18 +368,12 @@ class Rules:
 
     @cached_property
     def elects_itself(self) -> bool:
-        """Return whether this member leads without votes, because of a pause or disable.
-
-        That is so if the pause or disable keeps the scheduler on this member and has no time limit.
-        """
+        """Return whether this member needs no votes, as the holder of a hold with no time limit."""
         return self.holds and self.is_alone
 
     @cached_property
     def paused(self) -> bool:
-        """Return whether `hadelect pause` is in force.
-
-        The scheduler is then neither probed nor restarted.
-        """
+        """Return whether a pause is in force, so the scheduler is neither probed nor restarted."""
         return self.hold is not None and self.hold.is_pause
 
     @cached_property
@@ -451,12 +382,10 @@ class Rules:
 
     @cached_property
     def witness(self) -> bool:
-        """Return whether this member is a witness."""
         return self.me in self.identity.witnesses
 
     @cached_property
     def primary(self) -> Name | None:
-        """Return the first head node in HAD_LIST if HAD_USE_PRIMARY is set, or else None."""
         return self.identity.members[0] if self.use_primary else None
 
     @cached_property
@@ -466,11 +395,7 @@ class Rules:
 
     @cached_property
     def probing_ms(self) -> Millis:
-        """Return for how long a standby asks a silent leader whether it is still alive.
-
-        The standby asks just before it would replace that leader: by default, in the last 150 ms of
-        the lease.
-        """
+        """Return for how long a standby probes a silent leader, just before the lease ends."""
         # This time is shorter than the smallest margin, which is a sixth of the lease. Each
         # question also replaces the connection to the leader, and that must not happen while the
         # leader could still renew its lease.
@@ -480,8 +405,7 @@ class Rules:
     def greet_ms(self) -> Millis:
         """Return the time within which all running peers connect to a member that has just started.
 
-        That is one and a half heartbeats, because a peer that has no connection tries again after
-        one heartbeat at most.
+        A peer that has no connection tries again after one heartbeat at most.
         """
         return Millis(self.heartbeat_ms * 3 // 2)
 
@@ -503,44 +427,29 @@ class Rules:
     def counts_machine(self, name: Name, machine: str) -> bool:
         """Return whether the machine with this id may take part in the pool as the member `name`.
 
-        The answer is False only if the pool has stored another machine's id for that name. An
-        earlier release sends an empty id, which is always accepted.
+        An earlier release sends an empty id, which is always accepted.
         """
         return not (self.machines and machine) or dict(self.machines).get(name, machine) == machine
 
     def position(self, name: Name) -> int:
-        """Return the index of `name` in the list of head nodes and witnesses.
-
-        A lower index means a higher priority. A name that is not in the list comes after all
-        others.
-        """
+        """Return the index in `voters`: lower means a higher priority. Unknown names come last."""
         return self.voters.index(name) if name in self.voters else len(self.voters)
 
     def term_offset(self, name: Name) -> int:
-        """Return the remainder by TERM_STRIDE that every term led by `name` has.
-
-        Return -1 if `name` is not a member.
-        """
+        """Return the remainder by TERM_STRIDE of all terms of `name`, or -1 for a non-member."""
         if name not in self.voters:
             return -1
         place = self.voters.index(name)
         return self.term_offsets[place] if self.term_offsets else place
 
     def priority(self, name: Name) -> int | None:
-        """Return the priority of a head node as HTCondor's HadSelfID, or None for any other name.
-
-        The first of N head nodes has the priority N-1, and the last has 0.
-        """
+        """Return a head node's HadSelfID as in HTCondor, or None for any other name."""
         members = self.identity.members
         return len(members) - 1 - members.index(name) if name in members else None
 
 
 def with_short_waits(rules: Rules) -> Rules:
-    """Return `rules` with each of the election's fixed waits limited to a fraction of the lease.
-
-    For example, a candidate waits at most half a lease for answers. Nothing changes if the lease is
-    1 s or longer.
-    """
+    """Return `rules` with each of the election's fixed waits limited to a fraction of the lease."""
     lease_ms = rules.lease_ms
     return replace(
         rules,
@@ -552,10 +461,7 @@ def with_short_waits(rules: Rules) -> Rules:
 
 
 def promise_length(lease_ms: Millis) -> Millis:
-    """Return how long a voter's promise to a leader lasts, if the leader has this lease.
-
-    The promise is 1 % longer than the lease, and at least 20 ms longer, because clocks drift.
-    """
+    """Return how long a voter's promise lasts: longer than the lease, because clocks drift."""
     return Millis(lease_ms + max(20, -(-lease_ms // 100)))
 
 
