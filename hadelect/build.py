@@ -7,7 +7,7 @@ run git. It reads some small files, once per process.
 import os
 import time
 
-RELEASE = "0.5.0"  # This is the next release, until a commit has the tag v0.5.0.
+RELEASE = "0.5.0"  # The next release, until a commit has its tag.
 ARCHIVED = "$Format:%ct %H %D$"  # `git archive` writes time, hash and tags here (.gitattributes).
 # At each build, scripts/built-from writes the time, the hash and the tags into a file with this
 # name, beside this module.
@@ -33,10 +33,7 @@ def version() -> str:
 
 
 def _checked_out(git: str) -> str:
-    """Return the hash of the commit that is checked out, given the path of a clone's `.git`.
-
-    Return "" if there is no clone or worktree, or if this user cannot read it.
-    """
+    """Return the hash of the commit that the `.git` at this path has checked out, or else ""."""
     elsewhere = _read(git).removeprefix("gitdir: ")  # In a worktree .git is a file.
     git = os.path.join(os.path.dirname(git), elsewhere) if elsewhere else git
     head = _read(git, "HEAD")

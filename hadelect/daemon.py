@@ -1,9 +1,10 @@
 """The main program of HAD's daemon, `python -m hadelect.daemon ARGS`, which the supervisor starts.
 
-This file runs one Member, and handles the signals and the exit of the process.
+Runs one Member, and handles the signals and the exit of the process.
 
 1. A problem that an operator must repair prevents the start. All problems are printed at once, one
-   on each line. The exit code is 78, or 75 if the problems may go away by themselves.
+   on each line. The exit code is CONFIGURATION, or PASSING if the problems may go away by
+   themselves.
 2. A bug of hadelect makes this process exit at once. That is safe, because the supervisor then
    kills the scheduler.
 3. Once the member runs, the event loop touches no file and no resolver.
@@ -94,7 +95,7 @@ def get_ready(arguments: Arguments) -> tuple[Prepared, int]:
 
 
 def read_again(arguments: Arguments, running: Address) -> Config:
-    """Read the configuration again for a reload, and return it. Raises ConfigError.
+    """Read the configuration again for a reload. Raises ConfigError.
 
     `running` is the entry in HAD_LIST or HAD_WITNESS_LIST under which this member runs.
     """
@@ -115,7 +116,7 @@ def supervisor_fd() -> int:
 
 
 class Process:
-    """A Process runs one member, and handles signals, the loss of the supervisor and the exit."""
+    """Runs one member, and handles signals, the loss of the supervisor and the exit."""
 
     def __init__(self, prepared: Prepared, fd: int, read: Callable[[], Config]) -> None:
         self._loop = asyncio.get_event_loop()
@@ -125,10 +126,9 @@ class Process:
         self._read = read
         self._life = LifeMutex(fd)
         self._asked_at: float | None = None
-        self._led = False  # _led is true if the member was the leader when it was asked to stop.
+        self._led = False  # Whether the member was the leader when it was asked to stop.
         self._member: Member | None = None
-        # _is_lost is true if the supervisor is gone, or if it and the daemon do not understand each
-        # other.
+        # Whether the supervisor is gone, or it and the daemon do not understand each other.
         self._is_lost = False
 
     async def live(self, stand_in_command: tuple[str, ...]) -> NoReturn:
@@ -219,7 +219,7 @@ class Process:
         end(1)
 
     def _lost(self) -> None:
-        """Resign, tell the other members, and exit with 75, because the supervisor is gone.
+        """Resign, tell the other members, and exit with LOST, because the supervisor is gone.
 
         This function does not kill the scheduler. The caller has done that, or else the scheduler
         is killed before the lease ends.
@@ -231,7 +231,7 @@ class Process:
         self._loop.call_later(LAST_WORDS_SECONDS, end, LOST)
 
     def _refused(self, because: str) -> NoReturn:
-        """Report problems that an operator must repair, one on each line, and exit with 78."""
+        """Report problems that an operator must repair, one on each line, and exit."""
         # Without a log file, stderr would show the problems twice.
         if self._prepared.config.log.path is not None:
             self._last_words("; ".join(because.splitlines()))
@@ -248,7 +248,7 @@ class Process:
             supervisor.shutdown(socket.SHUT_RDWR)
 
     def _crashed(self) -> NoReturn:
-        """Report the exception that is being handled as a bug of hadelect, and exit with 70."""
+        """Report the exception that is being handled as a bug of hadelect, and exit with BUG."""
         words = traceback.format_exc()
         self._hang_up()
         to_stderr(words)
@@ -256,7 +256,7 @@ class Process:
         end(BUG)
 
     def _unexpected(self, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        """Exit with 70 if an exception that the event loop has caught is a bug of hadelect.
+        """Exit with BUG if an exception that the event loop has caught is a bug of hadelect.
 
         Any other such error comes from gRPC, and is only written to the debug log.
         """

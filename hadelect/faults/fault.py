@@ -23,7 +23,7 @@ class Effect(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Fault:
-    """Programs use every field but `text`.
+    """`text` is for people, and programs use the other fields.
 
     These keys of `facts` are used:
 

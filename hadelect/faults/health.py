@@ -65,7 +65,7 @@ class Health:
 
     @property
     def faults(self) -> tuple[str, ...]:
-        """Return the texts for the JSON key of this name."""
+        """Return the texts for the key `faults` of the JSON output."""
         return (*self.advice, *(fault.text for fault in self.degrading))
 
     @property

@@ -33,6 +33,6 @@ def is_held_back(view: StatusReply, row: MemberStatus) -> bool:
 
 
 def named(texts: Sequence[str], labels: Sequence[str]) -> Iterator[tuple[str, str, str]]:
-    """Yield the name, the subject and the text of each. Earlier releases send no labels."""
+    """Yield the name, the subject and the text of each fault. Earlier releases send no labels."""
     for text, label in zip(texts, chain(labels, repeat("")), strict=False):
         yield *name_and_subject(label), text

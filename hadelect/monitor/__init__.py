@@ -1,5 +1,4 @@
-"""This package finds the failures that `hadelect monitor` reports, such as a time without a
-scheduler or a missing member.
+"""Finds the failures that `hadelect monitor` reports, such as a time without a scheduler.
 
 failures.py finds them in the members' histories and answers. memory.py remembers what earlier runs
 have read, and what they have told the administrator. The command itself, with its mail, is in

@@ -1,7 +1,7 @@
-"""This module finds the failures that `hadelect monitor` reports, such as a time without a
-scheduler, two schedulers at once, or a missing member.
+"""Finds the failures that `hadelect monitor` reports, such as a time without a scheduler.
 
-Its input is the milestones from the histories of all members, and what the members answer now.
+The input is the milestones from the histories of all members (`events`), and what the members
+answer now (`present`). `runs` are the times in which schedulers ran, sorted by their begin.
 
 1. Each run of the monitor judges all stored milestones again. So a history that can only be read
    later needs no special rule: it simply changes the next result.
@@ -43,11 +43,7 @@ STATE_PATIENCE = 60.0
 
 
 class What(Enum):
-    """A What is the kind of a failure that `hadelect monitor` reports, such as NO_SCHEDULER or
-    MEMBER_MISSING.
-
-    Its value appears in the JSON output and in monitor.json.
-    """
+    """The kind of a failure. Its value appears in the JSON output and in monitor.json."""
 
     NO_ANSWER = "no_answer"  # No member answers at all.
     NO_SCHEDULER = "no_scheduler"
@@ -72,17 +68,11 @@ CRITICAL = (What.NO_ANSWER, What.NO_SCHEDULER, What.TWO_SCHEDULERS, What.STOP_FA
 
 @frozen_struct
 class Failure:
-    """A Failure is one problem that `hadelect monitor` has found, such as a time without a
-    scheduler.
-
-    It has a kind, a sentence for the administrator, and the times at which it began and ended.
-    """
-
     what: What
     text: str
     begin: float
-    end: float | None = None  # `end` is None while the failure lasts.
-    # `subject` names a member, or a hook or a warning of a member. It is "" for the whole pool.
+    end: float | None = None  # None while the failure lasts.
+    # A member, or a hook or a warning of a member. It is "" for the whole pool.
     subject: str = ""
 
     @property
@@ -92,50 +82,36 @@ class Failure:
 
 @frozen_struct
 class Present:
-    """A Present is what the members have just reported to `hadelect monitor`.
-
-    It says which members answer, where a scheduler runs, and whether the pool is paused. It also
-    has the members' lags, the differences between their clocks, and the problems that `hadelect
-    status` shows.
-    """
+    """What the members have just reported to `hadelect monitor`."""
 
     now: float
-    answered: frozenset[str]  # These members have answered.
-    # `running` says for each member whose scheduler runs since when it runs.
+    answered: frozenset[str]
+    # For each member whose scheduler runs, since when it runs.
     running: Mapping[str, float]
-    # `last_seen` says for each member that does not answer when it was last known to be up.
+    # For each member that does not answer, when it was last known to be up.
     last_seen: Mapping[str, float]
-    # `missing` says for each member whose history cannot be read why that is so.
+    # For each member whose history cannot be read, the reason.
     missing: Mapping[str, str]
     ahead: Mapping[str, float]  # Each member's clock is this many seconds ahead of ours.
     lag: Mapping[str, float] = {}
-    # `paused_since` is when an operator ran `pause` or `disable`, or None if neither is in force.
+    # When an operator ran `pause` or `disable`, or None if neither is in force.
     paused_since: float | None = None
-    paused: str = ""  # `paused` says who paused the pool, and why.
+    paused: str = ""  # Who paused the pool, and why.
     faults: tuple[Fault, ...] = ()  # All that `status` shows.
 
 
 @frozen_struct
 class Limits:
-    """A Limits object holds the thresholds above which `hadelect monitor` reports a failure.
+    """The thresholds, in seconds, above which `hadelect monitor` reports a failure."""
 
-    They are in seconds: for a time without a scheduler, a missing member, clocks that differ, and
-    the lag.
-    """
-
-    bound: float  # A failover may leave the pool without a scheduler for this many seconds.
-    missing: float  # A member that is missing for this many seconds is a failure.
+    bound: float  # For how long a failover may leave the pool without a scheduler.
+    missing: float  # For how long a member may be missing.
     clocks: float = CLOCKS_APART
-    lag: float = 300.0  # A copy of the state may be this many seconds behind.
+    lag: float = 300.0
 
 
 def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[Failure]:
-    """Return every failure that `hadelect monitor` finds in the pool, the oldest first.
-
-    `events` are the milestones from the histories of all members. `present` is what the members
-    have just reported. `limits` has the thresholds, for example for how long a member may be
-    missing.
-    """
+    """Return every failure in the pool, the oldest first."""
     ordered = in_order(events)
     answers = Answers(present.now, present.answered, present.running, present.last_seen)
     runs = scheduler_runs(ordered, answers)
@@ -161,11 +137,9 @@ def find(events: Iterable[Milestone], present: Present, limits: Limits) -> list[
 def no_scheduler(
     runs: Sequence[Span], events: Sequence[Milestone], present: Present, limits: Limits
 ) -> Iterator[Failure]:
-    """Yield a failure for each time in which no scheduler ran for longer than a failover may take
-    (`limits.bound`).
+    """Yield a failure for each time in which no scheduler ran for longer than a failover may take.
 
-    `runs` are the times in which schedulers ran, and `events` are the milestones of all members. A
-    scheduler that exited right after its start is treated as if it had not run. Time in which the
+    A scheduler that exited right after its start is treated as if it had not run. Time in which the
     pool was paused, or was stopped by an operator, is no failure.
     """
     lost = [e for e in events if e.kind is Mark.LOST and e.cause not in PROVEN]
@@ -187,11 +161,9 @@ def no_scheduler(
 
 
 def _led_without_scheduler(lost: Milestone, runs: Sequence[Span]) -> bool:
-    """Return whether the scheduler of a leader that fell silent had exited right after its last
-    start.
+    """Return whether the scheduler of a silent leader had exited right after its last start.
 
     `lost` is the milestone in which another member names that leader and says when it fell silent.
-    `runs` are the times in which schedulers ran, sorted by their begin.
     """
     place = bisect_right(runs, lost.at, key=lambda run: run.begin)
     last = runs[place - 1] if place else None
@@ -245,13 +217,10 @@ def _no_scheduler_now(
 def _is_starting(
     last: Span | None, events: Sequence[Milestone], present: Present, limits: Limits
 ) -> bool:
-    """Return whether the whole pool has started so recently that it is normal to have no scheduler
-    yet.
+    """Return whether the pool has started so recently that it is normal to have no scheduler yet.
 
     This applies to the first start of a pool, and to a start after an operator stopped the whole
-    pool. The pool gets the time for a failover (`limits.bound`) and some more seconds, counted from
-    the last start of a HAD in `events`. `last` is the last run of a scheduler, or None if none is
-    known.
+    pool. `last` is the last run of a scheduler, or None if none is known.
     """
     started = max((e.at for e in events if e.kind is Mark.STARTED), default=0.0)
     soon = Span("", 0, present.now, present.now, cold=True)
@@ -262,9 +231,8 @@ def _is_starting(
 def _last_heard(last: Span | None, lost: Sequence[Milestone], until: float) -> Span | None:
     """Return a span that ends when a scheduler is last assumed to have run before the time `until`.
 
-    `last` is the last recorded run of a scheduler, or None. `lost` has the milestones that say when
-    a leader fell silent. If a leader fell silent after the end of `last`, return a span of zero
-    length at the latest such time. Otherwise return `last`.
+    Usually that is `last`, the last recorded run. If the milestones `lost` say that a leader fell
+    silent later, the result is a span of zero length at the latest such time.
     """
     place = bisect_right(lost, until, key=lambda event: event.at)
     if place == 0 or (last is not None and lost[place - 1].at <= last.end):
@@ -276,8 +244,7 @@ def _last_heard(last: Span | None, lost: Sequence[Milestone], until: float) -> S
 
 
 def _pool_was_stopped(last: Span, run: Span, events: Sequence[Milestone]) -> bool:
-    """Return whether an operator had stopped the whole pool between two runs of a scheduler, `last`
-    and the following `run`.
+    """Return whether an operator had stopped the whole pool between `last` and the following `run`.
 
     That is so if all of these are true:
 
@@ -314,11 +281,9 @@ UNPLANNED = frozenset(cause.value for cause in (Cause.SILENCE, Cause.NOTICE, Cau
 
 
 def flapping(events: Sequence[Milestone], present: Present) -> Iterator[Failure]:
-    """Yield a failure for each period in which the leader changed FLAPS (3) or more times within an
-    hour, without an operator's command.
+    """Yield a failure for each period with FLAPS or more unplanned changes of the leader per hour.
 
-    `events` are the milestones of all members. The failure is reported as still going on until an
-    hour after the last change.
+    The failure is reported as still going on until an hour after the last change.
     """
     changes = list(_unordered_changes(events))
     spans = [
@@ -352,11 +317,7 @@ def _unordered_changes(events: Sequence[Milestone]) -> Iterator[Milestone]:
 
 
 def handovers(events: Sequence[Milestone]) -> Iterator[Failure]:
-    """Yield a failure for each planned move that did not go as planned.
-
-    Either the leader lost its role before it could hand over, or another head node than the chosen
-    successor took over.
-    """
+    """Yield a failure for each planned move that was cut short, or ended on another head node."""
     for place, named in enumerate(events):
         if named.kind is not Mark.NAMED:
             continue
@@ -415,13 +376,7 @@ CONDITIONS = (
 
 
 def conditions(events: Sequence[Milestone], present: Present) -> Iterator[Failure]:
-    """Yield the failures whose begin and end a member records in its own history, given the
-    milestones of all members.
-
-    These are a scheduler that cannot be killed, a failing probe, a failing disk, and a problem with
-    the member's copy of the state. A failure whose end is not recorded is reported as still going
-    on.
-    """
+    """Yield the failures whose begin and end a member records in its own history (CONDITIONS)."""
     for what, begins, ends, patience in CONDITIONS:
         since: dict[str, Failure] = {}
         found = []
@@ -481,7 +436,7 @@ def old_copies(present: Present, limits: Limits) -> Iterator[Failure]:
             yield Failure(What.REPLICATION, text, present.now - lag + allowed, None, member)
 
 
-# The histories and the rules above say when these began, and whether they have lasted too long.
+# The histories and the rules above say when these faults began, and whether they last too long.
 TIMED = (
     *HEADLINES,
     FaultName.UNREACHABLE,
@@ -496,7 +451,7 @@ TIMED = (
     FaultName.PAUSED,
     FaultName.DISABLED,
 )
-# An operator has ordered these, or they end by themselves within seconds.
+# An operator has ordered these faults, or they end by themselves within seconds.
 EXPECTED = (
     FaultName.DRAINED,
     FaultName.DRILL_RUNS,
@@ -507,11 +462,10 @@ EXPECTED = (
 
 
 def faults(present: Present) -> Iterator[Failure]:
-    """Yield a failure for each other fault that degrades the pool."""
+    """Yield a failure for each fault that degrades the pool, and is neither TIMED nor EXPECTED."""
     for fault in present.faults:
-        if (
-            fault.name == FaultName.STATE_DIR_FAILS
-        ):  # The history has it only if a write has failed.
+        # The history has this fault only if a write has failed.
+        if fault.name == FaultName.STATE_DIR_FAILS:
             yield Failure(What.DISK, str(fault), present.now, None, fault.member)
         elif fault.degrades and fault.name not in (*TIMED, *EXPECTED) and not _may_be_timed(fault):
             what = What.REPLICATION if _is_about_copy(fault) else What.FAULT
@@ -519,7 +473,7 @@ def faults(present: Present) -> Iterator[Failure]:
 
 
 def _may_be_timed(fault: Fault) -> bool:
-    """Return whether a member of an earlier release is unfit or not ready, for whatever reason."""
+    """Return whether this fault may be one of TIMED, which an earlier release does not name."""
     return fault.name == FaultName.UNNAMED and fault.effect is not Effect.NONE
 
 
@@ -554,11 +508,11 @@ def is_renamed(old: Failure, new: Failure) -> bool:
 def merged(failures: Iterable[Failure], within: float) -> list[Failure]:
     """Return the failures sorted by their begin, with repetitions joined into one failure.
 
-    Two failures are joined if they are of the same kind, are about the same thing (such as one
-    member or one hook), and are at most `within` seconds apart.
+    Two failures are joined if they have the same kind and subject, and are at most `within` seconds
+    apart.
     """
     found: list[Failure] = []
-    # `last` has the index in `found` of the last failure of each kind and subject.
+    # The index in `found` of the last failure of each kind and subject.
     last: dict[tuple[What, str], int] = {}
     for failure in sorted(failures, key=lambda failure: failure.begin):
         key = (failure.what, failure.subject)
@@ -584,11 +538,6 @@ def length(failure: Failure) -> float:
 
 
 def lasting(failure: Failure, now: float, quiet: float) -> Failure:
-    """Return `failure` as still going on (without an end), if it ended at most `quiet` seconds
-    before `now`.
-
-    Otherwise return it unchanged. So a failure is over only when it has stayed away for `quiet`
-    seconds.
-    """
+    """Return `failure` as still going on, unless it has stayed away for `quiet` seconds."""
     over = failure.end is not None and now - failure.end > quiet
     return failure if over else replace(failure, end=None)

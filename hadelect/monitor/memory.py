@@ -1,5 +1,4 @@
-"""This module stores what `hadelect monitor` needs at its next run: the milestones that it has
-read, the failures that it has found, and which of these it has announced to the administrator.
+"""Stores what `hadelect monitor` has read, found and announced, for its next run.
 
 1. The file is replaced atomically, and only after the announcement. So if a run is killed, a
    failure may be announced twice, but it is never missed.
@@ -26,7 +25,7 @@ from hadelect.replication.files.disk import check_format
 from hadelect.replication.store.json_files import write
 from hadelect.runtime.telemetry.milestones import Milestone
 
-# FORMAT is the version of the file's format. It rises when an existing key changes its meaning.
+# The version of the file's format. It rises when an existing key changes its meaning.
 FORMAT = 1
 DAY = 86_400.0
 LONGEST_DAYS = 14
@@ -37,24 +36,19 @@ SAME = 30.0  # A failure's times may shift by this many seconds when more histor
 
 @frozen_struct
 class Reading:
-    """A Reading says how far one member's history has been read,
-    and when the member was last seen.
-    """
+    """How far one member's history has been read, and when the member was last seen."""
 
     cursor: str = ""
-    # `last_seen` is when the member last answered us, or when another member last heard from it.
+    # When the member last answered us, or when another member last heard from it.
     last_seen: float = 0.0
-    read_until: float = 0.0  # The member's history was last read at this time.
-    # `ahead` is how many seconds the member's clock was then ahead of this machine's, if known.
+    read_until: float = 0.0  # When the member's history was last read.
+    # How many seconds the member's clock was then ahead of this machine's, if known.
     ahead: float | None = None
 
 
 @frozen_struct
 class Known:
-    """A Known is a failure that `hadelect monitor` has found and remembers.
-
-    It also says whether the administrator has been told of the failure, and of its end.
-    """
+    """A remembered failure, and whether the administrator has been told of it."""
 
     failure: Failure
     told: bool = False
@@ -62,22 +56,16 @@ class Known:
 
     @property
     def news(self) -> bool:
-        """Return whether the administrator has not yet been told that this failure has begun, or
-        that it has ended.
-        """
+        """Return whether the begin or the end of this failure has yet to be announced."""
         return not self.told or (self.failure.end is not None and not self.told_end)
 
 
 @frozen_struct
 class Memory:
-    """A Memory is what `hadelect monitor` stores between two runs.
+    """What `hadelect monitor` stores between two runs."""
 
-    It has the position up to which each member's history was read (`members`), the recent
-    milestones (`events`), and the failures found so far (`known`).
-    """
-
-    since: float  # Failures that ended before `since` are not reported.
-    looked_at: float = 0.0  # This is the time of the last run.
+    since: float  # Failures that ended before this time are not reported.
+    looked_at: float = 0.0  # The time of the last run.
     format: int = FORMAT
     members: dict[str, Reading] = {}  # noqa: RUF012 - msgspec copies it.
     events: tuple[Milestone, ...] = ()
@@ -85,11 +73,11 @@ class Memory:
 
 
 class Damaged(Exception):
-    """Damaged is raised if the monitor's file cannot be parsed. The file has then been renamed."""
+    """The monitor's file could not be parsed, and has been renamed."""
 
 
 class Busy(Exception):
-    """Busy is raised if another `hadelect monitor` is using the same file."""
+    """Another `hadelect monitor` is using the same file."""
 
 
 @contextmanager
@@ -161,7 +149,7 @@ def _understood(items: Any, kind: type) -> list[Any]:
 
 
 def save(path: Path, memory: Memory) -> None:
-    """Write `memory` to the file `path`, replacing the old content atomically. Raises OSError."""
+    """Replace the file's content atomically. Raises OSError."""
     write(path, msgspec.to_builtins(memory))
 
 
@@ -169,12 +157,10 @@ def save(path: Path, memory: Memory) -> None:
 
 
 def compare(known: Sequence[Known], found: Iterable[Failure], now: float) -> tuple[Known, ...]:
-    """Return the failures `known` from earlier runs of the monitor, updated with the failures that
-    this run has `found`.
+    """Return the failures `known` from earlier runs, updated with those that this run has `found`.
 
-    A found failure updates the known failure of the same kind, about the same member or hook, at
-    about the same time. If there is none, the found failure is added. A known failure that had no
-    end, and is not found again, gets `now` as its end.
+    A found failure updates the known failure of the same kind and subject at about the same time. A
+    known failure that had no end, and is not found again, gets `now` as its end.
     """
     left: dict[tuple[What, str], list[Known]] = defaultdict(list)
     for old in known:
@@ -201,10 +187,7 @@ def compare(known: Sequence[Known], found: Iterable[Failure], now: float) -> tup
 
 
 def _nearly_overlap(old: Failure, new: Failure, now: float) -> bool:
-    """Return whether two failures overlap in time, or are at most SAME (30 s) apart.
-
-    A failure without an end is taken to last until `now`.
-    """
+    """Return whether two failures overlap in time, or are at most SAME apart."""
     old_end = now if old.end is None else old.end
     new_end = now if new.end is None else new.end
     return old.begin - SAME <= new_end and new.begin - SAME <= old_end
@@ -218,11 +201,7 @@ def _updated(old: Known, failure: Failure) -> Known:
 
 
 def mark_announced(known: Iterable[Known], announced: Sequence[Known]) -> tuple[Known, ...]:
-    """Return all `known` failures, with a note on those in `announced` that the administrator has
-    been told of them.
-
-    If such a failure has ended, its end is noted as told, too.
-    """
+    """Return all `known` failures, with those in `announced` marked as told."""
     return tuple(
         replace(one, told=True, told_end=one.failure.end is not None) if one in announced else one
         for one in known
@@ -235,9 +214,8 @@ def mark_announced(known: Iterable[Known], announced: Sequence[Known]) -> tuple[
 def pruned(memory: Memory, listed: Iterable[str], now: float) -> Memory:
     """Return `memory` without the milestones and failures that are too old to be needed.
 
-    Usually that means older than a day. A failure stays until the administrator has been told of
-    it. `listed` names the present members of the pool. The reading positions in all other members'
-    histories are dropped.
+    A failure stays until the administrator has been told of it. `listed` names the present members
+    of the pool.
     """
     readings = {name: memory.members[name] for name in listed if name in memory.members}
     oldest = min((one.read_until for one in readings.values()), default=now)
@@ -264,5 +242,4 @@ def pruned(memory: Memory, listed: Iterable[str], now: float) -> Memory:
 
 
 def is_recent(failure: Failure, since: float) -> bool:
-    """Return whether the failure still lasts, or ended at or after the time `since`."""
     return failure.end is None or failure.end >= since

@@ -1,1 +1,1 @@
-"""These modules decide who leads: votes, heartbeats, leases and resignations."""
+"""Decides who leads: votes, heartbeats, leases and resignations."""

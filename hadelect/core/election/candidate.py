@@ -1,11 +1,11 @@
-"""This module is the candidate's side of an election.
+"""The candidate's side of an election.
 
 A standby whose leader has fallen silent first asks all peers whether they would vote for it. This
 question, the pre-vote, binds nobody. If enough peers agree, the candidate asks for their votes in a
 new term. With enough votes, it becomes the leader.
 """
 
-# This module follows these rules:
+# The rules:
 #
 # 1. If one member does not hear the leader, the leader may still be alive. So the member asks the
 #    leader while the lease runs out, by datagrams and a new connection. Then it asks all peers
@@ -66,11 +66,7 @@ from hadelect.core.vocabulary import (
 
 
 def schedule(rules: Rules, state: Draft, candidacy: Candidacy, delay_ms: int = 0) -> None:
-    """Set the time at which this member becomes a candidate, and store `candidacy` until then.
-
-    That time is `delay_ms` from now. It is later by `rules.stagger_ms` (at most 150 ms) for each
-    head node that could lead and is preferred to this member.
-    """
+    """Plan `candidacy` for `delay_ms` from now, plus `stagger_ms` for each preferred head node."""
     over = candidacy.silent or candidacy.proof
     gone = over.leader if over else None
     wait = delay_ms + seniors_ahead(rules, state, gone, state.now) * rules.stagger_ms
@@ -78,11 +74,7 @@ def schedule(rules: Rules, state: Draft, candidacy: Candidacy, delay_ms: int = 0
 
 
 def on_leader_timeout(rules: Rules, state: Draft) -> None:
-    """Plan this member's candidacy, because it has heard no leader for too long.
-
-    The member becomes a candidate at once, or a little later if other head nodes are preferred to
-    it.
-    """
+    """Plan this member's candidacy, because it has heard no leader for too long."""
     if state.leader is None:
         schedule(rules, state, Candidacy(Phase.PREVOTE, Cause.COLD_START, logged(Kind.NO_LEADER)))
         return
@@ -97,11 +89,7 @@ def on_leader_timeout(rules: Rules, state: Draft) -> None:
 
 
 def start_candidacy(rules: Rules, state: Draft) -> None:
-    """Become a candidate as planned in `state.wanted`, and ask the peers for their support.
-
-    Usually the candidate first asks whether they would vote for it (the pre-vote). If this member
-    may not lead now, for example because it is unfit, only set the time for the next attempt.
-    """
+    """Become a candidate as planned in `state.wanted`, or put that off if we may not lead now."""
     wanted = state.wanted
     assert wanted is not None
     cold = wanted.cause is Cause.COLD_START
@@ -134,11 +122,7 @@ def next_check_at(rules: Rules, state: State) -> Millis:
 
 
 def start_vote_at_once(rules: Rules, state: Draft, cause: Cause, reason: LogEvent) -> None:
-    """Become a candidate now, without first waiting for head nodes of higher priority.
-
-    The candidate begins by asking the peers whether they would vote for it. `cause` and `reason`
-    say why this member wants to lead, for the metrics and the log.
-    """
+    """Begin a pre-vote now, without first waiting for head nodes of higher priority."""
     state.wanted = Candidacy(Phase.PREVOTE, cause, reason)
     start_candidacy(rules, state)
 
@@ -150,7 +134,7 @@ def start_vote_at_once(rules: Rules, state: Draft, cause: Cause, reason: LogEven
 
 
 def probes_end(state: State) -> Millis | None:
-    """Return the time at which the Probes to a silent leader end, or None if none are to be sent.
+    """Return when the Probes to a silent leader end, or None if none are to be sent.
 
     A Probe is a datagram that asks the leader whether it lives. Probes are sent just before we
     would stop waiting for the leader, and just before we would run a failed fence command again.
@@ -192,7 +176,6 @@ def on_probe_reply(rules: Rules, state: Draft, sender: Name, reply: ProbeReply) 
 
 
 def send_prevotes(rules: Rules, state: Draft) -> None:
-    """Ask all peers whether they would vote for us."""
     candidacy = state.candidacy
     assert candidacy is not None
     peer_state = peer_state_of(rules, state, state.now)
@@ -205,8 +188,7 @@ def send_prevotes(rules: Rules, state: Draft) -> None:
 def start_vote(rules: Rules, state: Draft) -> None:
     """Ask all peers for their votes in a new term, and write our own vote to disk meanwhile.
 
-    If this member may not lead any more, become PASSIVE instead, and try again later. If
-    HAD_FENCE_COMMAND must first run for the old leader, only start that command.
+    If HAD_FENCE_COMMAND must first run for the old leader, only start that command.
     """
     candidacy = state.candidacy
     assert candidacy is not None
@@ -262,8 +244,7 @@ def vote_request(state: State, candidacy: Candidacy) -> VoteRequest:
 def resend_to_refusers(state: Draft, candidacy: Candidacy) -> None:
     """Repeat the request for a vote to the peers that had promised their vote to another candidate.
 
-    If that candidate has a lower priority, it has given way by now. The first repeat comes after 20
-    ms, and each later one after twice the wait before.
+    If that candidate has a lower priority, it has given way by now.
     """
     state.candidacy = replace(candidacy, insisted=candidacy.insisted + 1)
     state.send(bound_to_others(candidacy), vote_request(state, candidacy))
@@ -289,11 +270,7 @@ def on_prevote_reply(rules: Rules, state: Draft, sender: Name, reply: PreVoteRep
 
 
 def on_leader_elsewhere(rules: Rules, state: Draft, sender: Name, reply: PreVoteReply) -> None:
-    """Stop being a candidate, because `sender` replies that a leader is still alive.
-
-    Wait for that leader until one lease after `sender` last heard it. If that time is already over,
-    become a candidate again after a short wait (usually 0.5 s).
-    """
+    """Stop being a candidate, and wait for the leader that `sender` has recently heard."""
     # A leader that the peer last heard a lease ago is not reported to others. Otherwise members
     # that each hear some of the others would keep a dead leader alive for ever.
     peer_state = reply.peer_state
@@ -318,10 +295,7 @@ def on_leader_elsewhere(rules: Rules, state: Draft, sender: Name, reply: PreVote
 
 
 def retry_later(rules: Rules, state: Draft, cause: Cause, event: LogEvent) -> None:
-    """Stop being a candidate, and plan a new attempt after a short wait (usually 0.5 s).
-
-    `cause` and `event` say why this attempt has ended, for the metrics and the log.
-    """
+    """Stop being a candidate, and plan a new attempt after `rules.round_ms`."""
     candidacy = state.candidacy
     assert candidacy is not None
     to_passive(rules, state, cause, event)
@@ -353,10 +327,7 @@ def on_refused(rules: Rules, state: Draft, sender: Name, refused: Refused) -> No
 
 
 def on_own_vote_durable(rules: Rules, state: Draft, written: Persisted) -> None:
-    """Add the candidate's own vote to the votes that it has got, if `written` has stored that vote.
-
-    This may win the election.
-    """
+    """Count the candidate's own vote, if `written` has stored that vote."""
     candidacy = state.candidacy
     if candidacy is None or candidacy.phase is not Phase.VOTE or written.serial < candidacy.serial:
         return
@@ -365,10 +336,7 @@ def on_own_vote_durable(rules: Rules, state: Draft, written: Persisted) -> None:
 
 
 def note_answer(rules: Rules, state: Draft, sender: Name, refusal: VoteDenial | None) -> None:
-    """Store a voter's answer to this candidate, and check whether the round is won or lost.
-
-    `refusal` says why the voter refuses. It is None if the voter agrees.
-    """
+    """Store a voter's answer and count again. `refusal` is None if the voter agrees."""
     candidacy = state.candidacy
     assert candidacy is not None
     if refusal is None:
@@ -381,9 +349,7 @@ def note_answer(rules: Rules, state: Draft, sender: Name, refusal: VoteDenial | 
 def count_answers(rules: Rules, state: Draft, *, over: bool) -> None:
     """Decide whether this candidate has won or lost its present round of pre-votes or votes.
 
-    `over` says that the time for answers is up. A won pre-vote leads to the vote, and a won vote
-    makes this member the leader. A round that is not won in time is lost, unless slow disks may be
-    delaying the votes. In that case, ask again.
+    `over` says that the time for answers is up.
     """
     candidacy = state.candidacy
     assert candidacy is not None
@@ -398,10 +364,7 @@ def count_answers(rules: Rules, state: Draft, *, over: bool) -> None:
 
 
 def recount_after_goodbye(rules: Rules, state: Draft) -> None:
-    """Check again whether this candidate has won or lost its round, after a peer has left.
-
-    So the candidate does not wait for the answer of that peer.
-    """
+    """Count again after a peer has left, so that the candidate does not wait for its answer."""
     if state.candidacy and state.candidacy.phase in (Phase.PREVOTE, Phase.VOTE):
         count_answers(rules, state, over=False)
 
@@ -461,20 +424,17 @@ def tick_election(rules: Rules, state: Draft) -> None:
 
 # These denials come from members that cannot vote at present, for any candidate.
 NOT_VOTING = frozenset((VoteDenial.MUTE, VoteDenial.BLANK, VoteDenial.NO_STORE))
-# OVERTAKEN_MS is the first wait before a candidate repeats a question that came a moment too early.
+# The first wait before a candidate repeats a question that came a moment too early.
 OVERTAKEN_MS = 20
-# After DOUBLINGS doublings, that wait is longer than a round.
+# After so many doublings, OVERTAKEN_MS is longer than a round.
 DOUBLINGS = 5
 
 
 def has_quorum(rules: Rules, state: State, candidacy: Candidacy, *, over: bool) -> bool:
     """Return whether enough voters have agreed for this candidate to win its pre-vote or vote.
 
-    The candidate needs its own vote, and a majority or the lock. In mode none, it needs the consent
-    of all voters that it reaches instead.
-
-    `over` says that the time for answers is up. Until then, the answer is False if a preferred head
-    node has replied that it wants to lead itself.
+    Until the time for answers is `over`, the result is False if a preferred head node has replied
+    that it wants to lead itself.
     """
     if rules.me not in candidacy.grants:
         return False
@@ -494,7 +454,6 @@ def has_quorum(rules: Rules, state: State, candidacy: Candidacy, *, over: bool) 
 
 
 def unanswered(rules: Rules, state: State, candidacy: Candidacy) -> tuple[Name, ...]:
-    """Return the peers that we reach and that have not answered the candidate in this round."""
     answered = {*candidacy.grants, *(name for name, _ in candidacy.refusals)}
     return tuple([peer for peer in reached(rules, state, state.now) if peer not in answered])
 
@@ -502,9 +461,8 @@ def unanswered(rules: Rules, state: State, candidacy: Candidacy) -> tuple[Name, 
 def refused_by_too_many(rules: Rules, candidacy: Candidacy, *, over: bool) -> bool:
     """Return whether so many voters have refused that this candidate cannot win the vote.
 
-    `over` says that the time for answers is up. Until then, a refusal is ignored if the voter is
-    only bound to another candidate. Always return False in a pre-vote, in which the answers bind
-    nobody.
+    Until the time for answers is `over`, a refusal is ignored if the voter is only bound to another
+    candidate.
     """
     # A candidate of lower priority gives way as soon as it hears of us, and that frees its voters.
     if candidacy.phase is Phase.PREVOTE:
@@ -524,9 +482,7 @@ def refused_by_too_many(rules: Rules, candidacy: Candidacy, *, over: bool) -> bo
 def waits_for_disks(rules: Rules, state: State, candidacy: Candidacy) -> bool:
     """Return whether a candidate that lacks votes should repeat its request instead of giving up.
 
-    Each vote must first be written to disk, which may be slow. So the candidate goes on for one
-    lease while its own vote is missing, and for three leases while only others are. Return False if
-    the reachable voters that have not refused are too few to elect it.
+    Each vote must first be written to disk, which may be slow.
     """
     longest = rules.lease_ms if rules.me not in candidacy.grants else 3 * rules.lease_ms
     waits = candidacy.phase is Phase.VOTE and state.now - candidacy.claimed_at < longest
@@ -558,15 +514,11 @@ def next_instant(rules: Rules, candidacy: Candidacy) -> Millis:
 
 
 def round_end(rules: Rules, candidacy: Candidacy) -> Millis:
-    """Return when this candidate stops waiting for answers to its present request.
-
-    Usually that is 0.5 s (`rules.round_ms`) after it has asked. In a pre-vote, the wait is shorter
-    if the refusals will probably end soon, for example because the peers have only just started.
-    """
-    # Refusals end soon in three cases. A peer still hears a leader, but our question may have
-    # overtaken that leader's Resign. Or all peers that refused cannot vote yet. Or only promises to
-    # a silent leader are in the way, which end a moment after our own promise. A round always lasts
-    # longer than the slowest answer so far.
+    """Return when this candidate stops waiting for answers to its present request."""
+    # A pre-vote is shorter if the refusals will probably end soon, which is so in three cases. A
+    # peer still hears a leader, but our question may have overtaken that leader's Resign. Or all
+    # peers that refused cannot vote yet. Or only promises to a silent leader are in the way, which
+    # end a moment after our own promise. A round always outlasts the slowest answer so far.
     refusals = {refusal for _, refusal in candidacy.refusals}
     wait = rules.round_ms
     if candidacy.phase is Phase.PREVOTE and VoteDenial.LEADER_ALIVE in refusals:
@@ -579,10 +531,7 @@ def round_end(rules: Rules, candidacy: Candidacy) -> Millis:
 
 
 def waits_for_promises(rules: Rules, candidacy: Candidacy) -> bool:
-    """Return whether this candidate lacks votes only because of promises to the silent old leader.
-
-    That is assumed if all voters that have refused, and that could vote, are bound by a promise.
-    """
+    """Return whether this candidate lacks votes only because of promises to the silent leader."""
     only = {refusal for _, refusal in candidacy.refusals} - NOT_VOTING == {VoteDenial.PROMISED}
     lacks_votes = not (rules.counts_votes and rules.has_majority(candidacy.grants))
     return candidacy.silent is not None and only and lacks_votes

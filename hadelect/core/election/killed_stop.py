@@ -1,4 +1,4 @@
-"""A planned stop in which the scheduler was killed is reported as such, and not as what was asked.
+"""Reports a planned stop in which the scheduler had to be killed.
 
 Every member repeats the newest such stop in its reports. So `status` shows it on all members, also
 when the old leader's HAD has exited. No decision depends on it.

@@ -1,10 +1,10 @@
-"""This module has what a leader does: it sends heartbeats, and renews its lease from the answers.
+"""The leader's side: it sends heartbeats, and renews its lease from the answers.
 
-The module also decides which leader steps down when two leaders hear of each other, for example
-after a broken network was repaired.
+Also decides which leader steps down when two leaders hear of each other, for example after a broken
+network was repaired.
 """
 
-# This module follows these rules:
+# The rules:
 #
 # 1. In mode majority, the lease is renewed by each Alive that a majority has acked. The leader
 #    counts as part of that majority. In mode none, the lease is renewed by sending an Alive, so
@@ -98,10 +98,7 @@ def previous_leader(candidacy: Candidacy) -> Name | None:
 
 
 def say_alive(rules: Rules, state: Draft) -> None:
-    """Send a heartbeat to all peers now.
-
-    If the leader needs no acks, this also renews its lease.
-    """
+    """Send a heartbeat to all peers now. If the leader needs no acks, also renew its lease."""
     leading = state.leading
     assert leading is not None
     state.send(rules.peers, alive(rules, state, leading))
@@ -113,24 +110,19 @@ def say_alive(rules: Rules, state: Draft) -> None:
 def needs_acks(rules: Rules, state: State) -> bool:
     """Return whether this leader needs its voters' acks to renew its lease.
 
-    It needs none in mode none, or if its own vote is a majority. It also needs none while a pause
-    or disable makes all other members wait for at least another lease.
+    It needs none while a pause or disable makes all other members wait for at least another lease.
     """
     others_wait = rules.holds and state.now + rules.lease_ms <= state.record.held_until
     return rules.counts_votes and not rules.is_alone and not others_wait
 
 
 def alive(rules: Rules, state: State, leading: LeaderState) -> Alive:
-    """Return the heartbeat that this leader would send now."""
     peer_state = peer_state_of(rules, state, state.now)
     return Alive(state.term, state.now, rules.lease_ms, leading.secret_hash, peer_state)
 
 
 def on_peer_connected(rules: Rules, state: Draft, newcomer: Name) -> None:
-    """Tell a peer that has just connected about this member at once.
-
-    A leader sends a heartbeat, and any other member sends its report about itself.
-    """
+    """Send our heartbeat or our report at once to a peer that has just connected."""
     # Waiting for the next regular message could do harm. A peer that knows nothing about us since a
     # restart would become a candidate in our turn. After a network cut, our lease may end before
     # the next heartbeat. And while a new lease is being introduced, our interval may be longer than
@@ -169,10 +161,7 @@ def own_term(state: State) -> Term:
 
 
 def on_rival_leader(rules: Rules, state: Draft, told_by: Name, peer_state: PeerState) -> None:
-    """If we lead and a peer's report names another leader, decide which of the two leaders stays.
-
-    If the report names no leader, only check whether we need a higher term.
-    """
+    """If we lead and a peer's report names another leader, decide which of the two stays."""
     if state.leading is None or peer_state.leader == rules.me:
         return
     if peer_state.leader is None:
@@ -197,9 +186,8 @@ def on_rival_leader(rules: Rules, state: Draft, told_by: Name, peer_state: PeerS
 def note_senior(rules: Rules, state: Draft, rival: Name, peer_state: PeerState) -> bool:
     """Return whether other members' reports prove that `rival`, a second leader, is still alive.
 
-    In mode none, this leader must then step down, because `rival` has the higher priority.
-    `peer_state` is one such report, and says when `rival` was last heard. The first report is only
-    stored, and gives False. A later report gives True if `rival` has been heard again since.
+    The first report is only stored, and gives False. A later report gives True if `rival` has been
+    heard again since.
     """
     # One report is not enough, because a member that was frozen reads old messages late.
     leading = state.leading
@@ -214,10 +202,7 @@ def note_senior(rules: Rules, state: Draft, rival: Name, peer_state: PeerState) 
 
 
 def is_superseded(rules: Rules, state: State, rival: Leadership) -> bool:
-    """Return whether a report about a second leader, `rival`, is out of date.
-
-    It is if we reach that member, and it has itself told us of a later term than `rival.term`.
-    """
+    """Return whether the reported leader `rival` has itself told us of a later term."""
     if rival.leader not in rules.peers:
         return False
     view = state.peer(rival.leader)
@@ -229,7 +214,7 @@ def raise_term_if_behind(rules: Rules, state: Draft, peer_state: PeerState) -> N
     """Let this leader go on in a new, higher term, if a peer's report shows a term above ours.
 
     This is done only in mode none, and in mode lock while a pause or disable makes the lock
-    unnecessary. The scheduler goes on running.
+    unnecessary.
     """
     # In mode none, that peer may think that our leadership is over. This happens when a leader has
     # lost its record and uses a term again. In mode lock, a leader with a low term could not take
@@ -270,9 +255,8 @@ def on_incompatible_peer(rules: Rules, state: Draft, refused: PeerRefused) -> No
 def stay_leader(rules: Rules, state: Draft, rival: Leadership, *, deaf: bool) -> None:
     """Go on leading although `rival`, which has a lower priority, leads too (mode none).
 
-    Take a higher term than the rival's, if ours is not higher yet. `deaf` says that the rival does
-    not receive our messages, and so will never step down. If that lasts for two leases, this member
-    steps down instead.
+    `deaf` says that the rival does not receive our messages, and so will never step down. If that
+    lasts for two leases, this member steps down instead.
     """
     leading = state.leading
     assert leading is not None
@@ -293,10 +277,7 @@ def stay_leader(rules: Rules, state: Draft, rival: Leadership, *, deaf: bool) ->
 
 
 def take_higher_term(rules: Rules, state: Draft) -> None:
-    """Write a term above all known ones to disk, so that this leader can go on in that term.
-
-    The leader uses the new term once it is on disk. The scheduler is not touched.
-    """
+    """Write a term above all known ones to disk. `on_term_durable` then switches to that term."""
     leading = state.leading
     if leading is None or leading.higher_term is not None:
         return

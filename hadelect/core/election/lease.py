@@ -1,4 +1,4 @@
-"""This module computes how long a voter's promise lasts, and how long a leader may rely on it.
+"""Computes how long a voter's promise lasts, and how long a leader may rely on it.
 
 A member that votes for a leader, or answers its heartbeat, promises to support no other leader for
 one lease. The leader's scheduler is killed before the promises of a majority end. So mode majority
@@ -41,7 +41,7 @@ from hadelect.core.vocabulary import (
 #    nothing, because after a voter has lost its disk, the later leadership may have the lower term.
 # 5. A member grants nothing until its own scheduler's process tree is verified dead.
 
-# `State.known` and `State.released` each have at most REMEMBERED entries.
+# The most entries that `State.known` and `State.released` each have.
 REMEMBERED = 16
 
 
@@ -97,9 +97,8 @@ def shorten_embargo(rules: Rules, state: Draft) -> None:
     """End this member's vote embargo earlier, if the reports of all its peers allow that.
 
     The embargo is the wait before a member that may have forgotten a promise votes again. If no
-    peer ever knew a leader, it lasts only one and a half heartbeats from the member's start.
-    Otherwise, except in mode none, it lasts only as long as the longest lease that any peer
-    reports.
+    peer ever knew a leader, it lasts only `rules.greet_ms` from the member's start. Otherwise,
+    except in mode none, it lasts only as long as the longest lease that any peer reports.
     """
     # Without reports, the member waits for the longest lease that any pool may have. In a new pool,
     # it still waits until any other member would have called, because its file may lack members of
@@ -122,10 +121,7 @@ def shorten_embargo(rules: Rules, state: Draft) -> None:
 def grant_refusal(
     rules: Rules, state: State, sender: Name, proof: DeathProof | None
 ) -> VoteDenial | None:
-    """Return why this member may not vote for `sender` now, or None if it may.
-
-    `proof` is the sender's evidence that the last leader's scheduler is dead, if it has any.
-    """
+    """Return why this member may not vote for `sender` now, or None if it may."""
     now = state.now
     if sender not in rules.identity.members:
         return VoteDenial.NOT_A_MEMBER
@@ -157,8 +153,7 @@ def is_owed_to(state: State, promise: Promise, sender: Name) -> bool:
 def is_known_only_indirectly(state: State, proof: DeathProof | None) -> bool:
     """Return whether `proof` is about our leader, and we know that leader only from peers' reports.
 
-    `proof` is a candidate's claim that a leader's scheduler is dead. Return False if it is None. If
-    the result is True, we may vote at once, because we have promised that leader nothing.
+    We may then vote at once, because we have promised that leader nothing.
     """
     # We cannot check such a proof, because only the leader itself sends the hash for that.
     if proof is None or proof.leader != state.leader or proof.term < state.term:
@@ -180,9 +175,8 @@ def promise_end(state: State, leader: Name, lease_ms: Millis) -> Millis:
 def longest_owed(state: State, lease_ms: Millis) -> Millis:
     """Return the length of lease to put into our record when we promise a leader `lease_ms`.
 
-    After a crash, this member honours its promise for the recorded length. The result is
-    `lease_ms`, unless an earlier promise lasts longer than the new one. Then it is at least the
-    length that is recorded already.
+    After a crash, this member honours its promise for the recorded length. So that length does not
+    shrink while an earlier promise lasts longer than the new one.
     """
     held = active_promise(state, state.now)
     if held and held.until > state.now + promise_length(lease_ms):
@@ -246,11 +240,7 @@ def promise_to_leader(state: Draft, leader: Name, alive: Alive, ack: Send) -> bo
 
 
 def with_promise(record: Record, promise: Promise, secret_hash: str, lease_ms: Millis) -> Record:
-    """Return the record with this promise to a leader stored in it.
-
-    `secret_hash` is the hash with which to check a proof that this leader's scheduler is dead.
-    `lease_ms` is the lease for which the member must honour the promise after a crash.
-    """
+    """Return the record with this promise, which we must honour for `lease_ms` after a crash."""
     return replace(
         record,
         promised_term=promise.term,
@@ -283,11 +273,7 @@ def agreed_lease(state: State) -> int:
 
 
 def with_ack(rules: Rules, leading: LeaderState, sender: Name, ack: AliveAck) -> LeaderState:
-    """Return `leading`, updated with the promise that `sender` has made in its answer `ack`.
-
-    Two times are stored for `sender`: the end of its promise, which is one lease after the
-    heartbeat was sent, and that time minus the margin.
-    """
+    """Return `leading` with the end of the promise in `ack`, and that time minus the margin."""
     # No ack counts for a longer lease than we have announced.
     lease_ms = Millis(min(ack.lease_ms, leading.longest_ms))
     until = Millis(ack.sent_at + lease_ms)
@@ -302,21 +288,14 @@ def with_ack(rules: Rules, leading: LeaderState, sender: Name, ack: AliveAck) ->
 def with_later_time(
     rules: Rules, known: tuple[tuple[Name, Millis], ...], sender: Name, instant: Millis
 ) -> tuple[tuple[Name, Millis], ...]:
-    """Return the (peer, time) pairs with the time of `sender` moved to `instant`, if that is later.
-
-    The result is in the order of `rules.peers`.
-    """
+    """Return `known` with the time of `sender` moved to `instant`, if that is later."""
     instants = dict(known)
     instants[sender] = max(instant, instants.get(sender, instant))
     return tuple((name, instants[name]) for name in rules.peers if name in instants)
 
 
 def claimed_margin(rules: Rules, lease_ms: Millis) -> Millis:
-    """Return how long before the end of a lease of `lease_ms` the scheduler must be killed.
-
-    That is the margin in `rules`. If `lease_ms` is longer than the pool's present lease, the result
-    is at least a sixth of `lease_ms`.
-    """
+    """Return how long before the end of a lease of `lease_ms` the scheduler must be killed."""
     return Millis(max(rules.margin_ms, lease_ms // 6 if lease_ms > rules.lease_ms else 0))
 
 
@@ -346,11 +325,7 @@ def extend_by_acks(rules: Rules, state: Draft) -> None:
 
 
 def extend_without_acks(rules: Rules, state: Draft) -> None:
-    """Make the leader's lease last for one more lease from now, and move the scheduler's deadline.
-
-    This is for a leader that needs no answers to its heartbeats: in mode none, in a pool of one
-    member, and in a pause or disable.
-    """
+    """Renew the lease from now, for a leader that needs no answers to its heartbeats."""
     until = Millis(state.now + rules.lease_ms)
     extend(state, until, Millis(until - rules.margin_ms))
 
@@ -358,7 +333,7 @@ def extend_without_acks(rules: Rules, state: Draft) -> None:
 def extend(state: Draft, until: Millis, due: Millis) -> None:
     """Extend the leader's lease to `until`, and the deadline for killing its scheduler to `due`.
 
-    Neither time ever moves back. The supervisor is told of a later deadline.
+    Neither time ever moves back.
     """
     leading = state.leading
     assert leading is not None
@@ -373,8 +348,8 @@ def extend(state: Draft, until: Millis, due: Millis) -> None:
 def with_next_heartbeat(rules: Rules, leading: LeaderState, now: Millis) -> LeaderState:
     """Return `leading`, updated after the leader has sent a heartbeat at `now`.
 
-    The result says when the next heartbeat is due. It also has the longest lease that recent
-    heartbeats have asked for, which limits how long an answer is valid.
+    `longest_ms` is the longest lease that recent heartbeats have asked for. It limits how long an
+    ack is valid.
     """
     leading = replace(leading, alive_due=Millis(now + rules.heartbeat_ms))
     if rules.lease_ms < leading.longest_ms and now < leading.longest_until:

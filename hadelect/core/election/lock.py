@@ -1,4 +1,4 @@
-"""This module implements mode lock, in which a file on a shared file system decides who leads.
+"""Mode lock, in which a file on a shared file system decides who leads.
 
 The file's name says who holds the lock, in which term, and for how long. A member takes or renews
 the lock by renaming the file. If two members try that at once, only one rename succeeds.
@@ -7,7 +7,7 @@ To the rest of the core, the lock looks like a peer, and is the only one whose v
 member has its own `Lock` object, which plays that peer.
 """
 
-# This module follows these rules:
+# The rules:
 #
 # 1. The lock is one file, and its name says everything: a number, the holder, the holder's term and
 #    lease, and which agreed configuration is the newest. To take or renew the lock, a member
@@ -73,25 +73,24 @@ from hadelect.core.vocabulary import (
 
 @frozen_struct
 class LockState:
-    """A LockState is what the lock file's name says: the holder, its term and its lease."""
+    """What the lock file's name says."""
 
-    # `number` grows with every rename, so that no name is ever used twice.
+    # Grows with every rename, so that no name is ever used twice.
     number: int
-    # `holder` is None if the lock is free.
+    # None if the lock is free.
     holder: Name | None = None
-    # `term` is the last term in which the lock was held. It stays when the lock is given back.
+    # The last term in which the lock was held. It stays when the lock is given back.
     term: Term = NO_TERM
-    # The holder may lead for `lease_ms` after the rename that made this name.
+    # For how long the holder may lead after the rename that made this name.
     lease_ms: Millis = Millis(0)
-    # `config` is the id of the newest agreed configuration, which is in a file beside the lock.
+    # The newest agreed configuration, which is in a file beside the lock.
     config: ConfigId = NO_CONFIG
-    # `lock` is an id that tells this lock from any other. It comes from the name of another file.
+    # An id that tells this lock from any other. It comes from the name of another file.
     lock: str = ""
-    # `mark` is the state mark. It comes from the name of another file, too.
+    # Comes from the name of another file, too.
     mark: StateMark = NO_MARK
-    # `marked_by` is the last term whose holder stores a mark before it starts its scheduler. A
-    # holder with a higher term ran an earlier release or replicated nothing, and may have started
-    # without a mark.
+    # The last term whose holder stores a mark before it starts its scheduler. A holder with a
+    # higher term ran an earlier release or replicated nothing, and may have started without a mark.
     marked_by: Term = NO_TERM
 
     @property
@@ -106,15 +105,12 @@ class LockState:
 
 @frozen_struct
 class FindClaim:
-    """A FindClaim asks the file system for the lock file's present name, which tells who holds it.
-
-    The answer is a LockState.
-    """
+    """Asks for the lock file's present name. The answer is a LockState."""
 
 
 @frozen_struct
 class Rename:
-    """A Rename asks the file system to rename the lock from `old` to `new`.
+    """Renames the lock file.
 
     The answer is True if the rename has succeeded. It is False if the lock had another name, and
     also if the server's reply was lost.
@@ -126,14 +122,14 @@ class Rename:
 
 @frozen_struct
 class Read:
-    """A Read asks for the agreed configuration with this id, from its file beside the lock."""
+    """Asks for the agreed configuration with this id, from its file beside the lock."""
 
     id: ConfigId
 
 
 @frozen_struct
 class Write:
-    """A Write stores an agreed configuration in a file beside the lock.
+    """Stores an agreed configuration in a file beside the lock.
 
     The answer is None, and comes when the file is on the server's disk.
     """
@@ -143,15 +139,12 @@ class Write:
 
 @frozen_struct
 class Touch:
-    """A Touch tests for writes by creating and removing a file beside the lock.
-
-    The answer is None.
-    """
+    """Tests for writes by creating and removing a file beside the lock. The answer is None."""
 
 
 @frozen_struct
 class Remember:
-    """A Remember stores the id of the pool's lock on this member's disk. The answer is None.
+    """Stores the id of the pool's lock on this member's disk. The answer is None.
 
     From then on the member uses no other lock, even after a reboot.
     """
@@ -165,13 +158,13 @@ Answers = Generator[Request, Answered, tuple[Message, ...]]
 
 # The numbers of one `Lock` all have the same remainder by MARKS, which is chosen at random.
 MARKS = 1_000_000
-# A rename is tried TRIES times. The lock may have got another name meanwhile, or the answer to our
+# How often a rename is tried. The lock may have got another name meanwhile, or the answer to our
 # last rename may have been lost.
 TRIES = 3
 
 
 class Lock:
-    """A Lock acts as a voter for one member, by reading and renaming the shared lock file.
+    """Acts as a voter for one member, by reading and renaming the shared lock file.
 
     It does no I/O itself. Its methods are generators that yield requests to the file system, and
     are sent the answers.
@@ -182,33 +175,27 @@ class Lock:
     ) -> None:
         """Prepare to use the lock for the member `me`.
 
-        `suffix` is a random number below one million. It goes into each name that we give the lock
-        file, so that no two HADs choose the same name. `found` is this member's record, if it was
-        written since the machine booted. It shows whether we may still hold the lock. With
-        `replicates`, the state mark is stored beside the lock.
+        `suffix` is a random number below MARKS. It goes into each name that we give the lock file,
+        so that no two HADs choose the same name. `found` is this member's record, if it was written
+        since the machine booted. It shows whether we may still hold the lock. With `replicates`,
+        the state mark is stored beside the lock.
         """
         self._me = me
         self._suffix = suffix
         self._replicates = replicates
-        self._now = Millis(0)  # This is when the file system last answered.
+        self._now = Millis(0)  # When the file system last answered.
         self._seen: LockState | None = None
-        self._seen_at = Millis(0)  # This is when `_seen` was first seen.
-        self._newest = LockState(0)  # This is the state with the highest number that we have seen.
-        self._pool_lock = ""  # This is the id of the lock that a leader was last heard to use.
-        self._writes_until = Millis(0)  # A test write has worked, and the next one is due then.
-        # This is the last term in which we took the lock.
+        self._seen_at = Millis(0)  # When `_seen` was first seen.
+        self._newest = LockState(0)  # The state with the highest number that we have seen.
+        self._pool_lock = ""  # The id of the lock that a leader was last heard to use.
+        self._writes_until = Millis(0)  # When the next test write is due.
+        # The last term in which we took the lock.
         self._taken = found.promised_term if found and found.promised_to == me else NO_TERM
-        self._used = 0  # This is the highest number that we have tried to give the lock.
-        self._owed_until = Millis(0)  # This is the end of the longest lease that we were given.
+        self._used = 0  # The highest number that we have tried to give the lock.
+        self._owed_until = Millis(0)  # The end of the longest lease that we were given.
 
     def answer(self, message: Message) -> Answers:
-        """Do what our own member's message asks of the lock, and return the lock's replies.
-
-        A VoteRequest takes the lock, an Alive renews it, and a Resign or Withdraw frees it. An
-        OffersConfig stores a configuration beside it. A PreVote or Report is answered from the lock
-        file's name. Other messages get no reply. Meanwhile, yield the requests to the file system
-        that this needs.
-        """
+        """Do what our own member's message asks of the lock, and return the lock's replies."""
         if not isinstance(message, ANSWERED):
             return ()
         if isinstance(message, Report) and message.peer_state.lock not in ("", self._pool_lock):
@@ -251,20 +238,12 @@ class Lock:
 
     @property
     def _is_older(self) -> bool:
-        """Return whether the number in the lock file's name is lower than one seen before.
-
-        Each rename raises that number. So the directory is then an older copy, such as a restored
-        backup.
-        """
+        """Return whether the directory is an older copy, such as a restored backup (rule 6)."""
         return self._current.number < self._newest.number
 
     @property
     def _lease_ms(self) -> Millis:
-        """Return for how long the lock's holder may lead after it has last renewed the lock.
-
-        That length is written in the lock file's name. If we have seen a newer name before, the
-        longer of the two lengths applies.
-        """
+        """Return for how long the lock's holder may lead after it has last renewed the lock."""
         return max(self._current.lease_ms, self._newest.lease_ms)
 
     def _ask(self, request: Request) -> Generator[Request, Answered, Any]:
@@ -287,10 +266,7 @@ class Lock:
             self._writes_until = Millis(self._now + lease_ms)
 
     def _rename(self, wanted: LockState) -> Generator[Request, Answered, bool]:
-        """Rename the lock file so that its name says `wanted`, and return whether that has worked.
-
-        The new name gets a higher serial number than any that we have seen or tried.
-        """
+        """Rename the lock file to `wanted` with a new number, and return whether that worked."""
         last = max(self._used, self._newest.number)
         # The rename may fail, so the next test write is due at once.
         self._writes_until = Millis(0)
@@ -339,8 +315,7 @@ class Lock:
         """Take or renew the lock in `term` by renaming its file, and return whether that worked.
 
         The lock is then ours until `sent_at` + `lease_ms`, or longer if we already had it for
-        longer. `own` is this member's state mark. With replication, it is stored beside the lock if
-        it is newer than the mark there.
+        longer. `own` is this member's state mark.
         """
         # If an earlier lease of ours ends later, the name gets a lease that lasts until then.
         until = max(Millis(sent_at + lease_ms), self._owed_until)
@@ -355,11 +330,10 @@ class Lock:
         return True
 
     def _renew(self, alive: Alive) -> Answers:
-        """Renew the lock because this member has sent the heartbeat `alive`, and return the answer.
+        """Renew the lock for our own heartbeat, and return an AliveAck.
 
-        The answer is an AliveAck with the renewed lease, or with the lease 0 if the renewal has
-        failed. If we do not hold the lock, and the pool's configuration beside it is newer than
-        ours, the answer is that configuration instead.
+        Its lease is 0 if the renewal has failed. If we do not hold the lock, and the pool's
+        configuration beside it is newer than ours, the answer is that configuration instead.
         """
         # A member that leads without votes, because of a pause or disable, also takes the lock in
         # this way.
@@ -392,10 +366,7 @@ class Lock:
     # --- the agreed configuration ---------------------------------------------------------------
 
     def _newer_config(self, known: ConfigId) -> Answers:
-        """Return a message with the pool's configuration, if the lock names a newer one.
-
-        `known` is the id of the configuration that our member has.
-        """
+        """Return a message with the lock's configuration, if that is newer than `known`."""
         if known >= self._current.config:
             return ()
         return (OffersConfig((yield from self._ask(Read(self._current.config)))),)

@@ -1,11 +1,11 @@
-"""This module has the steps by which a leader resigns, for example in a planned move.
+"""The steps by which a leader resigns, for example in a planned move.
 
 The leader stops its scheduler, has the last changes of the state copied, and then sends the message
-Resign to all members. They can then elect a successor without waiting for the end of the lease. The
-module also decides when `hadelect handover` is refused, and stops HAD cleanly.
+Resign to all members. They can then elect a successor without waiting for the end of the lease.
+The refusals of `hadelect handover` and the clean stop of HAD are here, too.
 """
 
-# This module follows these rules:
+# The rules:
 #
 # 1. The leader sends Alive until its scheduler is verified dead, HAD_POST_STOP has ended, and the
 #    copy of its last state has succeeded or failed. Then it sends Resign, with the secret, to *all*
@@ -59,10 +59,7 @@ EVEN_IF_NOT_READY = "handover --even-if-not-ready"
 
 
 def begin_resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
-    """Begin the leader's resignation by stopping its scheduler. Do nothing if it has already begun.
-
-    The leader goes on sending heartbeats until it has sent Resign.
-    """
+    """Begin the leader's resignation by stopping its scheduler, unless it has already begun."""
     if state.leading is None or state.leaving is not None:
         return
     state.leaving, state.restart_at = leaving, None
@@ -94,12 +91,7 @@ def on_tree_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
 
 
 def continue_resign(rules: Rules, state: Draft) -> None:
-    """Take the next step of this leader's resignation, if its scheduler is dead by now.
-
-    The steps are to have the last changes of the state copied to a standby, and then to tell all
-    peers that we resign. If the planned move was called off, this member then becomes a candidate
-    again. Do nothing while HAD_POST_STOP or the copying is still under way.
-    """
+    """Take the next step of the resignation, once the scheduler is dead and nothing is pending."""
     leaving, leading = state.leaving, state.leading
     if leaving is None or leading is None or not leading.closed:
         return
@@ -145,8 +137,7 @@ def resign(rules: Rules, state: Draft, leaving: ResignState) -> None:
 def on_ask_handover(rules: Rules, state: Draft, sender: Name, asked: AskHandover) -> None:
     """Begin a planned move to the primary, which has asked this leader to hand over.
 
-    Ignore the request if the primary could not lead now, if a planned move to it would be refused,
-    or if it must wait because of its earlier failures. The primary will ask again.
+    A refused request gets no answer, because the primary will ask again.
     """
     if state.leading is None or state.leaving or sender != rules.primary:
         return
@@ -161,11 +152,7 @@ def on_ask_handover(rules: Rules, state: Draft, sender: Name, asked: AskHandover
 
 
 def on_make_way(rules: Rules, state: Draft, asked: MakeWay) -> None:
-    """Hand over to `asked.to` and begin a cooldown, because our scheduler cannot serve users here.
-
-    Answer with a refusal instead if the move would not help, or if a planned move to that head node
-    must not begin now, for example because its copy is too old.
-    """
+    """Hand over to `asked.to` and begin a cooldown, because our scheduler cannot serve users."""
     if state.leading is None or state.leaving:
         refusal = f"{rules.me} does not lead any more"
     else:
@@ -230,11 +217,7 @@ def why_declined(rules: Rules, state: State, name: Name) -> str:
 
 
 def may_stay(rules: Rules, state: State, leaving: ResignState) -> bool:
-    """Return whether this resigning leader could go on leading if its successor drops out.
-
-    That is possible only in a planned move, and not if the leader must go anyway, for example
-    because its HAD is stopping or an earlier order has drained it.
-    """
+    """Return whether this resigning leader could go on leading if its successor drops out."""
     # A leader that is being drained does not stay just because its successor is being drained, too.
     # The successor then refuses its own drain (membership/drain.py).
     says = state.peer(leaving.successor).peer_state if leaving.successor else None
@@ -244,10 +227,7 @@ def may_stay(rules: Rules, state: State, leaving: ResignState) -> bool:
 
 
 def takes_place_back(rules: Rules, state: State, leaving: ResignState) -> bool:
-    """Return whether this resigning leader should lead again, because no successor can take over.
-
-    Return False if it must go anyway, for example because its HAD is stopping.
-    """
+    """Return whether this resigning leader should lead again, as no successor can take over."""
     return bool(leaving.called_off) and may_stay(rules, state, leaving)
 
 
@@ -325,8 +305,6 @@ def handover_refusal(rules: Rules, state: State, asked: Handover) -> str:
 def handover_harm(rules: Rules, state: State, asked: Handover) -> str:
     """Return why the planned move that an operator has ordered is unsafe now, or "" if it is safe.
 
-    Three things are checked:
-
     1. The successor can take the service address and the state. --even-if-not-ready skips this.
     2. The leader can send its last changes, and is not changing the members. --force skips this.
     3. The successor's copy is usable and recent. Each of the two options skips this.
@@ -369,10 +347,6 @@ def unable_successor(state: State, to: Name | None, override: str = EVEN_IF_NOT_
 
 
 def cannot_take_over(to: Name | None, because: str, override: str = EVEN_IF_NOT_READY) -> str:
-    """Return the text that refuses a planned move to the head node `to` for the reason `because`.
-
-    `override` is the subcommand of `hadelect` that the text advises for moving anyway.
-    """
     return f"{to} cannot take over: {because}; `{HADELECT} {override}` moves anyway"
 
 
@@ -384,10 +358,7 @@ def handover_warning(rules: Rules, state: State, to: Name | None) -> str:
 
 
 def why_cannot_lead(rules: Rules, state: State, name: Name) -> str:
-    """Return a sentence that says why the peer `name` cannot become the leader now.
-
-    The caller has already found that the peer cannot.
-    """
+    """Return why the peer `name` cannot lead now. The caller has already found that it cannot."""
     view = state.peer(name)
     if view.peer_state is None or state.now - view.heard_at >= rules.lease_ms:
         return f"{name} is not reachable"
@@ -442,9 +413,7 @@ def write_clean_record(rules: Rules, state: Draft) -> None:
 def quit_now(state: Draft, serial: int, because: str) -> None:
     """Make a stopping HAD exit, if the last write of its record has ended.
 
-    `serial` is the number of the write that has ended. Do nothing if a later write is still under
-    way. `because` is the error of a failed write, or "". An error is logged, and HAD exits all the
-    same.
+    `serial` is the number of the write that has ended. `because` is the error of that write, or "".
     """
     if serial < state.quit_serial:
         return
@@ -494,9 +463,7 @@ def on_notice(rules: Rules, state: Draft, notice: DeathNotice) -> None:
 def released_candidacy(cause: Cause, reason: LogEvent, proof: DeathProof) -> Candidacy:
     """Return a plan to become a candidate, because the leadership in `proof` has ended.
 
-    `cause` and `reason` say how it has ended, for the metrics and the log. If `proof` has the
-    supervisor's secret, the candidate asks for votes at once. Otherwise it first asks whether the
-    peers would vote for it.
+    Only a proof with the supervisor's secret lets the candidate skip the pre-vote.
     """
     if proof.secret:
         return Candidacy(Phase.VOTE, cause, reason, proof=proof)
@@ -506,11 +473,9 @@ def released_candidacy(cause: Cause, reason: LogEvent, proof: DeathProof) -> Can
 def on_proven_end(
     rules: Rules, state: Draft, candidacy: Candidacy, proof: DeathProof, delay: Millis
 ) -> None:
-    """Drop our promise to the leader whose end `proof` shows, and plan to become a candidate.
+    """Drop our promise to the leader whose end `proof` shows, and plan `candidacy` after `delay`.
 
-    `candidacy` is that plan. It begins after `delay`, and a little later for each head node that is
-    preferred to us. It begins at once if the old leader has named us as its successor. Nothing is
-    planned if we neither followed that leader nor had promised it anything.
+    Nothing is planned if we neither followed that leader nor had promised it anything.
     """
     ours = state.promise is not None and state.promise.leader == proof.leader
     release(state, proof)

@@ -1,4 +1,4 @@
-"""Every change of a member's role goes through `change_role`, which guarantees three things.
+"""Changes a member's role. Every change goes through `change_role`, which guarantees three things.
 
 1. A leader that stops leading kills its scheduler, unless the scheduler is already verified dead.
 2. A candidate that has asked for votes and then stops tells the voters that they are free.
@@ -31,10 +31,7 @@ def change_role(rules: Rules, state: Draft, role: Role, cause: Cause, event: Log
 
 
 def leave_leader(rules: Rules, state: Draft, because: str) -> None:
-    """End this member's leadership: kill the scheduler, and cancel all that the leader has begun.
-
-    An operator whose order is still under way is told that its outcome is unknown.
-    """
+    """End this member's leadership: kill the scheduler, and cancel all that the leader began."""
     leading = state.leading
     assert leading is not None
     if not leading.closed:
@@ -66,17 +63,12 @@ def withdraw(rules: Rules, state: Draft) -> None:
 
 
 def to_passive(rules: Rules, state: Draft, cause: Cause, event: LogEvent) -> None:
-    """Make a candidate or a leader a standby (role PASSIVE), and drop any planned candidacy.
-
-    `cause` and `event` say why, for the metrics and the log. A member that is still starting keeps
-    its role.
-    """
+    """Make a candidate or a leader a standby (role PASSIVE), and drop any planned candidacy."""
     state.wanted = state.stand_at = None
     if state.role not in (Role.PASSIVE, Role.PRE):
         change_role(rules, state, Role.PASSIVE, cause, event)
 
 
 def wait_again(state: Draft, until: Millis) -> None:
-    """Wait for a leader until the time `until`, and drop any planned candidacy."""
     state.wanted = state.stand_at = None
     state.patience_until = until

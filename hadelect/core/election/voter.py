@@ -1,7 +1,6 @@
-"""This module is the voter's side of an election, and says how a member follows a leader.
+"""The voter's side of an election, and how a member follows a leader.
 
-It answers pre-votes, requests for votes and heartbeats. The promises that these answers make are
-computed in lease.py.
+The promises that a voter makes are computed in lease.py.
 """
 
 from hadelect.core.effects import Send
@@ -80,8 +79,7 @@ def on_prevote(rules: Rules, state: Draft, sender: Name, asked: PreVote) -> None
 def may_object_to(rules: Rules, state: State, sender: Name) -> bool:
     """Return whether this member may refuse the candidate `sender` in order to lead itself.
 
-    It may if it is able to lead, and is preferred to `sender` by its readiness or its priority. It
-    may do so only once until the pool has had a leader again.
+    It may do so only once until the pool has had a leader again.
     """
     if state.objected or own_turn(rules, state) > turn_of(rules, state.peer(sender)):
         return False
@@ -109,11 +107,7 @@ def on_vote_request(rules: Rules, state: Draft, sender: Name, asked: VoteRequest
 
 
 def note_candidate(state: Draft, sender: Name, proof: DeathProof | None) -> None:
-    """Update what we know about the leader, because `sender` has asked for our vote.
-
-    If `sender` was our leader, stop following it, because a candidate does not lead. If its `proof`
-    shows that a leader's scheduler is dead, drop our promise to that leader.
-    """
+    """Stop following `sender`, because a candidate does not lead, and apply its `proof`."""
     # Our promises to `sender` stay valid. If peers have heard that name lead later than we did, we
     # go on following it. Two daemons then use the name, and the other one leads.
     if state.leader == sender and state.told_at <= state.heard_at:
@@ -123,7 +117,6 @@ def note_candidate(state: Draft, sender: Name, proof: DeathProof | None) -> None
 
 
 def outdated_refusal(state: State, sender: Name, asked: VoteRequest) -> VoteDenial | None:
-    """Return a denial if the candidate's term or agreed configuration is too old, or else None."""
     again = (asked.term, sender) == (state.record.term, state.record.vote)
     newest = max(state.record.term, state.record.led, state.term)
     if asked.term <= newest and not again:
@@ -138,9 +131,8 @@ def outdated_refusal(state: State, sender: Name, asked: VoteRequest) -> VoteDeni
 def has_older_config(state: State, sender: Name, theirs: ConfigId) -> bool:
     """Return whether the candidate `sender` has older settings of the pool than we have.
 
-    `theirs` identifies the candidate's edition of these settings, such as the list of members. If
-    the candidate's release is too old to store them, return False until the pool first changes
-    them.
+    If the candidate's release is too old to store such settings, return False until the pool first
+    changes them.
     """
     # The pool's first configuration has the number 1.
     mine = state.record.config
@@ -179,11 +171,7 @@ def on_leader(state: Draft, sender: Name, word: Leader) -> None:
 
 
 def on_alive(rules: Rules, state: Draft, sender: Name, alive: Alive) -> None:
-    """Answer a leader's heartbeat, and promise that leader our support for another lease.
-
-    The answer has no promise if we lead ourselves, or if `should_follow` says no. A late heartbeat
-    of a leadership that is proven over gets no answer.
-    """
+    """Answer a leader's heartbeat, and follow that leader if `should_follow` agrees."""
     theirs = Leadership(alive.term, sender)
     if theirs in state.released:
         hashes = {one.secret_hash for one in state.known if one.leadership == theirs}
@@ -207,12 +195,7 @@ def answer_without_promise(rules: Rules, state: Draft, sender: Name, alive: Aliv
 
 
 def should_follow(rules: Rules, state: State, theirs: Leadership) -> bool:
-    """Return whether this member should follow the leadership from which it has got a heartbeat.
-
-    In modes majority and lock, it should unless it is bound by a promise to another leader, or has
-    followed or voted in a later term. In mode none, it stays with another leader that is alive and
-    has a higher priority.
-    """
+    """Return whether this member should follow the leadership that has sent a heartbeat."""
     promise = active_promise(state, state.now)
     bound = promise is not None and promise.leader != theirs.leader
     if bound and (rules.counts_votes or state.leader is None):
@@ -259,8 +242,7 @@ def follow(rules: Rules, state: Draft, sender: Name, alive: Alive) -> None:
 def on_indirect_leader(rules: Rules, state: Draft, peer_state: PeerState) -> None:
     """Put off our candidacy, because a peer's report says that it has recently heard a leader.
 
-    We then wait for that leader, although we may not hear it ourselves, until one lease after it
-    was last heard. A leader or a candidate ignores the report here.
+    We then wait until one lease after that leader was last heard, even if we do not hear it.
     """
     # The report says how long ago the leader was heard, and this time grows from member to member.
     # So reports cannot keep a dead leader alive.
@@ -285,10 +267,7 @@ def on_indirect_leader(rules: Rules, state: Draft, peer_state: PeerState) -> Non
 def is_useful_report(rules: Rules, state: State, rumour: Leadership, patience: Millis) -> bool:
     """Return whether we should wait for `rumour`, a leader that a peer says it has heard.
 
-    `patience` is the time until which we would then wait. If we hear no other leader, return
-    whether that is later than we would wait anyway. If we do hear another leader, return True only
-    in mode none, and only if `rumour` has the higher priority. Except in mode none, a leader of an
-    earlier term than ours always gives False.
+    `patience` is the time until which we would then wait.
     """
     # If we switch to `rumour`, the other leader learns of its rival from our answers.
     if rules.counts_votes and rumour.term < state.term:

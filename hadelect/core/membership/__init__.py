@@ -1,1 +1,1 @@
-"""These modules decide what all members agree on: who is a member, and who may lead."""
+"""Decides what all members agree on: who is a member, and who may lead."""

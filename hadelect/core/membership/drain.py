@@ -1,4 +1,4 @@
-"""This module carries out `hadelect drain`, which keeps a head node from leading.
+"""Carries out `hadelect drain`, which keeps a head node from leading.
 
 Two drains at the same moment must not leave the pool without a leader.
 
@@ -28,11 +28,7 @@ FORCE = "--force leaves the pool without a leader"
 
 
 def on_drain(rules: Rules, state: Draft, asked: Drain) -> None:
-    """Drain or undrain this member as an operator has ordered, or answer why that is refused.
-
-    A standby that shall be drained without --force first asks the other head nodes whether one of
-    them could lead. In all other cases, this member decides at once.
-    """
+    """Drain or undrain this member as an operator has ordered, or answer why that is refused."""
     if state.draining is not None:
         busy = f"another drain of {rules.me} is under way: type this again"
         state.answer(asked.id, busy, ok=False)

@@ -1,11 +1,12 @@
-"""This module carries out `hadelect pause` and `hadelect disable`, and the commands that end them.
+"""Carries out `hadelect pause` and `hadelect disable`, and the commands that end them.
 
-During a pause or disable, one member (the holder) keeps the scheduler, and no other member may
-lead. The holder then goes on leading even if it loses its network. That is safe because all members
-that are not lost store the pause or disable before it begins.
+A pause or disable is called a hold. During a hold, one member (the holder) keeps the scheduler, and
+no other member may lead. The holder then goes on leading even if it loses its network. That is safe
+because all members that are not lost store the hold before it begins. Throughout, `absent` are the
+members that the operator has called lost, with --lost.
 """
 
-# This module follows these rules:
+# The rules:
 #
 # 1. A hold is a part of the agreed configuration (pool_config.py). It begins when all voters have
 #    it on disk, except those that the operator calls lost. The lost ones must be too few to elect a
@@ -69,9 +70,8 @@ NOT_HELD = "the pool is neither paused nor disabled"
 def on_hold(rules: Rules, state: Draft, asked: HoldPool) -> None:
     """Begin or end a pause or disable as an operator has ordered, or answer why that is refused.
 
-    The operator gets the answer when the voters have stored the change, or when the change has
-    failed. A dry run is answered at once. So is an order to end the pause or disable because the
-    member that kept the scheduler is lost.
+    The operator usually gets the answer later, when the voters have stored the change or the change
+    has failed.
     """
     config, leading, hold = state.record.config, state.leading, asked.hold
     refusal = refusal_to_hold(rules, state, asked)
@@ -96,10 +96,7 @@ def in_words(hold: Hold | None) -> str:
 
 
 def with_hold(state: State, config: PoolConfig, hold: Hold | None) -> PoolSettings:
-    """Return the pool's settings with this pause or disable, whose time begins to run now.
-
-    If `hold` is None, return the settings without a pause or disable.
-    """
+    """Return the pool's settings with this hold, whose time begins to run now, or with no hold."""
     return replace(config.now, hold=hold and replace(hold, asked_at=state.now))
 
 
@@ -132,11 +129,7 @@ def refusal_of_leader(rules: Rules, state: State) -> str:
 
 
 def refusal_to_begin(rules: Rules, state: State, hold: Hold, asked: HoldPool) -> str:
-    """Return why this leader cannot begin the pause or disable `hold`, or "" if it can.
-
-    For example, a member does not answer, or the pool is paused already. `asked` is the operator's
-    order. It names the members that the operator calls lost, which need not answer.
-    """
+    """Return why this leader cannot begin the pause or disable `hold`, or "" if it can."""
     if rules.hold:
         return f"{held(rules.hold)} already"
     if hold.holder != rules.me and not (asked.dry_run and hold.holder in rules.others):
@@ -153,9 +146,7 @@ def refusal_to_begin(rules: Rules, state: State, hold: Hold, asked: HoldPool) ->
 def refusal_of_absent(rules: Rules, absent: tuple[Name, ...], there: list[Name]) -> str:
     """Return why a pause or disable cannot begin without the `absent` members, or "" if it can.
 
-    `absent` are the members that the operator has named with --lost, and `there` are those that
-    answer. The order is refused if a "lost" member answers, or if the lost members could elect a
-    leader of their own when they return.
+    `there` are the members that answer.
     """
     for name in absent:
         if name not in rules.voters:
@@ -175,10 +166,7 @@ def refusal_of_absent(rules: Rules, absent: tuple[Name, ...], there: list[Name])
 
 
 def refusal_for_silent(rules: Rules, silent: list[Name]) -> str:
-    """Return the text that refuses a pause or disable because these voters do not answer.
-
-    Return "" if `silent` is empty.
-    """
+    """Return a refusal because these voters do not answer, or "" if `silent` is empty."""
     if not silent:
         return ""
     remedy = f"start it, or `{HADELECT} member remove` it"
@@ -201,10 +189,9 @@ def refusal_to_end(rules: Rules, state: State) -> str:
 
 
 def refusal_for_the_lost(rules: Rules, state: State, asked: HoldPool) -> str:
-    """Return why a pause or disable cannot be ended without its holder, or "" if it can.
+    """Return why a hold cannot be ended without its lost holder, or "" if it can.
 
-    The operator has said that the holder, which keeps the scheduler, is lost. The order is refused
-    if there is any sign that the holder may still run.
+    The order is refused if there is any sign that the holder may still run.
     """
     hold = rules.hold
     if hold is None:
@@ -222,11 +209,7 @@ def refusal_for_the_lost(rules: Rules, state: State, asked: HoldPool) -> str:
 
 
 def refusal_without_leader(rules: Rules, state: State, hold: Hold, absent: tuple[Name, ...]) -> str:
-    """Return why this member cannot begin the `disable` in `hold` while nobody leads, or "".
-
-    For example, enough members answer to elect a leader in the usual way. `absent` are the members
-    that the operator has named with --lost. All other members must answer.
-    """
+    """Return why this member cannot begin the `disable` in `hold` while nobody leads, or ""."""
     config = state.record.config
     if config is None:
         return f"the pool has had no leader yet: see `{HADELECT} status`"
@@ -264,18 +247,14 @@ def refusal_without_leader(rules: Rules, state: State, hold: Hold, absent: tuple
 
 
 def required_voters(rules: Rules, absent: tuple[Name, ...]) -> list[Name]:
-    """Return the members that must store a `disable` before it can begin without a leader.
-
-    These are all members but this one and the `absent` ones, which the operator has called lost.
-    """
+    """Return the members that must store a `disable` before it can begin without a leader."""
     return [name for name in rules.voters if name != rules.me and name not in absent]
 
 
 def is_at_rest(peer_state: PeerState | None, absent: tuple[Name, ...]) -> bool:
     """Return whether a peer reports that it runs no scheduler and follows no leader.
 
-    Return False if there is no report, if the peer's HAD is still starting, or if the peer hears
-    one of the `absent` members, which the operator has called lost.
+    The peer must also hear none of the `absent` members.
     """
     if (
         peer_state is None
@@ -290,23 +269,16 @@ def is_at_rest(peer_state: PeerState | None, absent: tuple[Name, ...]) -> bool:
 def without_beginning(rules: Rules, config: PoolConfig) -> PoolConfig:
     """Return `config` as it was before this member began a `disable` that it has not completed.
 
-    With the result, the member can begin that `disable` again. Return `config` unchanged if it has
-    no such unfinished `disable`.
+    The member may have been interrupted between the two steps. With the result, it can begin that
+    `disable` again.
     """
-    # A `disable` takes two writes: first the new settings beside the old ones, then the new ones
-    # alone. The member may have been interrupted between them.
     if rules.holds and config.before and not config.before.hold:
         return replace(config, now=config.before, before=None)
     return config
 
 
 def begin_without_leader(rules: Rules, state: Draft, config: PoolConfig, asked: HoldPool) -> None:
-    """Begin the `disable` that an operator has ordered while nobody leads.
-
-    Add the `disable` to `config`, the pool's agreed settings, write the result to disk, and send it
-    to all peers. The operator gets the answer later, when the peers have stored it or the time is
-    up.
-    """
+    """Write the first step of the `disable`. `go_on` takes the second step, and answers."""
     term, config = next_own_term(rules, state, state.now), without_beginning(rules, config)
     first = PoolConfig(term, config.number + 1, with_hold(state, config, asked.hold), config.now)
     state.leaderless = LeaderlessHold(asked.id, first, asked.absent, state.now)
@@ -315,22 +287,14 @@ def begin_without_leader(rules: Rules, state: Draft, config: PoolConfig, asked: 
 
 
 def on_holds(state: Draft, sender: Name, word: HoldsConfig) -> None:
-    """Add `sender` to the peers that have stored a `disable` which we began with no leader.
-
-    A confirmation of any other configuration is ignored.
-    """
+    """Note that `sender` has stored the `disable` that we began without a leader."""
     begun = state.leaderless
     if begun is not None and word.id == begun.config.id and sender not in begun.holders:
         state.leaderless = replace(begun, holders=(*begun.holders, sender))
 
 
 def go_on(rules: Rules, state: Draft, begun: LeaderlessHold) -> None:
-    """Complete `begun`, a `disable` without a leader, if the other members have stored it.
-
-    Members that the operator has called lost need not store it. If the others have not done so
-    within two leases, take the `disable` back. In both cases, answer the operator. Until then, do
-    nothing.
-    """
+    """Complete a `disable` once the other members have stored it, or take it back after a time."""
     first = begun.config
     assert first.before is not None
     missing = [
@@ -354,10 +318,7 @@ def go_on(rules: Rules, state: Draft, begun: LeaderlessHold) -> None:
 
 
 def has_first_step(state: State, begun: LeaderlessHold, name: Name) -> bool:
-    """Return whether the peer `name` has stored the configuration with which we began a `disable`.
-
-    The peer must also report that it runs no scheduler and follows no leader.
-    """
+    """Return whether the peer `name` has stored the first step of our `disable`, and is at rest."""
     peer_state = state.peer(name).peer_state
     knows = peer_state is not None and peer_state.config == begun.config.id
     return name in begun.holders and knows and is_at_rest(peer_state, begun.absent)
@@ -385,11 +346,9 @@ def end_expired(state: Draft) -> None:
 
 
 def end_for_the_lost(rules: Rules, state: Draft, config: PoolConfig, asked: HoldPool) -> None:
-    """End a pause or disable although the member that ran the scheduler in it is gone (--lost).
+    """End a hold although its holder is gone (--lost), so that the peers can elect a leader.
 
-    Write `config`, the pool's agreed settings, without the pause or disable, and send it to all
-    peers. They can then elect a leader. If the lost member is alive after all, two schedulers may
-    run.
+    If the lost member is alive after all, two schedulers may run.
     """
     term = next_own_term(rules, state, state.now)
     before = without_hold(config.before) if config.before else None

@@ -1,10 +1,10 @@
-"""This module makes sure that the pool's mode (HAD_ARBITRATION) changes on all members together.
+"""Makes sure that the pool's mode (HAD_ARBITRATION) changes on all members together.
 
 Leaders in two different modes could both run a scheduler. So a member whose hadelect.conf has a new
 mode neither leads nor votes until the other members have confirmed that mode.
 """
 
-# This module follows these rules:
+# The rules:
 #
 # 1. A member's record names the confirmed mode. If the member's file names another mode, the member
 #    neither leads nor votes.
@@ -25,12 +25,7 @@ from hadelect.core.vocabulary import NO_MODE, Role, Rules
 
 
 def go_on(rules: Rules, state: Draft) -> None:
-    """Take the next step in a change of the mode, if this member's file has a new HAD_ARBITRATION.
-
-    When we first reach a voter whose file has the new mode, too, remove the old mode from our
-    record. When the other voters report that they have removed it as well, store the new mode. Only
-    then may this member vote and lead again.
-    """
+    """Take the next step (rule 2 or 3), if this member's file has a new HAD_ARBITRATION."""
     if mode_is_confirmed(rules, state):
         return
     mode = rules.identity.arbitration.value

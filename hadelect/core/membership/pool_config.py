@@ -1,9 +1,11 @@
-"""This module manages the agreed configuration: the settings that all members store and share.
+"""Manages the agreed configuration: the settings that all members store and share.
 
 These are the lists of head nodes and witnesses, the length of the lease, and any pause or disable.
 Until the pool's first election, each member takes them from its own hadelect.conf. After that, the
 leader changes them, for example for `hadelect member remove`. A change needs a majority of both the
 old and the new members, as in Raft's joint consensus.
+
+Throughout, `own` are the rules of this member's file alone, without the agreed settings.
 """
 
 # In these rules, a "value" is one numbered edition of the agreed configuration:
@@ -79,10 +81,7 @@ from hadelect.core.vocabulary import (
 
 
 def rules_in_force(own: Rules, state: State) -> Rules:
-    """Return the rules that this member obeys now: its own file, with the pool's agreed settings.
-
-    `own` are the rules of the file alone.
-    """
+    """Return the rules that this member obeys now: its file, with the pool's agreed settings."""
     offer = state.leading.offer if state.leading else None
     if state.record.config is None and offer is None:
         return own
@@ -106,8 +105,8 @@ def with_config(
 ) -> Rules:
     """Return the rules of a member's file, with the lists and the lease of `config` put in.
 
-    `guests` are names to talk to besides the voters. With `expired`, a pause or disable in `config`
-    is left out, because its time limit is over. The result is cached.
+    `guests` become peers whose votes do not count. With `expired`, a pause or disable in `config`
+    is left out, because its time limit is over.
     """
     key = (id(own), id(config), guests, expired)
     found = _known.get(key)
@@ -120,10 +119,9 @@ def with_config(
 
 
 def _with_config(own: Rules, config: PoolConfig | None, guests: tuple[Name, ...]) -> Rules:
-    """Return `own`, the rules of this member's file, with the members and lease of `config` put in.
+    """Do the work of `with_config`, without the cache.
 
-    If `config` is None, the file's values stay. `guests` become peers whose votes do not count. A
-    member that `config` is removing becomes a witness, so that it still votes but cannot lead.
+    A member that `config` is removing becomes a witness, so that it still votes but cannot lead.
     """
     now = config.now if config else settings_of(own)
     before = config.before if config else None
@@ -140,22 +138,14 @@ def _with_config(own: Rules, config: PoolConfig | None, guests: tuple[Name, ...]
 
 
 def electors(own: Rules, settings: PoolSettings) -> tuple[Name, ...]:
-    """Return the names whose votes count under these settings.
-
-    In a pause or disable without a time limit, that is only the member that keeps the scheduler.
-    Otherwise it is the lock in mode lock, and all members in the other modes.
-    """
+    """Return the names whose votes count under these settings."""
     if settings.hold and not settings.hold.length_ms:
         return (settings.hold.holder,)
     return (LOCK,) if own.uses_lock else settings.voters
 
 
 def with_lease(rules: Rules, lease_ms: Millis) -> Rules:
-    """Return `rules` with the lease `lease_ms`, and with the other times adjusted to fit it.
-
-    The margin is kept between a sixth and a half of the lease. The heartbeat interval and the waits
-    of an election are shortened if they are too long for it.
-    """
+    """Return `rules` with the lease `lease_ms`, and with the other times adjusted to fit it."""
     if lease_ms == rules.lease_ms:
         return rules
     margin = min(max(rules.margin_ms, lease_ms // 6), lease_ms // 2)
@@ -194,10 +184,7 @@ def settings_with(
 
 
 def term_offset_for(name: Name, taken: list[int]) -> int:
-    """Return a term offset (0 to 63) for the new member `name` that is not among the `taken` ones.
-
-    The search begins at a number from 32 to 63 that is computed from the name.
-    """
+    """Return a term offset for the new member `name` that is not among the `taken` ones."""
     # The choice depends on the name, and not on which members have left. A removed member may still
     # use its offset, because in mode none it can go on leading beyond a split. If a new member got
     # that offset, both could lead under one term, and give one number to two versions. So new
@@ -232,11 +219,9 @@ def hear_config(own: Rules, state: Draft, event: Event) -> None:
 
 
 def on_config(own: Rules, state: Draft, sender: Name, config: PoolConfig, *, leads: bool) -> None:
-    """Use `config`, the pool's settings as `sender` has sent them, if they are newer than ours.
+    """Take the configuration that `sender` has sent if it is newer, or confirm it if we have it.
 
-    If we have the same ones on disk already, confirm that to `sender`. Settings of another pool are
-    ignored. `leads` says that `sender` is a leader. Without `leads`, an elected leader also ignores
-    settings from an earlier term than its own.
+    `leads` says that `sender` is a leader.
     """
     # A newer configuration that is not ignored shows that our own is out of date, for example after
     # a restored backup.
@@ -260,12 +245,10 @@ def on_config(own: Rules, state: Draft, sender: Name, config: PoolConfig, *, lea
 
 
 def is_own_offer(offered: PoolConfig, config: PoolConfig) -> bool:
-    """Return whether `config`, which a peer has sent us, is a proposal of this leader itself.
-
-    `offered` is the leader's present proposal for the pool's settings. The result is True for that
-    proposal, and for the one just before it.
-    """
-    # The earlier proposal can come back from a peer while the leader is taking a change back.
+    """Return whether a peer's `config` is this leader's present offer, or the offer before it."""
+    # Example: the leader offers number 6, which adds cm4. As cm4 does not answer, the leader takes
+    # the change back by offering the old list as number 7. A peer that has stored number 6 may
+    # still send it to the leader, which must not take it as news.
     return config == offered or config.id == (offered.term, offered.number - 1)
 
 
@@ -280,10 +263,9 @@ def wins_tie(own: Rules, config: PoolConfig, mine: PoolConfig | None) -> bool:
 
 
 def take(own: Rules, state: Draft, sender: Name, config: PoolConfig) -> None:
-    """Replace our copy of the pool's agreed settings by `config`, a newer one from `sender`.
+    """Store the newer `config` from `sender`, and then confirm that to `sender`.
 
-    Write it to disk, and then confirm that to `sender`. A candidate withdraws. A leader steps down,
-    except in mode none if the new settings still allow it to lead.
+    A candidate withdraws. A leader steps down, except in mode none if it may still lead.
     """
     old = rules_in_force(own, state)
     if old.counts_votes and may_have_known_others(old, state):
@@ -309,20 +291,15 @@ def take(own: Rules, state: Draft, sender: Name, config: PoolConfig) -> None:
 def keep_current_leader(old: Rules, new: Rules, state: Draft) -> None:
     """Keep a reload or a change of the members from moving the scheduler to this member.
 
-    `old` and `new` are the rules before and after that change. If it has made this member the
-    primary, note that this member must not ask the present leader to hand over.
+    If that change has made this member the primary, it must not ask the present leader to hand
+    over.
     """
     if new.primary == new.me and old.primary != old.me and leader_lives(state, state.now):
         state.spares, state.ask_at = state.leader, None
 
 
 def rebase_change(state: Draft, sender: Name, config: PoolConfig) -> None:
-    """Adapt this leader's unfinished change of the pool's settings, because `config` is newer.
-
-    `sender` is the peer that has sent `config`. If an operator has ordered the change, cancel it
-    and tell the operator. Otherwise go on with a change that only sets the planned lease in
-    `config`.
-    """
+    """Adapt or cancel this leader's unfinished change, because `sender`'s `config` is newer."""
     # This matters in mode none, where the leader may stay. An operator's order was meant for the
     # old list.
     leading = state.leading
@@ -339,11 +316,10 @@ def rebase_change(state: Draft, sender: Name, config: PoolConfig) -> None:
 
 
 def is_ours(own: Rules, state: State, sender: Name, config: PoolConfig) -> bool:
-    """Return whether `config`, the pool's settings as `sender` has sent them, is from our own pool.
+    """Return whether the configuration that `sender` has sent is from our own pool.
 
-    Another pool may list this member by mistake. The result is True if `sender` is one of our
-    voters or the lock. Another sender is believed only if our own list of members may be out of
-    date, for example because we have lost our record, or because none of those members answers.
+    Another pool may list this member by mistake. So a sender that is neither our voter nor the lock
+    is believed only if our own list may be out of date, for example because we lost our record.
     """
     # In mode none, a member that one side of a split has removed may have the newer configuration.
     # And if nobody in our own list answers, all other members may have been replaced while this
@@ -400,12 +376,7 @@ def write_config(state: Draft, *then: Send) -> None:
 
 
 def with_hold_time(me: Name, record: Record, config: PoolConfig, now: Millis) -> Record:
-    """Return `record` with the end time of the pause or disable (`held_until`) set to fit `config`.
-
-    `config` is the pool's agreed settings that this member is about to store. If it has a new pause
-    or disable with a time limit, a standby's wait begins `now`. The end time becomes 0 if the pause
-    or disable is over.
-    """
+    """Return `record` with `held_until` set to fit `config`, which we are about to store."""
     # The member that keeps the scheduler gives up its remaining time with the first write that ends
     # the pause or disable, before any other member may lead.
     hold = config.hold
@@ -419,9 +390,8 @@ def with_hold_time(me: Name, record: Record, config: PoolConfig, now: Millis) ->
 def waits_until(me: Name, hold: Hold | None, now: Millis) -> Millis:
     """Return until when the member `me` must not lead because of `hold`, a pause or disable.
 
-    That is `now` plus 1.2 times the time limit of `hold`. The extra fifth allows for clocks that
-    run at different speeds. Return 0 if there is no time limit, or if `me` is the member that runs
-    the scheduler in `hold`.
+    The extra fifth allows for clocks that run at different speeds. Return 0 if `me` need not wait
+    for a time limit.
     """
     if hold is None or hold.holder == me or not hold.length_ms:
         return Millis(0)
@@ -429,11 +399,7 @@ def waits_until(me: Name, hold: Hold | None, now: Millis) -> Millis:
 
 
 def update_peers(own: Rules, state: Draft) -> None:
-    """Make `state.peers` list exactly the members that this member must talk to now.
-
-    What is known about a peer that stays is kept. If a resigning leader's successor is not a peer
-    any more, the leader names no successor.
-    """
+    """Make `state.peers` list exactly the members that this member must talk to now."""
     # The peers can change with the agreed list, with the leader, with an offer and with a reload.
     names = rules_in_force(own, state).peers
     if names != tuple([peer.name for peer in state.peers]):
@@ -453,10 +419,7 @@ def in_words(config: PoolConfig) -> str:
 
 
 def fields_of(config: PoolConfig) -> dict[str, str]:
-    """Return the fields with which a log event describes this agreed configuration.
-
-    `paused_on` names the member that keeps the scheduler in a pause. It is "" if there is no pause.
-    """
+    """Return the fields with which a log event describes this agreed configuration."""
     hold = config.now.hold
     return {"config": in_words(config), "paused_on": hold.holder if hold and hold.is_pause else ""}
 
@@ -474,7 +437,7 @@ def tell_newer(state: Draft, sender: Name, peer_state: PeerState) -> None:
 def lease_proposal_at_start(found: Record | None, lease_ms: Millis) -> LeaseProposal | None:
     """Return a proposal for a new lease, if the lease in our file has changed since the last run.
 
-    Otherwise return None. So a restart with a changed file has the same effect as a reload.
+    So a restart with a changed file has the same effect as a reload.
     """
     if found is None or found.config is None or found.file_lease_ms in (0, lease_ms):
         return None
@@ -482,10 +445,7 @@ def lease_proposal_at_start(found: Record | None, lease_ms: Millis) -> LeaseProp
 
 
 def on_new_file(own: Rules, state: Draft, new: Rules) -> None:
-    """Propose a new lease to the pool, if a reload has changed the lease in this member's file.
-
-    `own` are the rules of the old file, and `new` those of the new file.
-    """
+    """Propose a new lease to the pool, if a reload has changed the lease in this member's file."""
     if new.lease_ms == own.lease_ms:
         return
     state.record = replace(state.record, file_lease_ms=new.lease_ms)
@@ -519,11 +479,7 @@ def propose_lease(own: Rules, state: Draft, proposal: LeaseProposal) -> None:
 
 
 def may_begin_change(rules: Rules, state: State) -> bool:
-    """Return whether this leader may begin a change of the agreed configuration now.
-
-    It may not while another change is under way, or while a peer's release is too old to store a
-    change. A leader that needs no votes in a pause or disable must first hear a majority.
-    """
+    """Return whether this leader may begin a change of the agreed configuration now."""
     hindrance = change_under_way(rules, state) or may_be_outdated(rules, state, rules.voters)
     return not (hindrance or upgrade_refusal(state.peers))
 
@@ -594,8 +550,7 @@ def change_refusal(rules: Rules, state: State, asked: ChangePool) -> str:
 def too_few_answer(rules: Rules, there: tuple[Name, ...], wanted: tuple[Name, ...]) -> str:
     """Return a refusal if too few members of the proposed list `wanted` answer, or else "".
 
-    More than half must answer. `there` are the peers that we reach, and members that are new to us
-    are assumed to answer. Always return "" in modes none and lock.
+    `there` are the peers that we reach. Members that are new to us are assumed to answer.
     """
     silent = [name for name in wanted if name in rules.others and name not in there]
     if rules.identity.arbitration is not Arbitration.MAJORITY or 2 * len(silent) < len(wanted):
@@ -604,24 +559,16 @@ def too_few_answer(rules: Rules, there: tuple[Name, ...], wanted: tuple[Name, ..
 
 
 def may_be_outdated(rules: Rules, state: State, staying: tuple[Name, ...]) -> str:
-    """Return why this leader must not change the pool's settings during a pause or disable, or "".
-
-    The reason is that too few members confirm that our settings are still the newest. A majority of
-    `staying`, the voters after the change, must do so (in mode lock, the lock). Always return ""
-    outside a pause or disable, and in one with a time limit.
-    """
+    """Return why this leader must not change the settings during a pause or disable, or ""."""
     # The others may have ended the pause or disable without this member. A configuration that it
-    # wrote would then overrule that end.
+    # wrote would then overrule that end. So a majority of `staying`, the voters after the change,
+    # must confirm that our settings are still the newest.
     voters = tuple([name for name in rules.voters if name in staying])
     return too_few_confirm(rules, state, voters) if rules.elects_itself else ""
 
 
 def too_few_confirm(rules: Rules, state: State, voters: tuple[Name, ...]) -> str:
-    """Return why too few of `voters` confirm that our agreed configuration is the newest, or "".
-
-    A majority of `voters` must answer, and must have no newer configuration than ours. In mode
-    lock, the lock must do so instead. In mode none, always return "".
-    """
+    """Return a refusal if too few of `voters` confirm that our settings are the newest, or ""."""
     mine = id_of(state.record.config)
     there = [peer for peer in state.peers if reaches(rules, peer, state.now)]
     agree = {rules.me, *(p.name for p in there if p.peer_state and p.peer_state.config <= mine)}
@@ -636,11 +583,7 @@ def too_few_confirm(rules: Rules, state: State, voters: tuple[Name, ...]) -> str
 
 
 def change_under_way(rules: Rules, state: State) -> str:
-    """Return a sentence if this leader is still changing the pool's settings, or else "".
-
-    The sentence names the peers that have not stored the change yet, as in "a change is under way;
-    it waits for cm2:51450".
-    """
+    """Return a sentence if this leader is still changing the pool's settings, or else ""."""
     leading, config = state.leading, state.record.config
     assert leading is not None
     if config is not None and leading.change is None and config.before is None:
@@ -651,11 +594,7 @@ def change_under_way(rules: Rules, state: State) -> str:
 
 
 def upgrade_refusal(peers: Iterable[PeerView]) -> str:
-    """Return the text that names the peers to upgrade before the agreed configuration can change.
-
-    These peers run the first release, which has no agreed configuration. Return "" if there is no
-    such peer.
-    """
+    """Return a refusal if some peers run a release without the agreed configuration, or ""."""
     old = [f"{peer.name} runs hadelect {peer.version}" for peer in peers if not peer.agrees]
     return f"{', '.join(old)}: upgrade it first" if old else ""
 
@@ -693,11 +632,7 @@ def impose(rules: Rules, state: Draft, config: PoolConfig) -> None:
 
 
 def force_refusal(rules: Rules, state: State, asked: ForcePool) -> str:
-    """Return why `hadelect member force` may not remove the lost members now, or "" if it may.
-
-    That command removes members without a majority's consent. It is refused, for example, if the
-    pool has a leader or could elect one, or if a lost member might still be running a scheduler.
-    """
+    """Return why `hadelect member force` may not remove the lost members now, or "" if it may."""
     now = state.now
     if state.role is Role.LEADER or leader_lives(state, now):
         return f"{state.leader} leads: use `{HADELECT} member remove`"
@@ -728,20 +663,14 @@ def force_refusal(rules: Rules, state: State, asked: ForcePool) -> str:
 
 
 def offer_to(state: Draft, newcomer: Name) -> None:
-    """Send a peer that has just connected the settings that this leader has proposed to the pool.
-
-    Do nothing if no proposal is open, or if that peer has stored it already.
-    """
+    """Send this leader's open offer to a peer that has just connected, unless that peer has it."""
     offer = state.leading.offer if state.leading else None
     if offer is not None and newcomer not in offer.holders:
         state.do(Send(newcomer, OffersConfig(offer.config)))
 
 
 def on_holds(state: Draft, sender: Name, held: HoldsConfig) -> None:
-    """Add `sender` to the peers that have stored the configuration which this leader is proposing.
-
-    A confirmation of any other configuration is ignored.
-    """
+    """Note that `sender` has stored the configuration that this leader is offering."""
     leading = state.leading
     if leading is None or leading.offer is None or held.id != leading.offer.config.id:
         return
@@ -752,9 +681,7 @@ def on_holds(state: Draft, sender: Name, held: HoldsConfig) -> None:
 def go_on(own: Rules, state: Draft) -> None:
     """Take the next step in a change of the pool's agreed settings, such as its members or lease.
 
-    A leader sends the new settings to its peers, sends them again, or begins to use them once
-    enough peers have stored them. Any member whose hadelect.conf has a new lease asks the leader
-    for that lease. This is called after every event.
+    This is called after every event.
     """
     update_peers(own, state)
     if state.lease_proposal is not None:
@@ -825,7 +752,7 @@ def make_offer(own: Rules, state: Draft, config: PoolConfig) -> None:
 
 
 def is_accepted(own: Rules, state: State, offer: Offer) -> bool:
-    """Return whether this leader may begin to use `offer`, its proposal for the pool's settings.
+    """Return whether this leader may begin to use the configuration that it has offered.
 
     A majority of both the old and the new members (in mode lock, the lock) must have stored the
     proposal, and must have promised their support until the leader's lease ends. In mode none, all
@@ -851,12 +778,7 @@ def is_accepted(own: Rules, state: State, offer: Offer) -> bool:
 
 
 def still_required(own: Rules, leading: LeaderState, offer: Offer) -> list[Name]:
-    """Return the members that this leader must wait for, even if a majority has stored `offer`.
-
-    `offer` is the leader's proposal for the pool's settings. Each member that it adds must store
-    it. If it begins a pause or disable, every voter must, except those that the operator has called
-    lost. Members that have stored it already are left out.
-    """
+    """Return the members that must still store `offer`, even if a majority has stored it."""
     now, before = offer.config.now, offer.config.before or offer.config.now
     needed = [name for name in now.voters if name not in before.voters]
     if now.hold and not before.hold:
@@ -866,10 +788,7 @@ def still_required(own: Rules, leading: LeaderState, offer: Offer) -> list[Name]
 
 
 def adopt(own: Rules, state: Draft, offer: Offer) -> None:
-    """Put the offered configuration in force on this leader, because enough members have stored it.
-
-    If that completes a change, answer the operator who ordered the change.
-    """
+    """Put the offered configuration in force on this leader, as enough members have stored it."""
     leading, old, config = state.leading, state.record.config, offer.config
     assert leading is not None
     change, is_everywhere = leading.change, not still_required(own, leading, offer)
@@ -893,10 +812,7 @@ def adopt(own: Rules, state: Draft, offer: Offer) -> None:
 
 
 def offer_again(own: Rules, state: Draft, offer: Offer) -> None:
-    """Send the offered configuration again to the peers that have not confirmed it.
-
-    If the time for the change is up, take the change back instead.
-    """
+    """Repeat the offer to the peers that lack it, or take the change back if its time is up."""
     leading, rules = state.leading, rules_in_force(own, state)
     assert leading is not None
     missing = [peer for peer in rules.peers if peer not in offer.holders]
@@ -909,11 +825,10 @@ def offer_again(own: Rules, state: Draft, offer: Offer) -> None:
 
 
 def patience_until(rules: Rules, leading: LeaderState, offer: Offer) -> Millis:
-    """Return when this leader gives up `offer`, its proposal for the pool's settings.
+    """Return when this leader gives up `offer`.
 
-    That is two leases after the proposal was first sent. If only a majority is missing, and no
-    particular member, the leader waits about 15 s longer, because voters that have just started may
-    be in their vote embargo.
+    If only a majority is missing, and no particular member, the leader waits longer, because voters
+    that have just started may be in their vote embargo.
     """
     embargo = 0 if still_required(rules, leading, offer) else promise_length(LONGEST_LEASE_MS)
     return Millis(offer.since + 2 * rules.lease_ms + embargo)

@@ -1,11 +1,11 @@
-"""This module makes sure that two machines under one member's name (twins) have only one vote.
+"""Makes sure that two machines under one member's name (twins) have only one vote.
 
 Login nodes that serve as the witness often share a name. After a network split, each side could
 hear one of them, and both sides would have a majority. So in mode majority, the leader chooses one
 of the machines, and all members store its id and refuse the other one.
 """
 
-# This module follows these rules:
+# The rules:
 #
 # 1. A Hello names the sender's machine. A member that sees two machines answer under one name says
 #    so in its reports.
@@ -31,9 +31,7 @@ FEWEST_VOTERS = 3
 def counted_machines(rules: Rules, config: PoolConfig | None) -> Machines:
     """Return (name, id of the one machine that may vote) for each name that two machines have used.
 
-    The pairs come from `config`, the pool's agreed settings. While the pool switches from one
-    machine to the other, the id is "-", so that neither may vote. The result is empty in every mode
-    but majority.
+    While the pool switches from one machine to the other, the id is NEITHER.
     """
     # The member that keeps the scheduler in a pause or disable is left out, because nobody could
     # lead in its place.
@@ -47,21 +45,14 @@ def counted_machines(rules: Rules, config: PoolConfig | None) -> Machines:
 
 
 def still_needed(machines: Machines, voters: tuple[Name, ...]) -> Machines:
-    """Return those (name, machine id) pairs of `machines` whose name is one of `voters`.
-
-    Each pair says which of two machines with one name may vote. A pool with fewer than three voters
-    needs no such pairs, so its result is empty.
-    """
+    """Return the pairs of `machines` that a pool of these `voters` still needs (see rule 4)."""
     if len(voters) < FEWEST_VOTERS:
         return ()
     return tuple([(name, machine) for name, machine in machines if name in voters])
 
 
 def objection(rules: Rules, name: Name, hello: Hello) -> str:
-    """Return a refusal if the pool has chosen another machine to vote as the member `name`, or "".
-
-    `hello` is the first message of the machine that connects, and has that machine's id.
-    """
+    """Return a refusal if the pool has chosen another machine to vote as `name`, or else ""."""
     if rules.counts_machine(name, hello.machine):
         return ""
     return (
@@ -104,10 +95,7 @@ def is_any_known(state: State) -> bool:
 
 
 def choose(rules: Rules, state: Draft, config: PoolConfig) -> None:
-    """Begin to store which machine may vote under a name that two machines have used.
-
-    Only the leader does this, and for one name at a time.
-    """
+    """Have this leader begin to store which of two twins may vote, for one name at a time."""
     leading, voters = state.leading, config.now.voters
     assert leading is not None
     if rules.identity.arbitration is not Arbitration.MAJORITY or len(voters) < FEWEST_VOTERS:
@@ -144,11 +132,7 @@ def machine_to_count(rules: Rules, state: State, name: Name, counted: str | None
 
 
 def successor_of_counted(rules: Rules, state: State, view: PeerView) -> str | None:
-    """Return the id of a machine that should vote in place of the silent peer `view`, or None.
-
-    That is a second machine with the same name, which has been trying to connect for a lease. The
-    peer itself must have been silent for a lease, and this leader must reach a majority.
-    """
+    """Return the id of a twin that should vote in place of the silent peer `view`, or None."""
     twin = view.twin
     if twin is None or not is_calling(rules, view, state.now):
         return None

@@ -1,1 +1,1 @@
-"""These modules decide when the leader starts, restarts and stops its scheduler."""
+"""Decides when the leader starts, restarts and stops its scheduler."""

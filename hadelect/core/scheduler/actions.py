@@ -1,6 +1,6 @@
-"""This module decides when the hooks, the health probe and the fence command run.
+"""Decides when the hooks, the health probe and the fence command run.
 
-It also gives the orders that start and stop the scheduler between the hooks.
+Also gives the orders that start and stop the scheduler between the hooks.
 """
 
 from hadelect.core.effects import Cancel, EndLeadership, EndRun, Run, Start
@@ -52,20 +52,13 @@ def ask(
     cause: Cause,
     change: tuple[Name | None, Name | None] = (None, None),
 ) -> None:
-    """Queue the hook `action` to run, if the administrator has configured that hook.
-
-    The hook is told `cause`, which is why it runs (such as a handover or a restart), and `change`,
-    which is the old and the new leader.
-    """
+    """Queue the hook `action` if it is configured. `change` is the old and the new leader."""
     if action in rules.actions:
         enqueue(state, Run(state.next_run_id(), action, state.term, cause, *change))
 
 
 def enqueue(state: Draft, run: Run) -> None:
-    """Add a hook to the queue, and run it now if no other hook runs.
-
-    A waiting HAD_ON_LEADER_CHANGE is moved behind all other hooks.
-    """
+    """Add a hook to the queue, ahead of a waiting HAD_ON_LEADER_CHANGE."""
     waiting = sorted((*state.hooks.waiting, run), key=is_notification)
     state.hooks = replace(state.hooks, waiting=tuple(waiting))
     begin_next(state)
@@ -76,7 +69,6 @@ def is_notification(run: Run) -> bool:
 
 
 def begin_next(state: Draft) -> None:
-    """Run the first hook in the queue, unless another hook is still running."""
     hooks = state.hooks
     if hooks.running or not hooks.waiting:
         return
@@ -86,7 +78,6 @@ def begin_next(state: Draft) -> None:
 
 
 def is_pending(state: State, action: ActionKind) -> bool:
-    """Return whether a hook of this kind is running, or is waiting in the queue."""
     hooks = state.hooks
     runs = hooks.running is not None and hooks.running.action is action
     return runs or any(run.action is action for run in hooks.waiting)
@@ -112,8 +103,7 @@ def cancel_hooks(state: Draft) -> None:
 def begin_start(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> bool:
     """Run HAD_PRE_START if it is configured, and return whether the start must wait for it.
 
-    From here on, HAD_POST_STOP must run later, even if the scheduler never starts. `cause` and
-    `old`, the previous leader, are passed to the hook.
+    From here on, HAD_POST_STOP must run later, even if the scheduler never starts.
     """
     state.hooks = replace(state.hooks, undo=ActionKind.POST_STOP in rules.actions)
     ask(rules, state, ActionKind.PRE_START, cause, (old, rules.me))
@@ -123,8 +113,7 @@ def begin_start(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> b
 def start_now(rules: Rules, state: Draft) -> None:
     """Have the supervisor start the scheduler, if the leader's lease still allows a start.
 
-    The hooks before the start may have taken long. If the deadline has passed, try again after one
-    heartbeat.
+    The hooks before the start may have taken long.
     """
     leading = state.leading
     assert leading is not None
@@ -152,10 +141,9 @@ def start_after(state: Draft, wait_ms: int) -> None:
 def stop(rules: Rules, state: Draft, leaving: ResignState) -> None:
     """Begin the orderly stop of the scheduler for a leader that resigns.
 
-    If the scheduler runs, HAD_PRE_STOP runs before the stop. In a planned move, the replication
-    daemon first checks the state files for changes, while the scheduler still serves users. For a
-    long queue, that takes a second. If the replication daemon is down, the runtime starts a
-    temporary one during this step, too.
+    In a planned move, the replication daemon first checks the state files for changes, while the
+    scheduler still serves users. For a long queue, that takes a second. If the replication daemon
+    is down, the runtime starts a temporary one during this step, too.
     """
     runs = state.controllee.state is ControlleeState.RUNNING
     cancel_hooks(state)
@@ -169,11 +157,7 @@ def stop(rules: Rules, state: Draft, leaving: ResignState) -> None:
 
 
 def stop_after_comparison(rules: Rules, state: Draft, leaving: ResignState, *, runs: bool) -> None:
-    """Run HAD_PRE_STOP for a leader that resigns, or else stop its scheduler at once.
-
-    The hook runs only if it is configured and the scheduler `runs`. In a planned move, this step
-    comes after the replication daemon has checked the state files.
-    """
+    """Run HAD_PRE_STOP for a leader that resigns, or else stop its scheduler at once."""
     if runs and ActionKind.PRE_STOP in rules.actions:
         ask(rules, state, ActionKind.PRE_STOP, leaving.cause, (rules.me, leaving.successor))
     else:
@@ -204,11 +188,10 @@ def run_post_stop(
 
 
 def hooks_reloaded(rules: Rules, new: Rules, state: Draft) -> None:
-    """Decide when the hooks that a reload has added run for the first time.
+    """Decide when the hooks that a reload from `rules` to `new` has added first run.
 
-    `rules` are from before the reload, and `new` from after it. A new HAD_ON_LEADER_CHANGE first
-    runs at the next change of the leader. A new HAD_POST_STOP already runs when the present
-    scheduler ends.
+    A new HAD_ON_LEADER_CHANGE first runs at the next change of the leader. A new HAD_POST_STOP
+    already runs when the present scheduler ends.
     """
     # A removed hook that still waits needs no care here, because the runtime skips it.
     come = [action for action in new.actions if action not in rules.actions]
@@ -253,27 +236,18 @@ def notify_of_leader(rules: Rules, state: Draft) -> None:
 
 
 def start_probing(rules: Rules, state: Draft) -> None:
-    """Begin to probe the scheduler's health now, if a probe is configured.
-
-    Failed probes are ignored for `start_grace_ms`, or until the first success.
-    """
     if ActionKind.CHECK in rules.actions:
         state.check = Check(due=state.now, grace_until=Millis(state.now + rules.start_grace_ms))
 
 
 def stop_probing(state: Draft) -> None:
-    """Stop probing the scheduler's health, cancel a running probe, and forget all results."""
     if state.check.id:
         state.do(Cancel(state.check.id))
     state.check = Check()
 
 
 def check_reloaded(rules: Rules, new: Rules, state: Draft) -> None:
-    """Adapt the health probe of the scheduler to a reload from `rules` to `new`.
-
-    A new probe gets the same grace time as after a start, and a removed probe is cancelled. If the
-    probe's command has changed, earlier failures are forgotten.
-    """
+    """Adapt the scheduler's health probe to a reload from `rules` to `new`."""
     was, stays = ActionKind.CHECK in rules.actions, ActionKind.CHECK in new.actions
     if was and not stays:
         hung = state.check.hung  # A hung scheduler may still be stopping, and its reason is needed.
@@ -305,11 +279,7 @@ def tick(state: Draft) -> None:
 
 
 def on_checked(rules: Rules, state: Draft, ran: ActionFinished) -> None:
-    """Update the number of failed health probes in a row, and set the time of the next probe.
-
-    Stop the scheduler when that number reaches <X>_CHECK_FAILURES. A probe with an unknown outcome
-    is only logged. Failures within <X>_START_GRACE are ignored until one probe has passed.
-    """
+    """Count the failed health probes in a row, and stop the scheduler at <X>_CHECK_FAILURES."""
     name = rules.identity.controllee
     check = state.check = replace(
         state.check, id=0, due=Millis(state.now + rules.check_interval_ms)
@@ -338,7 +308,7 @@ def log_probe_trouble(state: Draft, event: LogEvent) -> None:
 
 
 def end_hung(state: Draft, hung: LogEvent) -> None:
-    """Stop a scheduler that hangs, and log `hung` as the reason. This member stays the leader."""
+    """Stop a scheduler that hangs. This member stays the leader."""
     state.controllee = replace(state.controllee, state=ControlleeState.STOPPING)
     state.check = Check(failures=state.check.failures, hung=str(hung))
     state.emit(hung, warning=True)
@@ -354,10 +324,9 @@ def end_hung(state: Draft, hung: LogEvent) -> None:
 
 
 def leader_to_fence(rules: Rules, state: State) -> Leadership | None:
-    """Return the old leadership for which HAD_FENCE_COMMAND must run before we take over, or None.
+    """Return the leadership for which HAD_FENCE_COMMAND must run before we take over, or None.
 
-    That is our last leader, unless its scheduler is known to be dead. It does not matter why this
-    member became a candidate.
+    It does not matter why this member became a candidate.
     """
     if ActionKind.FENCE not in rules.actions or state.leader not in rules.peers:
         return None

@@ -1,14 +1,14 @@
-"""This module implements cooldowns, which keep the scheduler from moving back and forth.
+"""Cooldowns, which keep the scheduler from moving back and forth.
 
 Some trouble shows only while a member leads: for example, its scheduler crashes. Once that member
 has handed over, it looks well again. So for some minutes, other head nodes are preferred to it. The
-module also delays the move back to a primary that fails whenever it leads.
+move back to a primary that fails whenever it leads is delayed, too.
 """
 
-# This module follows these rules:
+# The rules:
 #
-# 1. So after a leader has handed over because of its own trouble, other head nodes are preferred
-#    for a cooldown. Each relapse doubles the cooldown.
+# 1. After a leader has handed over because of its own trouble, other head nodes are preferred for a
+#    cooldown. Each relapse doubles the cooldown.
 # 2. A member in its cooldown still leads if no other member can (`obstacles` in queries.py).
 # 3. A leader whose scheduler runs hands over ("makes way") only to a member that is ready. If both
 #    have made way before, the trouble is probably the same on both, and the scheduler stays where
@@ -24,24 +24,18 @@ from hadelect.core.state import Draft, PrimaryReturns, State
 from hadelect.core.texts.log_events import Kind
 from hadelect.core.vocabulary import PLANNED, Cause, Millis, Name, Rules
 
-RELAPSES_COUNTED = 6  # Relapses double the cooldown up to 2^6 times its length.
+RELAPSES_COUNTED = 6  # Further relapses do not double the cooldown again.
 
 
 def length_ms(rules: Rules, relapses: int) -> int:
-    """Return the length of a cooldown that follows `relapses` earlier cooldowns in a row.
-
-    That is HAD_UNFIT_COOLDOWN, doubled for each earlier cooldown, up to 64 times
-    HAD_UNFIT_COOLDOWN.
-    """
+    """Return the length of a cooldown that follows `relapses` earlier cooldowns in a row."""
     return rules.unfit_cooldown_ms << min(relapses, RELAPSES_COUNTED)
 
 
 def begin(rules: Rules, state: Draft) -> None:
     """Begin the cooldown of a leader that is about to resign because of its own trouble.
 
-    The cooldown lasts HAD_UNFIT_COOLDOWN. If the member has had a cooldown before, and this
-    leadership was shorter than twice HAD_RESTART_WINDOW, the cooldown is twice as long as the
-    previous one, up to a limit.
+    A repeated cooldown counts as a relapse only if this leadership was short.
     """
     relapses = state.relapses if state.now - state.since < 2 * rules.restart_window_ms else 0
     state.fitness = replace(state.fitness, until=Millis(state.now + length_ms(rules, relapses)))
@@ -49,15 +43,11 @@ def begin(rules: Rules, state: Draft) -> None:
 
 
 def end(state: Draft) -> None:
-    """End this member's cooldown, and forget the reasons for it."""
     state.fitness = replace(state.fitness, controllee="", state="", trouble="", until=None)
 
 
 def watch_leader(rules: Rules, state: Draft) -> None:
-    """Forget that this leader once handed over because of a fault, if it has led well since.
-
-    It must have been the leader, and ready, for half of HAD_UNFIT_COOLDOWN without a break.
-    """
+    """Forget that this leader once handed over because of a fault, if it has led well since."""
     fitness = state.fitness
     if fitness.unready:
         state.fitness = replace(fitness, troubled_at=state.now)
@@ -100,12 +90,10 @@ def on_primary_declined(rules: Rules, state: Draft) -> None:
 def on_elected(rules: Rules, state: Draft, old: Name | None, cause: Cause) -> None:
     """End this new leader's cooldown, and count a failure of the primary if there was one.
 
-    `old` is the previous leader, and `cause` says why we have replaced it. If the primary has
-    failed soon after a handover HAD_RESTART_LIMIT times in a row, we do not hand over to it again
-    for at least HAD_UNFIT_COOLDOWN.
+    The primary has failed if it has not left on purpose, and we had handed over to it less than
+    HAD_RESTART_WINDOW ago. After HAD_RESTART_LIMIT failures in a row, the primary must wait for a
+    cooldown. Each further failure doubles that wait.
     """
-    # The primary has failed if it has not left on purpose, and we had handed over to it less than
-    # HAD_RESTART_WINDOW ago. Each failure beyond the limit doubles its wait.
     end(state)
     if old is None or old != rules.primary:
         return

@@ -1,4 +1,4 @@
-"""This module handles news from a member's scheduler, disk, hooks and replication daemon.
+"""Handles news from a member's scheduler, disk, hooks and replication daemon.
 
 1. The scheduler is a whole process tree. STOPPED means that the supervisor has verified its end.
 2. A leader restarts a scheduler that has exited. The first restart within HAD_RESTART_WINDOW comes
@@ -68,10 +68,10 @@ from hadelect.core.vocabulary import (
     Term,
 )
 
-# The first restart comes at once, and the second one after RESTART_SECOND_MS.
+# The wait before the second restart. The first restart comes at once.
 RESTART_SECOND_MS = 250
 RESTART_LONGEST_MS = 30_000
-# If no other head node could lead, the leader waits at least as long as before this restart (2 s).
+# If no other head node could lead, the backoff is at least that of the restart with this number.
 RESTARTS_ALONE = 5
 STORE_RETRY_MS = 1_000
 LAG_JUMP_MS = 500  # Half of the time between two reports of the replication daemon.
@@ -79,12 +79,7 @@ NO_PROGRAM = "it was started as a witness: put it into HAD_LIST in its file, and
 
 
 def on_supervisor_ready(rules: Rules, state: Draft, ready: SupervisorReady) -> None:
-    """Let this member take part, because the supervisor finds no process of an earlier scheduler.
-
-    Store the hash of the secret for the member's next leadership. If HAD has just started, the
-    member becomes a standby (role PASSIVE), and runs HAD_POST_STOP in case the previous HAD has
-    missed that hook.
-    """
+    """Let this member take part, as the supervisor finds no process of an earlier scheduler."""
     state.secret_hash, state.report_due = ready.secret_hash, state.now
     program = "" if ready.has_program else NO_PROGRAM
     state.fitness = replace(state.fitness, leftover="", program=program)
@@ -95,11 +90,7 @@ def on_supervisor_ready(rules: Rules, state: Draft, ready: SupervisorReady) -> N
 
 
 def on_leftover(rules: Rules, state: Draft, stuck: OrphanStillRunning) -> None:
-    """Make this member unfit, because a process of an earlier scheduler may still be running here.
-
-    A candidate withdraws. A leader that was about to start its scheduler resigns, except in a pause
-    or disable.
-    """
+    """Make this member unfit, because a process of an earlier scheduler may still run here."""
     event = logged(Kind.LEFTOVER_RUNS, because=stuck.because)
     if state.fitness.leftover == str(event):
         return
@@ -116,8 +107,8 @@ def on_leftover(rules: Rules, state: Draft, stuck: OrphanStillRunning) -> None:
 def on_foreign(rules: Rules, state: Draft, seen: ForeignControllee) -> None:
     """Make this member unfit while a scheduler that hadelect did not start runs on this machine.
 
-    Otherwise two schedulers could run. A candidate withdraws, but a member that already leads stays
-    the leader. If `seen.because` is empty, that scheduler has exited, and this reason ends.
+    Otherwise two schedulers could run. A member that already leads stays the leader. An empty
+    `seen.because` says that the foreign scheduler has exited.
     """
     if state.fitness.foreign == seen.because:
         return
@@ -132,10 +123,9 @@ def on_foreign(rules: Rules, state: Draft, seen: ForeignControllee) -> None:
 
 
 def on_activation(rules: Rules, state: Draft, changed: ActivationChanged) -> None:
-    """Store whether `hadelect activate` is in force on this member, and log a change.
+    """Store whether `hadelect activate` is in force on this member.
 
-    A member that is not activated is unfit, and withdraws if it is a candidate. A leader goes on
-    leading until `hadelect deactivate` stops it.
+    A leader that is not activated goes on leading until `hadelect deactivate` stops it.
     """
     fitness = replace(
         state.fitness, inactive=changed.because, is_deactivated=changed.is_deactivated
@@ -154,7 +144,7 @@ def on_activation(rules: Rules, state: Draft, changed: ActivationChanged) -> Non
 
 
 def on_readiness(state: Draft, asked: ReadinessChanged) -> None:
-    """Mark this head node as ready or not ready, log the change, and report it to the peers.
+    """Store whether this head node is ready to take over.
 
     Readiness decides which head node becomes a candidate first, and whether a planned move may
     begin.
@@ -174,8 +164,8 @@ def on_readiness(state: Draft, asked: ReadinessChanged) -> None:
 def on_service(rules: Rules, state: Draft, changed: ServiceChanged) -> None:
     """Store the new results of our checks whether users are served, and send them to the peers.
 
-    The results include the job ids that are used. If these have changed, a leader sends a heartbeat
-    at once, so that a successor does not use the same ids again.
+    If the used job ids have changed, a leader sends a heartbeat at once, so that a successor does
+    not use the same ids again.
     """
     before, state.service, state.report_due = state.service, changed.report, state.now
     if state.leading is not None and (before is None or before.ids != changed.report.ids):
@@ -183,10 +173,7 @@ def on_service(rules: Rules, state: Draft, changed: ServiceChanged) -> None:
 
 
 def on_stuck(rules: Rules, state: Draft, stuck: SchedulerStuck) -> None:
-    """Stop a scheduler that will never answer again, as if its health probes had failed.
-
-    Do nothing during a pause.
-    """
+    """Stop a scheduler that will never answer again, as if its health probes had failed."""
     runs_still = state.controllee.state is ControlleeState.RUNNING and stuck.term == state.term
     if state.leading is not None and runs_still and not (state.leaving or rules.paused):
         actions.stop_probing(state)
@@ -195,17 +182,12 @@ def on_stuck(rules: Rules, state: Draft, stuck: SchedulerStuck) -> None:
 
 
 def waits_to_start(state: State) -> bool:
-    """Return whether this member leads, and its scheduler is starting or waits for a restart."""
     starts = state.controllee.state is ControlleeState.STARTING
     return state.leading is not None and (state.restart_at is not None or starts)
 
 
 def on_controllee(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
-    """Pass the supervisor's report to the handler for a scheduler that runs or has ended.
-
-    A scheduler that cannot be killed has its own handler. The reports STARTING and STOPPING change
-    nothing.
-    """
+    """Pass the supervisor's report about the scheduler to its handler."""
     if event.state is ControlleeState.STOPPED:
         killed_stop.on_ended(rules, state, event)
     match event.state:
@@ -239,11 +221,7 @@ def is_ours(rules: Rules, state: State, term: Term) -> bool:
 
 
 def on_running(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
-    """Set the state of this leader's scheduler to RUNNING, log that, and send a heartbeat at once.
-
-    After a start, also run HAD_POST_START, and begin the health probes unless the pool is paused.
-    The report is ignored if this leader is resigning, or if it is about another leadership.
-    """
+    """Note that the scheduler runs. After a start, begin the probes and run HAD_POST_START."""
     leading, name = state.leading, rules.identity.controllee
     if leading is None or state.leaving or not is_ours(rules, state, event.term):
         return
@@ -263,11 +241,7 @@ def on_running(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
 
 
 def verified_dead(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
-    """Handle the supervisor's report that the scheduler is dead, and cannot restart in its term.
-
-    Mark the scheduler as stopped, and run HAD_POST_STOP. A leader goes on to resign. A member that
-    has already lost the leadership sends its peers the proof that the scheduler is dead.
-    """
+    """Handle the supervisor's report that the scheduler is dead, and cannot restart in its term."""
     if state.leading and not is_ours(rules, state, event.term):
         return
     mark_stopped(rules, state)
@@ -300,11 +274,7 @@ def broadcast_death_proof(rules: Rules, state: Draft, event: ControlleeChanged) 
 
 
 def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
-    """Decide what follows when the scheduler has ended while this member goes on leading.
-
-    Usually the scheduler is restarted. It stays stopped in a pause, or if an operator has stopped
-    it. The leader hands over if the exec has failed, or after too many exits.
-    """
+    """Decide what follows when the scheduler has ended while this member goes on leading."""
     leading = state.leading
     if leading is None or state.leaving or not is_ours(rules, state, event.term):
         return
@@ -337,12 +307,7 @@ def ended_by_itself(rules: Rules, state: Draft, event: ControlleeChanged) -> Non
 
 
 def start_again(rules: Rules, state: Draft, because: str) -> None:
-    """Set when the scheduler restarts after an exit, or hand over after too many exits.
-
-    Too many are HAD_RESTART_LIMIT exits within HAD_RESTART_WINDOW. The first restart in that window
-    comes at once, and later ones come after a growing wait. `because` says how the scheduler has
-    exited.
-    """
+    """Set when the scheduler restarts after an exit, or hand over after too many exits."""
     recent = tuple(at for at in state.exits if state.now - at < rules.restart_window_ms)
     state.exits = (*recent, state.now)
     exits = len(state.exits)
@@ -363,11 +328,7 @@ def wait_for_resume(rules: Rules, state: Draft) -> None:
 
 
 def on_hold_changed(rules: Rules, state: Draft) -> None:
-    """Adapt the leader's care of its scheduler when a pause or disable has begun or ended.
-
-    A pause stops the health probes and restarts. After a pause, the scheduler is probed again, and
-    is started if it does not run.
-    """
+    """Stop the health probes and restarts when a pause begins, and resume them when it ends."""
     if state.leading is None or state.leaving:
         return
     if rules.paused:
@@ -382,20 +343,14 @@ def on_hold_changed(rules: Rules, state: Draft) -> None:
 
 
 def restart_after_pause(state: Draft) -> None:
-    """Plan an immediate start of the scheduler that a pause or an operator has left stopped.
-
-    With replication, that start first asks the replication daemon for a new permit.
-    """
-    # An administrator may have changed the state files while the scheduler was stopped.
+    """Plan an immediate start of the scheduler that a pause or an operator has left stopped."""
+    # An administrator may have changed the state files meanwhile, so the start needs a new permit.
     allow_restart(state)
     state.restart_at = state.now
 
 
 def allow_restart(state: Draft) -> None:
-    """Allow a scheduler that an operator has stopped to start again.
-
-    The replication daemon must check the state before that start.
-    """
+    """Allow a scheduler that an operator has stopped to start again, with a new permit."""
     assert state.leading is not None
     state.leading = replace(state.leading, permit=Permit.NONE, stays_stopped=False)
 
@@ -408,10 +363,7 @@ def backoff_ms(restart_number: int) -> int:
 
 
 def restart_due(state: State) -> Millis | None:
-    """Return when to restart the scheduler, or None if no restart is planned.
-
-    Also return None until HAD_POST_STOP of the last run has ended.
-    """
+    """Return when to restart the scheduler. None if no restart is planned or HAD_POST_STOP runs."""
     return None if actions.is_pending(state, ActionKind.POST_STOP) else state.restart_at
 
 
@@ -448,7 +400,7 @@ def resign_unfit(rules: Rules, state: Draft, because: str) -> None:
     """Hand over to a fit head node and begin a cooldown, because the scheduler has failed here.
 
     If no other head node could lead, try the scheduler here again, because a cooldown would only
-    leave the pool without a scheduler. In a pause, leave the scheduler stopped.
+    leave the pool without a scheduler.
     """
     assert state.leading is not None
     state.leading = replace(state.leading, failure=because)
@@ -477,10 +429,7 @@ def resign_with_cooldown(rules: Rules, state: Draft, leaving: ResignState) -> No
 
 
 def cannot_be_killed(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
-    """Set the scheduler's state to STOP_FAILED, because one of its processes has survived SIGKILL.
-
-    This makes the member unfit. A warning is logged, and a candidate withdraws.
-    """
+    """Make this member unfit (STOP_FAILED), because a scheduler process has survived SIGKILL."""
     state.controllee = replace(state.controllee, state=ControlleeState.STOP_FAILED)
     stuck = logged(Kind.STOP_FAILED, because=event.because)
     state.emit(stuck, warning=True)
@@ -492,11 +441,7 @@ def cannot_be_killed(rules: Rules, state: Draft, event: ControlleeChanged) -> No
 
 
 def on_restart(rules: Rules, state: Draft, asked: Restart) -> None:
-    """Carry out an operator's order to stop the scheduler and start it again on this leader.
-
-    HAD_PRE_STOP runs before the stop. A scheduler that is already stopped, or that waits for a
-    restart, is started at once.
-    """
+    """Carry out an operator's order to stop the scheduler and start it again on this leader."""
     if asked.stop_only:
         on_stop(rules, state, asked)
         return
@@ -521,10 +466,7 @@ def on_restart(rules: Rules, state: Draft, asked: Restart) -> None:
 
 
 def on_stop(rules: Rules, state: Draft, asked: Restart) -> None:
-    """Carry out an operator's order to stop the scheduler, while this member stays the leader.
-
-    If the scheduler is only waiting for its start, that start is called off.
-    """
+    """Carry out an operator's order to stop the scheduler, while this member stays the leader."""
     if state.leading is None or not may_stop(state):
         state.answer(asked.id, restart_refusal(rules, state), ok=False)
         return
@@ -617,10 +559,7 @@ def on_persist_failed(rules: Rules, state: Draft, failed: PersistFailed) -> None
 
 
 def on_write_succeeded(state: Draft, serial: int) -> None:
-    """Store that all writes of the record up to the number `serial` have reached the disk.
-
-    If an earlier write had failed, this member is not unfit for that reason any more.
-    """
+    """Note that all writes of the record up to the number `serial` have reached the disk."""
     state.durable = max(state.durable, serial)
     if state.fitness.store:
         state.fitness = replace(state.fitness, store="")
@@ -638,11 +577,7 @@ def recover(state: Draft) -> None:
 
 
 def on_retry(rules: Rules, state: Draft, asked: Retry) -> None:
-    """Forget this member's failures and its cooldown, as `hadelect retry` has ordered.
-
-    A leader that waits for the next restart of its scheduler restarts it now. A failed write to
-    HAD_STATE_DIR is repeated now.
-    """
+    """Forget this member's failures, and end its waits, as `hadelect retry` has ordered."""
     fitness, waits = state.fitness, state.restart_at is not None
     forgets = waits or bool(fitness.until or fitness.store or state.exits or state.relapses)
     state.fitness = replace(fitness, has_made_way=False, store_retry_at=state.now)
@@ -693,11 +628,7 @@ def on_action_finished(rules: Rules, state: Draft, ran: ActionFinished) -> None:
 
 
 def on_hook(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
-    """Act on `ran`, the result of the hook that `run` has started, and log it if it is a failure.
-
-    After HAD_PRE_START, go on with the scheduler's start if the hook has succeeded. After
-    HAD_PRE_STOP, stop the scheduler in any case.
-    """
+    """Act on `ran`, the result of the hook that `run` has started."""
     if run.action is ActionKind.COMPARE_STATE:  # If that failed, FLUSH_STATE only takes longer.
         assert state.leaving is not None
         runs_still = state.controllee.state is ControlleeState.STOPPING
@@ -713,11 +644,6 @@ def on_hook(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
 
 
 def after_pre_start(rules: Rules, state: Draft, ran: ActionFinished) -> None:
-    """Go on with the scheduler's start if HAD_PRE_START has succeeded.
-
-    If the hook has failed, hand over and begin a cooldown, or try again later if no other head node
-    could lead. In a pause, leave the scheduler stopped.
-    """
     if ran.outcome is not Outcome.DONE:
         resign_unfit(rules, state, f"vetoed by HAD_PRE_START: {ran.because}")
     else:
@@ -725,7 +651,7 @@ def after_pre_start(rules: Rules, state: Draft, ran: ActionFinished) -> None:
 
 
 def after_pre_stop(state: Draft) -> None:
-    """Stop the scheduler now that HAD_PRE_STOP has ended, whether or not the hook has succeeded."""
+    """Stop the scheduler, whether or not HAD_PRE_STOP has succeeded."""
     runs_still = state.controllee.state is ControlleeState.RUNNING
     if state.leaving:
         state.do(EndLeadership(state.term, kill=False, because=state.leaving.because))
@@ -734,10 +660,7 @@ def after_pre_stop(state: Draft) -> None:
 
 
 def on_fenced(rules: Rules, state: Draft, asking: Candidacy, ran: ActionFinished) -> None:
-    """Continue the election with a new pre-vote if HAD_FENCE_COMMAND has succeeded.
-
-    If the command has failed, stop being a candidate, and try again after a backoff.
-    """
+    """Begin a new pre-vote if HAD_FENCE_COMMAND has succeeded, or try again after a backoff."""
     assert asking.silent is not None
     state.candidacy = replace(asking, fence_id=0)
     if ran.outcome is Outcome.DONE:
@@ -775,10 +698,7 @@ PREPARE_AGAIN_MS = 3_000
 
 
 def on_prepare_finished(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
-    """Go on with the scheduler's start if the replication daemon has prepared the state.
-
-    If the daemon has not, hand over or ask again later.
-    """
+    """Go on with the scheduler's start if the replication daemon has prepared the state."""
     if ran.outcome is not Outcome.DONE:
         not_prepared(rules, state, run, ran)
         return
@@ -793,11 +713,7 @@ def on_prepare_finished(rules: Rules, state: Draft, run: Run, ran: ActionFinishe
 
 
 def not_prepared(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
-    """Hand over or ask again in 3 s, because the replication daemon has not allowed the start.
-
-    The leader hands over, with a cooldown, if another head node could start on its own copy. `run`
-    is the request to prepare the state, and `ran` is its result.
-    """
+    """Hand over or ask again later, because the replication daemon has not allowed the start."""
     assert state.replica is not None
     assert state.leading is not None
     event = logged(Kind.STATE_NOT_READY, scheduler=rules.identity.controllee, because=ran.because)
@@ -834,10 +750,7 @@ def on_flush_finished(rules: Rules, state: Draft, run: Run, ran: ActionFinished)
 
 
 def on_replica(rules: Rules, state: Draft, changed: ReplicaChanged) -> None:
-    """Store the replication daemon's new report about our copy of the state.
-
-    Log it when a problem with the copy begins or ends.
-    """
+    """Store the replication daemon's new report about our copy of the state."""
     old, new = state.replica, changed.replica
     if old is None:
         return  # Replication is not configured.

@@ -1,11 +1,11 @@
-"""This module manages the state mark, which says in which term a scheduler last started.
+"""Manages the state mark, which says in which term a scheduler last started.
 
 The mark also has the id of the state on which that scheduler ran. The leader sends the mark in its
 heartbeats, and every member stores it. So a later leader's replication daemon can tell whether its
 own copy is from the last scheduler that ran.
 """
 
-# This module follows these rules:
+# The rules:
 #
 # 1. Before a leader starts the scheduler, it writes a mark with its term and the id of its state.
 #    The mark travels in its Alives, and every follower stores it.
@@ -32,7 +32,7 @@ from hadelect.core.vocabulary import TERM_STRIDE, Role, Rules, Term
 
 
 def newest(state: State) -> StateMark:
-    """Return the newest state mark, which records a scheduler's start, that we or a peer have."""
+    """Return the newest state mark that we or a peer have."""
     found = state.record.mark or NO_MARK
     for peer in state.peers:
         mark = peer.peer_state.mark if peer.peer_state else None
@@ -58,9 +58,7 @@ def last_start(rules: Rules, state: State) -> StateMark:
 def voters_store_marks(rules: Rules, state: State, mark: StateMark) -> bool:
     """Return whether any scheduler start after `mark` must have left a newer mark on the voters.
 
-    If so, and no newer mark is known, there was no such start. Return False where a leader may
-    start without waiting for the voters, for example in mode none, in a pause, or if a peer's
-    release stores no marks.
+    If so, and no newer mark is known, there was no such start. Rule 4 lists the exceptions.
     """
     # An agreed configuration with a later term than `mark` may have ended a pause or disable, or
     # removed members by force.
@@ -119,10 +117,7 @@ def is_certain(rules: Rules, state: State, mark: StateMark) -> bool:
 
 
 def write(state: Draft, term: Term, state_id: str) -> bool:
-    """Store that this leader runs in `term` on the state `state_id`, as its state mark.
-
-    Return whether the mark is new. Nothing is written if the record has that mark already.
-    """
+    """Write this leader's state mark, and return True, unless the record has that mark already."""
     old = state.record.mark or NO_MARK
     if (old.term, old.state_id) == (term, state_id):
         return False

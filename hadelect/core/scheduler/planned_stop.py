@@ -1,4 +1,4 @@
-"""This module says what a leader waits for when daemons are stopped, and when it must not wait.
+"""Says what a leader waits for when daemons are stopped, and when it must not wait.
 
 Administrators stop and restart the daemons in every order, and on all members at once. So a daemon
 that is away now may be back in a moment, or may stay away. The functions here only read.
@@ -9,7 +9,7 @@ from hadelect.core.state import State
 from hadelect.core.vocabulary import Millis, Rules
 
 RESTART_MS = 10_000  # A daemon that is restarted is back within this time.
-# If possible, a scheduler gets SAVE_MS to save its state before it is killed at its deadline.
+# The time that a scheduler gets, if possible, to save its state before it is killed.
 SAVE_MS = 5_000
 
 
@@ -34,7 +34,7 @@ def is_deserted(rules: Rules, state: State) -> bool:
     """Return whether the leader should stop its scheduler now, because too many voters have left.
 
     That is so if HAD was stopped on so many members that the rest is no majority, and the scheduler
-    would be killed within 5 s. An orderly stop lets the scheduler save its state first.
+    would be killed within SAVE_MS. An orderly stop lets the scheduler save its state first.
     """
     # Example: the standby and the witness say Goodbye at 10.0, and the scheduler would be killed at
     # 12.5. So the leader stops it at once. With a lease of 15 s, the voters have 7 s to come back.

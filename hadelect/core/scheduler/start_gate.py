@@ -1,11 +1,14 @@
-"""This module makes a leader wait for its replication daemon before a start and after a stop.
+"""Makes a leader wait for its replication daemon before a start and after a stop.
 
 Before the scheduler starts, the daemon must give a permit, which says that the scheduler may use
 the files here. Before the leader resigns, the daemon copies the scheduler's last writes to a
-standby. The module also chooses a successor whose copy is recent enough.
+standby. The choice of a successor whose copy is recent enough is here, too.
+
+Throughout, `mine` is the daemon's report about our own copy. `cause` (the reason for a start) and
+`old` (the previous leader) are passed on to HAD_PRE_START.
 """
 
-# This module follows these rules:
+# The rules:
 #
 # 1. An election never waits for the state, but the winner does. It asks its replication daemon for
 #    a permit (Prepare), and runs HAD_PRE_START. Then it has the voters store its state mark
@@ -69,12 +72,7 @@ UNKNOWN_YET = Replica(
 
 
 def start(rules: Rules, state: Draft, cause: Cause, old: Name | None = None) -> None:
-    """Begin the steps that start the scheduler on this leader.
-
-    With replication, first ask the replication daemon for a permit, unless the last one is still
-    valid. Then run HAD_PRE_START. That hook is told `cause`, the reason for the start, and `old`,
-    the previous leader.
-    """
+    """Begin the steps that start the scheduler on this leader (rule 1)."""
     mine = state.replica
     if mine is None or has_permit(state, mine):
         run_hook(rules, state, cause, old)
@@ -88,8 +86,8 @@ def start(rules: Rules, state: Draft, cause: Cause, old: Name | None = None) -> 
 def has_permit(state: State, mine: Replica) -> bool:
     """Return whether the scheduler may restart without a new permit from the replication daemon.
 
-    It may if the restart comes at once and `mine`, the report about our copy, still says "ready".
-    It may also use an earlier permit if the daemon has stopped answering while the copy was ready.
+    It may if the restart comes at once and our copy is still ready. It may also use an earlier
+    permit if the daemon has stopped answering while the copy was ready.
     """
     leading = state.leading
     assert leading is not None
@@ -99,11 +97,7 @@ def has_permit(state: State, mine: Replica) -> bool:
 
 
 def ask_for_permit(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> None:
-    """Ask the replication daemon to prepare the state files, so that the scheduler may start.
-
-    `cause` is the reason for the start, and `old` is the previous leader. Both are kept for
-    HAD_PRE_START, which runs after the daemon's answer.
-    """
+    """Ask the replication daemon to prepare the state files, so that the scheduler may start."""
     assert state.leading is not None
     run = Run(state.next_run_id(), ActionKind.PREPARE_STATE, state.term, cause, old, rules.me)
     state.leading = replace(state.leading, considered=newest_heard(state))
@@ -123,10 +117,7 @@ def on_prepared(rules: Rules, state: Draft, run: Run) -> None:
 
 
 def run_hook(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> None:
-    """Run HAD_PRE_START now that the state is ready. Without that hook, go on with the start.
-
-    The hook is told `cause`, the reason for the start, and `old`, the previous leader.
-    """
+    """Run HAD_PRE_START now that the state is ready. Without that hook, go on with the start."""
     assert state.leading is not None
     state.leading = replace(state.leading, permit=Permit.GIVEN)
     if not actions.begin_start(rules, state, cause, old):
@@ -134,11 +125,7 @@ def run_hook(rules: Rules, state: Draft, cause: Cause, old: Name | None) -> None
 
 
 def after_hook(rules: Rules, state: Draft) -> None:
-    """Start the scheduler, now that HAD_PRE_START has succeeded or is not configured.
-
-    With replication, the first start of a leadership must first wait until the voters have stored
-    its state mark.
-    """
+    """Start the scheduler after HAD_PRE_START, or first wait for the voters to store the mark."""
     assert state.leading is not None
     if state.replica is None or state.leading.started:
         actions.start_now(rules, state)
@@ -161,8 +148,7 @@ def ask_again_if_outdated(rules: Rules, state: Draft) -> None:
 def heard_of_newer(state: State) -> bool:
     """Return whether this leader has learned of a newer version of the state since its permit.
 
-    The permit to start the scheduler is then out of date. Always return False without replication,
-    and once the scheduler has run in this leadership.
+    The permit is then out of date, unless the scheduler has already run in this leadership.
     """
     # Example in mode none: cm2 has no copy, and nobody answers. During cm2's HAD_PRE_START, cm1
     # comes up with a copy.
@@ -177,8 +163,7 @@ def heard_of_newer(state: State) -> bool:
 def mark_start(rules: Rules, state: Draft) -> bool:
     """Write this leader's state mark into its record, and return whether the mark has changed.
 
-    The mark has the term and the id of the state on which the scheduler runs. Write nothing, and
-    return False, until the scheduler has started or waits only for this mark.
+    Nothing is written until the scheduler has started or waits only for this mark.
     """
     # The mark can change after the first start, because the leader may take a higher term, and an
     # operator may restore another state.
@@ -192,11 +177,9 @@ def mark_start(rules: Rules, state: Draft) -> bool:
 
 
 def id_for_copy_without(state: State, leading: LeaderState, mine: Replica) -> str:
-    """Return a state id for this leader's copy `mine`, which has none yet.
+    """Return the pool's state id, or a new and random one, for a copy that has no id yet.
 
-    A state id tells the pool's state from an unrelated one, and goes into the state mark. If the
-    copy has a version, and the newest known mark has an id, return that id. Otherwise return a new,
-    random one.
+    A state id tells the pool's state from an unrelated one.
     """
     pools = marks.newest(state)
     is_pools = mine.version is not None and pools.names_state
@@ -211,10 +194,7 @@ def start_if_marked(rules: Rules, state: Draft) -> None:
 
 
 def tick(rules: Rules, state: Draft) -> None:
-    """Ask the replication daemon again for a permit to start, if the wait after a failure is over.
-
-    If an earlier permit is still valid, go on with the scheduler's start instead.
-    """
+    """Try again to get a permit to start, if the wait after a failure is over."""
     run, retry_at, mine = state.gate.run, state.gate.retry_at, state.replica
     if run is None or mine is None or retry_at is None or state.now < retry_at:
         return
@@ -226,11 +206,7 @@ def tick(rules: Rules, state: Draft) -> None:
 
 
 def cancel(state: Draft) -> None:
-    """Cancel this leader's open request to the replication daemon, and any start that waits.
-
-    The request asks for a permit to start, or for the copy of the scheduler's last writes. A start
-    may also be waiting for the voters to store its state mark.
-    """
+    """Cancel this leader's open request to the replication daemon, and any start that waits."""
     gate = state.gate
     if gate.run is None and not gate.awaits_mark:
         return
@@ -240,11 +216,7 @@ def cancel(state: Draft) -> None:
 
 
 def waits_for(rules: Rules, state: State, mine: Replica) -> str:
-    """Return a sentence that says why the scheduler's start has to wait.
-
-    `mine` is the report about our copy. An example is "waits for state 64.42 from cm1:51450, here
-    is 64.40".
-    """
+    """Return a sentence that says why the scheduler's start has to wait."""
     if state.gate.awaits_mark:
         return "the members have not stored its start yet: see whether their disks take writes"
     wanted = missing_version(rules, state, mine)
@@ -281,10 +253,7 @@ def replicas(rules: Rules, state: State) -> Iterator[tuple[PeerView, Replica]]:
 
 
 def newest_heard(state: State) -> Version | None:
-    """Return the newest version of the state that the peers' last reports name, or None.
-
-    This includes the last report of a peer that we do not reach any more.
-    """
+    """Return the newest version that any peer has last reported, even an unreachable peer."""
     # Our replication daemon may never have received that report, and must know of it before it
     # calls our copy the newest.
     copies = [copy for peer in state.peers if (copy := reported_copy(peer))]
@@ -295,16 +264,11 @@ def newest_heard(state: State) -> Version | None:
 
 
 def prepare(rules: Rules, state: State, run: Run) -> Prepare:
-    """Return the request that asks the replication daemon to prepare the state for a start."""
     return Prepare(run.id, run.term, newest_heard(state), marks.last_start(rules, state).term)
 
 
 def leader_update(rules: Rules, state: State) -> LeaderUpdate:
-    """Return the message that tells our replication daemon who leads, and in which term.
-
-    It also has the state mark of the last scheduler start. On the leader, it says whether the
-    scheduler has started, has stopped, or is being stopped.
-    """
+    """Return the message that tells our replication daemon who leads, and in which term."""
     leading, mark = state.leading, marks.last_start(rules, state)
     is_certain, planned_end = marks.is_certain(rules, state, mark), state.record.planned_end
     if leading is None:
@@ -330,11 +294,7 @@ def leader_update(rules: Rules, state: State) -> LeaderUpdate:
 
 
 def is_stopped(rules: Rules, state: State, leading: LeaderState) -> bool:
-    """Return whether the leader's scheduler is not running, and will not start again at once.
-
-    That is so if it has ended and stays stopped: in a pause, by an operator's order, or during the
-    wait before a restart. It is also so while a request to the replication daemon is open.
-    """
+    """Return whether the leader's scheduler is not running, and will not start again at once."""
     # A restart that comes at once must not wait until the last writes are recorded as a version.
     ended = state.controllee.state is ControlleeState.STOPPED
     waits = rules.paused or leading.permit is Permit.LAPSED or leading.stays_stopped
@@ -345,7 +305,7 @@ def may_lead_on(rules: Rules, state: State) -> bool:
     """Return whether our silent leader may still be leading, and only this member is cut off.
 
     That is possible if we reach no majority (in mode lock, not the lock), but the leader could have
-    one without us. Return False in mode none, and if the leader's scheduler is proven dead.
+    one without us.
     """
     others = [name for name in rules.electorates[0] if name != rules.me]
     elsewhere = len(others) >= rules.majority
@@ -358,13 +318,12 @@ def may_lead_on(rules: Rules, state: State) -> bool:
 def writes_under(rules: Rules, state: State) -> Term:
     """Return the term for this leader's new versions of the state, such as the 64 in `64.42`.
 
-    Usually that is the leader's own term. If a higher term is known from an earlier leader, return
-    a term that is at least as high, so that the new versions count as the newest. In mode none,
-    always return the leader's own term.
+    Usually that is the leader's own term. But if members have lost their records, a leader can have
+    a lower term than an earlier leader. Example: cm2 is elected in term 65, and a copy has version
+    128.7. Versions of term 65 would look older than that copy, so cm2 writes under term 129. The
+    fencing token stays 65.
     """
-    # In mode majority, a leader can have a lower term than an earlier leader if members have lost
-    # their records. The fencing token then stays the term that was voted for. In mode none, the
-    # leadership itself takes a higher term.
+    # Mode none does not need this, because there the leadership itself takes a higher term.
     forgotten = [copy.forgotten_term for _, copy in replicas(rules, state)]
     known = max([term_known_to(state.replica), marks.newest(state).term, *forgotten])
     if not known or not rules.counts_votes:
@@ -397,8 +356,7 @@ def flush(rules: Rules, state: Draft, leaving: ResignState) -> None:
 def record_planned_end(rules: Rules, state: Draft, leaving: ResignState) -> None:
     """Store in the record that this leader stops its scheduler on purpose in the present term.
 
-    If changes of that term are lost later, there is an alarm. Do nothing if the leader resigns
-    because of a failure, if it has started no scheduler, or if nothing is replicated.
+    If changes of that term are lost later, there is an alarm.
     """
     assert state.leading is not None
     if state.replica is None or not state.leading.started or leaving.cause not in PLANNED:
@@ -412,19 +370,15 @@ def record_planned_end(rules: Rules, state: Draft, leaving: ResignState) -> None
 
 
 def is_current(rules: Rules, state: State) -> bool:
-    """Return whether our copy of the state is recent enough for a planned move to this member.
-
-    Its lag may be at most REPLICATION_MAX_LAG. Without replication, return True.
-    """
+    """Return whether our copy of the state is recent enough for a planned move to this member."""
     return state.replica is None or not too_old(rules, state, state.replica)
 
 
 def too_old(rules: Rules, state: State, copy: Replica | None) -> bool:
     """Return whether a head node's copy is too far behind for a planned move to that head node.
 
-    That is so if its lag is above REPLICATION_MAX_LAG. A copy that has no version yet is too old
-    only if we or a peer that we reach have a version. Return False without replication, or if there
-    is no report about the copy (`copy` is None).
+    A copy that has no version yet is too old only if we or a peer that we reach have a version.
+    `copy` is None if there is no report about it.
     """
     if state.replica is None or copy is None:
         return False
@@ -448,11 +402,7 @@ def needs_consent(rules: Rules, state: State, copy: Replica) -> bool:
 
 
 def no_link(rules: Rules, state: State, name: Name | None) -> str:
-    """Return why our replication daemon cannot talk to that of the member `name`, or "".
-
-    The reason is the one that either of the two daemons has reported. Return "" if neither has
-    reported one.
-    """
+    """Return the reported reason why our replication daemon cannot talk to `name`'s, or ""."""
     if state.replica is None or name is None:
         return ""
     theirs = reported_copy(state.peer(name))
@@ -476,12 +426,7 @@ def successor(rules: Rules, state: State) -> Name | None:
 
 
 def member_able_to_start(rules: Rules, state: State, mine: Replica) -> Name | None:
-    """Return another head node that could start the scheduler on its own copy, or None.
-
-    This leader asks that when it cannot start on its own copy, which `mine` describes. The head
-    node must be able to lead, its copy must be usable, and no reachable member may have a newer
-    copy. Of several, the first in HAD_LIST is returned.
-    """
+    """Return another head node that could start the scheduler on its own copy, or None."""
     # A replication daemon that has heard of our leadership stops calling its copy ready, because we
     # might have written since. So it is also enough that our copy has a problem and that head
     # node's copy has none.
@@ -515,11 +460,7 @@ def flush_refusal(rules: Rules, state: State, to: Name | None) -> str:
 
 
 def copy_refusal(rules: Rules, state: State, to: Name | None) -> str:
-    """Return why the copy on the head node `to` forbids a planned move to it, or "" if it does not.
-
-    The copy may be missing or lag more than REPLICATION_MAX_LAG, or the replication daemon of `to`
-    may report that no scheduler may start on it.
-    """
+    """Return why the copy on the head node `to` forbids a planned move to it, or else ""."""
     theirs = reported_copy(state.peer(to)) if to is not None and state.replica else None
     if theirs is not None and theirs.hindrance:
         return f"{to} may not start on the state: {theirs.hindrance}; --force moves anyway"
@@ -545,9 +486,8 @@ def unasked_refusal(state: State, to: Name | None, unsaved_ms: int = 0) -> str:
 def lacks_daemon(rules: Rules, state: State, to: Name | None) -> bool:
     """Return whether trouble with a replication daemon stands in the way of a planned move to `to`.
 
-    That is so if our daemon or that of `to` reports a problem, or if the two cannot talk. If `to`
-    is None, the best successor is meant. The caller may wait a moment before it asks for the move,
-    because a daemon that is being restarted is back soon.
+    If `to` is None, the best successor is meant. The caller may wait a moment before it asks for
+    the move, because a daemon that is being restarted is back soon.
     """
     mine, to = state.replica, to or successor(rules, state)
     if mine is None or state.leading is None or to not in rules.peers:
@@ -566,10 +506,7 @@ def at_risk(rules: Rules, state: State, to: Name | None) -> str:
 
 
 def age(copy: Replica) -> str:
-    """Return a copy's version and lag as text, such as `7.42, 3.1 s behind`.
-
-    Return the word `none` if the copy has no version yet.
-    """
+    """Return a copy's version and lag as text, such as `7.42, 3.1 s behind`."""
     if copy.version is None:
         return "none"
     return f"{copy.version}, {lag_in_words(seconds(copy.lag_ms))}"

@@ -1,3 +1,1 @@
-"""This package turns the core's values into sentences for people: for the log, the history and
-`hadelect explain`.
-"""
+"""Turns the core's values into sentences for the log, the history and `hadelect explain`."""

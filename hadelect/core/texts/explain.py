@@ -1,5 +1,4 @@
-"""These functions build the output of `hadelect explain`: why a member leads or does not, what
-delays a failover, and what would help.
+"""Builds the output of `hadelect explain`: why a member leads or not, and what delays a failover.
 
 Each line is a Reason, which sentences.py turns into text. The lines only describe the present
 state. Nothing is guessed or decided here.
@@ -63,17 +62,12 @@ def explain(rules: Rules, state: State, now: Millis) -> tuple[Reason, ...]:
 
 
 def explain_peer(rules: Rules, state: State, name: Name, now: Millis) -> tuple[Reason, ...]:
-    """Return the lines that explain the role of the peer `name`, from what this member knows. This
-    is used if that peer does not answer for itself.
-    """
+    """Return the lines that explain the role of a peer that does not answer for itself."""
     peer = state.peer(name)
     return arranged(peer_headline(rules, peer, now), peer_details(rules, state, peer, now))
 
 
 def arranged(first: Reason, others: Iterable[Reason]) -> tuple[Reason, ...]:
-    """Return the lines of `hadelect explain` in the order in which they are shown: `first`, then
-    those of `others` that say what prevents leading or a failover, then the rest.
-    """
     lines = list(others)
     holds_back = [line for line in lines if line.holds_back]
     return (first, *holds_back, *(line for line in lines if not line.holds_back))
@@ -87,9 +81,6 @@ def follows_killed_stop(state: State) -> bool:
 
 
 def headline(rules: Rules, state: State, now: Millis) -> Reason:
-    """Return the first line of the explanation, which says whether this member leads, follows, is a
-    candidate or is starting.
-    """
     me = rules.me
     match state.role:
         case Role.LEADER:
@@ -155,9 +146,7 @@ def two_leaders(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
 
 
 def misfits(rules: Rules, state: State) -> Iterator[Reason]:
-    """Yield a line for each incompatible peer that prevents every failover until it is stopped or
-    correctly configured.
-    """
+    """Yield a line for each incompatible peer that prevents every failover."""
     for peer in blocking_misfits(rules, state):
         yield hindrance(Topic.MISFIT, peer=peer.name)
 
@@ -196,16 +185,12 @@ def leader_lines(rules: Rules, state: State, leading: LeaderState, now: Millis) 
 
 
 def recent_ends(rules: Rules, state: State, now: Millis) -> int:
-    """Return how often the scheduler has exited by itself, or was killed because it hung, within
-    HAD_RESTART_WINDOW.
-    """
+    """Return how often the scheduler has exited or hung within HAD_RESTART_WINDOW."""
     return sum(now - at < rules.restart_window_ms for at in state.exits)
 
 
 def authority_lines(rules: Rules, leading: LeaderState, now: Millis) -> Iterator[Reason]:
-    """Yield the lines that say which members or which lock renew this leader's lease, and how much
-    time is left.
-    """
+    """Yield the lines that say who renews this leader's lease, and how much time is left."""
     if rules.uses_lock:
         yield reason(Topic.HAS_LOCK)
     elif rules.counts_votes:
@@ -217,12 +202,10 @@ def authority_lines(rules: Rules, leading: LeaderState, now: Millis) -> Iterator
 
 
 def successor_lines(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
-    """Yield the lines that say which head node would take over if this leader failed, or what would
-    prevent a failover.
-    """
+    """Yield the lines that say who would take over if this leader failed, or why nobody would."""
     yield from misfits(rules, state)
     successor = best_successor(rules, state, now)
-    # `up` counts the voters that would be left if this member failed.
+    # The number of voters that would be left if this member failed.
     up = electors_heard(rules, state, now) - (rules.me in rules.electorates[0])
     short = rules.counts_votes and up < rules.majority
     if successor is None or short:
@@ -242,9 +225,7 @@ def successor_lines(rules: Rules, state: State, now: Millis) -> Iterator[Reason]
 
 
 def waiting_lines(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
-    """Yield the lines that say what a head node that does not lead is waiting for, such as the end
-    of the leader's lease or more votes.
-    """
+    """Yield the lines that say what a head node that does not lead is waiting for."""
     stands = state.candidacy or state.wanted
     if stands and stands.silent and stands.fence_failures:
         silent = stands.silent.leader
@@ -294,9 +275,7 @@ def candidate_lines(rules: Rules, state: State, candidacy: Candidacy) -> Iterato
 
 
 def first_in_turn(rules: Rules, state: State, now: Millis) -> list[Name]:
-    """Return the peers that could lead and that would be elected before this member. The present
-    leader is left out.
-    """
+    """Return the peers, other than the leader, that would be elected before this member."""
     mine = own_turn(rules, state)
     return [
         peer.name
@@ -308,9 +287,7 @@ def first_in_turn(rules: Rules, state: State, now: Millis) -> list[Name]:
 
 
 def voters_lines(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
-    """Yield the line that says whether this member reaches enough voters to win an election. Yield
-    nothing if it can never lead, or in mode lock.
-    """
+    """Yield the line that says whether this member reaches enough voters to win an election."""
     if rules.never_leads:
         return
     if not rules.counts_votes:
@@ -340,8 +317,7 @@ def what_would_help(rules: Rules, state: State, now: Millis) -> Iterator[Reason]
 
 
 def is_promise_to_leader(state: State, obstacle: Reason) -> bool:
-    """Return whether `obstacle`, a reason why this member is no candidate, is merely its promise to
-    vote for nobody but the present leader.
+    """Return whether `obstacle` is merely this member's promise to the present leader.
 
     That needs no remedy, because the promise ends when the leader falls silent or resigns.
     """
@@ -352,9 +328,7 @@ def is_promise_to_leader(state: State, obstacle: Reason) -> bool:
 
 
 def lasting_rules(rules: Rules, state: State) -> Iterator[Reason]:
-    """Yield the lines about this member's priority in HAD_LIST, and about whether the scheduler
-    moves back to the primary.
-    """
+    """Yield the lines about this member's priority, and about a move back to the primary."""
     priority = rules.priority(rules.me)
     if priority is not None:
         entries = len(rules.identity.members)
@@ -403,9 +377,6 @@ def absence_lines(rules: Rules, peer: PeerView, now: Millis) -> Iterator[Reason]
 
 
 def fitness_lines(rules: Rules, state: State, peer: PeerView, now: Millis) -> Iterator[Reason]:
-    """Yield the lines that say whether this peer follows another leader, could not lead, or is not
-    ready.
-    """
     peer_state = peer.peer_state
     if peer_state is None:
         return
@@ -423,9 +394,7 @@ def fitness_lines(rules: Rules, state: State, peer: PeerView, now: Millis) -> It
 
 
 def could_not_lead(peer_state: PeerState) -> str:
-    """Return why a peer could not become the leader, according to its own report. Return "" if it
-    could.
-    """
+    """Return why a peer could not lead, according to its own report, or "" if it could."""
     if not peer_state.fit:
         return peer_state.unfit_because or "it is not fit"
     if peer_state.drained:
@@ -493,8 +462,7 @@ def state_lines(rules: Rules, state: State) -> Iterator[Reason]:
 
 
 def leader_state_lines(rules: Rules, state: State, mine: Replica) -> Iterator[Reason]:
-    """Yield the lines about a leader's copy of the state: what a start or a handover waits for, and
-    any problem.
+    """Yield the lines about a leader's copy: what a start or a handover waits for, and problems.
 
     A standby needs no such lines, because a problem with its copy is already reported as the reason
     why it is unfit.

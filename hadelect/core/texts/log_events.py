@@ -1,5 +1,4 @@
-"""This file defines the events that a member writes to its log and its history. An event has a kind
-and fields, from which its sentence is made.
+"""The events that a member writes to its log and its history.
 
 To add a kind, add a line to `Kind`, and call `state.log(Kind.NEW, field=…)`. If `monitor`, the web
 page or `history --moves` must know of the new kind, see runtime/telemetry/milestones.py.
@@ -17,13 +16,12 @@ from hadelect.core.texts.pool_name import HADELECT
 
 @unique
 class Kind(Enum):
-    """A Kind is one type of event in a member's log and history. Its value is the template of the
-    event's sentence.
+    """One type of event. Its value is the template of the event's sentence.
 
     In a template, `{hadelect}` stands for the command `hadelect` with this pool's options.
     """
 
-    # These events are about the member itself.
+    # The member itself.
     STARTS = "starts"
     READY = "ready: no scheduler is left from the last run"
     RELOADED = "{outcome}"
@@ -42,7 +40,7 @@ class Kind(Enum):
     DRAINED = "drained by an operator: {because}"
     UNDRAINED = "undrained by an operator: {because}"
 
-    # These events say why the member becomes a candidate.
+    # Why the member becomes a candidate.
     NO_LEADER = "no leader is known"
     LEADER_SILENT = "no heartbeat from {leader} for {silence_ms} s"
     LEADER_UNHEARD = "no more word of {leader}, which only others heard"
@@ -50,7 +48,7 @@ class Kind(Enum):
     LEADER_DIED = "death notice of {leader}, term {term}"
     IS_SENIOR = "{candidate} asks for votes and we are senior"
 
-    # These events say how an election goes.
+    # How an election goes.
     ELECTED = "votes of {voters}; {because}"
     FOLLOWS = "{leader} leads term {term}"
     STILL_LEADS = "{leader} leads (term {term})"
@@ -65,7 +63,7 @@ class Kind(Enum):
         "{hook} failed ({because}): no take-over from {leader}, tried again in {wait_ms} s"
     )
 
-    # These events say how a leader stops leading.
+    # How a leader stops leading.
     RESIGNS = "stops its scheduler: {because}"
     RESIGNS_TO = "stops its scheduler, in favour of {successor}: {because}"
     SUCCESSOR_DECLINES = "does not wait for {successor}, which cannot take over: {because}"
@@ -80,14 +78,14 @@ class Kind(Enum):
     LIST_OUTDATED = "it has an outdated list: its scheduler is killed"
     MAY_BE_CLONE = "{because}: our scheduler is killed"
 
-    # These events occur when two leaders meet.
+    # When two leaders meet.
     YIELDS = "{rival} leads term {term}{source}: our scheduler is killed, then we follow"
     YIELDS_TO_DEAF = "{rival} leads and cannot hear us, we hear it: we yield"
     YIELDS_TO_MISFIT = "{rival} leads, too, and refuses us: our scheduler is killed"
     STAYS = "{rival} leads term {term}, too; we are senior and stay"
     TERM_RAISED = "leads on as term {term}: above another leader's; the scheduler is not touched"
 
-    # These events are about the members and the agreed configuration of the pool.
+    # The members and the agreed configuration of the pool.
     PEER_REFUSED = "{refusal}"
     TWIN_REFUSED = "refuses a second machine as {peer}: {because}"
     TWIN_CHOSEN = "two machines use the name {member}: only the vote of machine {machine} counts"
@@ -108,7 +106,7 @@ class Kind(Enum):
     PAUSE_RAN_OUT = "the pause is over and {keeper} does not lead: others may lead again"
     HOLD_GIVEN_UP = "{keeper} is gone, others may lead again: {because}"
 
-    # These events are about the scheduler.
+    # The scheduler.
     RUNS = "{scheduler} runs, pid {pid}"
     RUNS_EXTERNALLY = "{scheduler} runs"
     ENDED = "{scheduler} ended: {because}"
@@ -142,8 +140,8 @@ class Kind(Enum):
     SERVICE_WARNING = "HAD_SCHEDULER: {because}"
     HOOK_FAILED = "{hook} failed: {because}"
 
-    # These events are about the replicated state.
-    REPLICATION = "{message}"  # This passes on a message of the replication daemon.
+    # The replicated state.
+    REPLICATION = "{message}"  # Passes on a message of the replication daemon.
     COPY_WELL = "its copy of the state is well: {version}"
     COPY_UNWELL = "{problem}"
     CAUGHT_UP = "it has the newest state: fit again"
@@ -159,10 +157,6 @@ class Kind(Enum):
 
 @frozen_struct
 class LogEvent:
-    """A LogEvent is one entry of a member's log and history: a kind, and the values for the
-    sentence of that kind.
-    """
-
     kind: Kind
     fields: tuple[tuple[str, int | str], ...] = ()
 

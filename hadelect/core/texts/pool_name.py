@@ -1,8 +1,7 @@
-"""This file stores the name of the pool that this process serves, because one machine may be in
-several pools. The default pool has the empty name "".
+"""The name of the pool that this process serves, and the command and unit names that include it.
 
-The file also defines the names of commands and units that include the pool's name. For example,
-HADELECT prints as `hadelect --pool-name test` in the pool `test`.
+One machine may be in several pools. The default pool has the empty name "". In the pool `test`,
+HADELECT prints as `hadelect --pool-name test`.
 
 1. A process serves one pool. Its `main` calls `choose` before it does anything else.
 2. A message that advises a command uses these names, as in f"see `{HADELECT} status`". So the user
@@ -33,9 +32,7 @@ def is_valid(name: str) -> bool:
 
 
 def choose(name: str) -> None:
-    """Set the name of the pool that this process serves. Raise ValueError if the name is not
-    allowed.
-    """
+    """Set the name of the pool that this process serves. Raise ValueError for a bad name."""
     global _chosen  # noqa: PLW0603 - It is the same for the whole process.
     if not is_valid(name):
         raise ValueError(f"{name!r} is no name of a pool; write {ALLOWED}")
@@ -52,11 +49,7 @@ def in_words(name: str) -> str:
 
 
 class Word:
-    """A Word is the name of a command, unit or file that depends on which pool this process serves.
-
-    It is printed as `plain` for the pool without a name. For another pool, the separator and the
-    pool's name are appended, as in `hadelect-had@test`.
-    """
+    """The name of a command, unit or file that depends on the pool, as in `hadelect-had@test`."""
 
     def __init__(self, plain: str, separator: str) -> None:
         self.plain = plain
@@ -69,6 +62,5 @@ class Word:
 HADELECT = Word("hadelect", f" {OPTION} ")
 HAD_UNIT = Word("hadelect-had", "@")
 REPLICATION_UNIT = Word("hadelect-replication", "@")
-# SUFFIX is appended to a name, such as a file name, that must differ between the pools of one
-# machine.
+# Appended to a name, such as a file name, that must differ between the pools of one machine.
 SUFFIX = Word("", "-")

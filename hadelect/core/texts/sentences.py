@@ -1,7 +1,6 @@
-"""This file turns the core's messages, events and effects into texts for people. The texts appear
-in the log, the history, traces and status pages.
+"""Turns the core's messages, events and effects into texts for people.
 
-It also has the sentences of `hadelect explain` (`REASONS`). Users' scripts depend on the key of
+The sentences of `hadelect explain` (`REASONS`) are here, too. Users' scripts depend on the key of
 each such sentence (`Topic`), and on the names of its placeholders. So these are only ever added,
 and never changed or removed.
 """
@@ -92,11 +91,9 @@ Fact = str | int | float | bool
 
 
 class Topic(Enum):
-    """A Topic says what one line of `hadelect explain` is about. Its value is a key that users'
-    scripts rely on.
-    """
+    """What one line of `hadelect explain` is about. Users' scripts rely on the values."""
 
-    # These topics say what the member's role is.
+    # The member's role.
     LEADS = "leads"
     FOLLOWS = "follows"
     FOLLOWS_HEARSAY = "follows_hearsay"
@@ -105,7 +102,7 @@ class Topic(Enum):
     STARTING = "starting"
     HEARSAY = "hearsay"  # The member did not answer: this is what another member knows of it.
     NEVER_HEARD = "never_heard"
-    # These topics say why the member is no candidate (`queries.obstacles`).
+    # Why the member is no candidate (`queries.obstacles`).
     UNFIT = "unfit"
     DRAINED = "drained"
     ENDING = "ending"
@@ -116,7 +113,7 @@ class Topic(Enum):
     TERMS_UNKNOWN = "terms_unknown"
     TERMS_SPENT = "terms_spent"
     JUST_STARTED = "just_started"
-    # These topics say what the member waits for.
+    # What the member waits for.
     NOT_READY = "not_ready"
     LEADER_LIVES = "leader_lives"
     PATIENCE_EXTENDED = "patience_extended"
@@ -134,7 +131,7 @@ class Topic(Enum):
     SURVIVORS_MISSING = "survivors_missing"
     MAJORITY = "majority"
     ALL_REACHED = "all_reached"
-    # These topics are about the member's peers.
+    # The member's peers.
     PEER_SILENT = "peer_silent"
     PEER_NEVER_HEARD = "peer_never_heard"
     PEER_GONE = "peer_gone"
@@ -145,7 +142,7 @@ class Topic(Enum):
     PEER_COULD_NOT_LEAD = "peer_could_not_lead"
     PEER_NOT_READY = "peer_not_ready"
     TWO_LEADERS = "two_leaders"
-    # These topics apply only to a leader.
+    # Only for a leader.
     AUTHORITY = "authority"
     ACKS = "acks"
     HAS_LOCK = "has_lock"
@@ -158,7 +155,7 @@ class Topic(Enum):
     HIGHER_TERM = "higher_term"
     SUCCESSOR = "successor"
     NO_SUCCESSOR = "no_successor"
-    # These topics are about the replicated state.
+    # The replicated state.
     STATE = "state"
     STATE_NONE = "state_none"
     STATE_PROBLEM = "state_problem"
@@ -167,7 +164,7 @@ class Topic(Enum):
     STATE_FLUSHED = "state_flushed"
     PEER_STATE_BEHIND = "peer_state_behind"
     PEER_STATE_NO_LINK = "peer_state_no_link"
-    # These topics say what follows from the configuration.
+    # What follows from the configuration.
     WITNESS = "witness"
     PRIORITY = "priority"
     PRIMARY_ASKS = "primary_asks"
@@ -181,16 +178,13 @@ class Topic(Enum):
 
 @frozen_struct
 class Reason:
-    """A Reason is one line of `hadelect explain`, before it is turned into text.
-
-    `topic` chooses the sentence. `facts` has a name and a value for each placeholder in that
-    sentence, such as ("leader", "cm1:51450"). `holds_back` is True if the line says what keeps the
-    member from leading, or what prevents a failover.
-    """
+    """One line of `hadelect explain`, before it is turned into text."""
 
     topic: Topic
-    # The name of a fact that is a length of time ends in `_seconds`.
+    # The values for the placeholders in the topic's sentence, such as ("leader", "cm1:51450"). The
+    # name of a fact that is a length of time ends in `_seconds`.
     facts: tuple[tuple[str, Fact], ...] = ()
+    # Whether the line says what keeps the member from leading, or what prevents a failover.
     holds_back: bool = False
 
 
@@ -199,20 +193,12 @@ def reason(topic: Topic, **facts: Fact) -> Reason:
 
 
 def hindrance(topic: Topic, **facts: Fact) -> Reason:
-    """Return a line for `hadelect explain` that says what prevents leading or a failover.
-
-    `topic` chooses the sentence. The keyword arguments are the values for its placeholders, such as
-    `leader="cm1:51450"`.
-    """
+    """Return a line for `hadelect explain` that says what prevents leading or a failover."""
     return Reason(topic, tuple(facts.items()), holds_back=True)
 
 
 def refused(peer: str, why: str) -> Reason:
-    """Return the line of an explanation that says why `peer` is refused as incompatible.
-
-    In mode lock, the lock is treated as a peer. For that peer, the line says why the lock cannot be
-    used.
-    """
+    """Return the line that says why `peer` is refused, or why the lock cannot be used."""
     if peer == LOCK:
         return reason(Topic.LOCK_FAILS, because=why)
     return reason(Topic.PEER_REFUSED, peer=peer, because=why)
@@ -339,9 +325,7 @@ def happening(event: Event) -> str:
 
 
 def asked(command: Command) -> str:
-    """Return a short description of an operator's command, without the reason that the operator
-    gave.
-    """
+    """Return a short description of an operator's command, without the operator's reason."""
     match command:
         case Handover(_, to) | MakeWay(_, to):
             return f"handover{f' to {to}' if to else ''}"
@@ -363,9 +347,7 @@ def asked(command: Command) -> str:
 
 
 def line(effect: Effect) -> str:
-    """Return a short description of an effect, for traces and `hadelect replay`. Of all effects,
-    only Emit also appears in the log.
-    """
+    """Return a short description of an effect, for traces and `hadelect replay`."""
     match effect:
         case Emit():
             return change(effect)
@@ -397,27 +379,21 @@ def line(effect: Effect) -> str:
 
 
 def change(effect: Emit) -> str:
-    """Return the log line that the effect asks for. It has the member's role, its earlier role if
-    that differs, the term and the message, as in `LEADER (was ELECTION), term 64: MESSAGE`.
-    """
+    """Return the effect's log line, such as `LEADER (was ELECTION), term 64: MESSAGE`."""
     was = effect.was.value if effect.was else None
     return f"{position(effect.role.value, was, effect.term)}: {effect.because}"
 
 
 def position(role: str, was: str | None, term: int) -> str:
-    """Return the beginning of a log line, such as `LEADER (was ELECTION), term 64`. The earlier
-    role `was` is shown only if it differs.
-    """
+    """Return the beginning of a log line, such as `LEADER (was ELECTION), term 64`."""
     return f"{role}{f' (was {was})' if was and was != role else ''}, term {term}"
 
 
 def promise_in_words(rules: Rules, left: int | None = None) -> str:
-    """Return the sentence that says what this pool guarantees, such as "never two" schedulers, and
-    how many failures it survives.
+    """Return the sentence that says what this pool guarantees, and how many failures it survives.
 
-    `status`, `check config` and the daemon's first log line show it. `left` is how many more
-    failures the pool survives at present. If `left` is None, the sentence assumes that all members
-    are up.
+    `left` is how many more failures the pool survives at present. If `left` is None, the sentence
+    assumes that all members are up.
     """
     voters = len(rules.voters)
     if rules.hold is not None:
@@ -446,9 +422,7 @@ def survives(failures: int) -> str:
 
 
 def unfenced(rules: Rules) -> str:
-    """Return the warning that the scheduler could outlive its supervisor, because neither a PID
-    namespace nor a cgroup is available on this machine.
-    """
+    """Return the warning that the scheduler could outlive its supervisor."""
     return (
         f"{rules.identity.controllee} would outlive a SIGKILL to both supervisor processes at"
         " once: no PID namespace and no cgroup can be had here; run hadelect as root"
@@ -456,8 +430,7 @@ def unfenced(rules: Rules) -> str:
 
 
 def misfit(ours: Hello, theirs: Hello) -> str:
-    """Return the settings in which two members are incompatible, with the values of both, from the
-    greetings (Hello) that they exchange. Return "" if they are compatible.
+    """Return the settings in which two members are incompatible, or "" if they are compatible.
 
     Different lists of members are tolerated if one member knows the list that the pool has agreed
     on, and the other can take it over.
@@ -467,17 +440,13 @@ def misfit(ours: Hello, theirs: Hello) -> str:
 
 
 def held(hold: Hold) -> str:
-    """Return the text that says that the pool is paused or disabled, and on which head node the
-    scheduler stays.
-    """
+    """Return the text that says that the pool is paused or disabled, and on which head node."""
     way = "paused" if hold.is_pause else "high availability is disabled"
     return f"{way}: {hold.holder} keeps the scheduler"
 
 
 def end_of(hold: Hold) -> str:
-    """Return the command that ends this `pause` or `disable`: `hadelect resume` or `hadelect
-    enable`.
-    """
+    """Return the command that ends this pause or disable."""
     return f"{HADELECT} resume" if hold.is_pause else f"{HADELECT} enable"
 
 
@@ -498,26 +467,17 @@ def shortened(text: str, most: int) -> str:
 
 
 def without_operator(reason: str, operator: str) -> str:
-    """Return the reason for a command without the " (operator)" at its end. This is for output that
-    shows the operator's name separately.
-    """
+    """Return the reason for a command without the " (operator)" at its end."""
     return reason.removesuffix(f" ({operator})") if operator else reason
 
 
 def not_known(why: str) -> str:
-    """Return the message for an operator whose command may or may not have taken effect. `why` says
-    why that is unknown, for example because the member did not answer.
-    """
+    """Return the message for an operator whose command may or may not have taken effect."""
     return f"not known: {why}; see `{HADELECT} status`"
 
 
 def may_belong_elsewhere(peer: str, why: str) -> str:
-    """Return why a new member does not lead while it cannot verify `peer`, together with the
-    remedy.
-
-    The peer may belong to a pool that already runs the scheduler. `why` says why the verification
-    has failed.
-    """
+    """Return why a new member does not lead while it cannot verify `peer`, and the remedy."""
     return (
         f"{peer} may run the scheduler: {why}. To join that pool, run `{HADELECT} init --force"
         " --from FILE` here with the file that was made there for this machine, and restart"
@@ -526,16 +486,10 @@ def may_belong_elsewhere(peer: str, why: str) -> str:
 
 
 def force_without(lost: Iterable[str]) -> str:
-    """Return the `hadelect member force` command that removes the members `lost`, for use in
-    advice.
-    """
     return f"`{HADELECT} member force {' '.join([f'--lost {name}' for name in lost])} --reason …`"
 
 
 def stranger(name: str) -> str:
-    """Return the message that `name` is not a member of this pool, with the command that adds
-    it.
-    """
     return (
         f"{name} is no member of this pool; to make it one, type on a member:"
         f" `{HADELECT} member add {name}`"
@@ -543,11 +497,7 @@ def stranger(name: str) -> str:
 
 
 def difference(ours: Identity, theirs: Identity, *, lists: bool = True) -> str:
-    """Return which of the settings that must be equal on all members differ, with both values.
-    Return "" if none differs.
-
-    HAD_LIST and HAD_WITNESS_LIST are compared only if `lists` is true.
-    """
+    """Return the settings that must be equal on all members but differ, or "" if none does."""
     lists_of_both = (
         ("HAD_LIST", " ".join(ours.members), " ".join(theirs.members)),
         ("HAD_WITNESS_LIST", " ".join(ours.witnesses), " ".join(theirs.witnesses)),
@@ -659,16 +609,12 @@ REASONS: dict[Topic, str] = {
 
 
 def because(one: Reason) -> str:
-    """Return the text of the line `one` of `hadelect explain`, without a suffix such as "(2.5 s
-    left)".
-    """
+    """Return the text of a line of `hadelect explain`, without a suffix such as "(2.5 s left)"."""
     return REASONS[one.topic].format(hadelect=HADELECT, **dict(one.facts))
 
 
 def explained(one: Reason) -> str:
-    """Return the text of the line `one` of `hadelect explain`. If the line has a remaining time,
-    the text ends with it, as in "(2.5 s left)".
-    """
+    """Return the text of a line of `hadelect explain`, with its remaining time if it has one."""
     left = dict(one.facts).get("left_seconds")
     return because(one) + ("" if left is None else f" ({left:.1f} s left)")
 
