@@ -1,5 +1,4 @@
-"""This package is the replication daemon, which keeps a complete and current copy of the
-scheduler's state on every head node.
+"""The replication daemon, which keeps a current copy of the scheduler's state on every head node.
 
 hadelect/core/replication (the policy) decides which version is taken, fetched and installed. This
 package carries the decisions out. Each folder imports only the folders that are listed below it.

@@ -1,5 +1,4 @@
-"""This file runs the process of `hadelect replication`. It handles the signals, the priority and
-the exit codes.
+"""Runs the process of `hadelect replication`, with its signals, its priority and its exit codes.
 
 1. Errors in the configuration stop the start with exit code 78. All errors are reported, one on
    each line.
@@ -42,14 +41,13 @@ from hadelect.schedulers.table import habits_of
 from hadelect.supervisor.child_process import raise_fd_limit
 from hadelect.supervisor.linux import Notifier
 
-# This is EX_TEMPFAIL. It is used, for example, if no name server answers, if a disk is full, or if
-# a scheduler runs.
+# EX_TEMPFAIL, for example if no name server answers, if a disk is full, or if a scheduler runs.
 TRANSIENT = 75
-USAGE = 64  # This is EX_USAGE.
+USAGE = 64  # EX_USAGE.
 FULL = {sqlite3.SQLITE_FULL, sqlite3.SQLITE_IOERR, sqlite3.SQLITE_BUSY}
 FIRST_ENVIRONMENT = dict(os.environ)
 NICE = 5
-M_TRIM_THRESHOLD, M_MMAP_THRESHOLD, M_ARENA_MAX = -1, -3, -8  # These are from malloc.h.
+M_TRIM_THRESHOLD, M_MMAP_THRESHOLD, M_ARENA_MAX = -1, -3, -8  # From malloc.h.
 KEPT = 32 << 20  # malloc may keep this many free bytes instead of returning them to the kernel.
 STOP_SECONDS = 5.0  # A clean stop is abandoned after this time, because a disk may hang.
 LAST_COPY_SECONDS = 20.0  # With STOP_SECONDS, this stays below the unit's TimeoutStopSec.
@@ -78,13 +76,11 @@ def main(argv: list[str]) -> NoReturn:
     tune_malloc()
     started = (lambda: None) if had_pid else turn.give_back
     asyncio.run(Process(prepared, arguments).live(started))
-    os._exit(BUG)  # This is not reached, because live() ends the process.
+    os._exit(BUG)  # Not reached, because live() ends the process.
 
 
 def read(arguments: Arguments) -> Config:
-    """Return the configuration, with the replication daemon's log settings in place of HAD's. Raise
-    ConfigError if it is invalid.
-    """
+    """Return the configuration with this daemon's log in place of HAD's, or raise ConfigError."""
     config = load_replication(
         arguments.config, arguments.sets, port=arguments.port, member=arguments.member
     )
@@ -93,9 +89,7 @@ def read(arguments: Arguments) -> Config:
 
 
 def start_anew() -> None:
-    """Replace this process by a new replication daemon with exec, so that a restart also works
-    without systemd. Return only if the exec fails.
-    """
+    """Restart by exec, which also works without systemd. Return only if the exec fails."""
     # A reload must not kill the new process while it starts.
     signal.signal(signal.SIGHUP, signal.SIG_IGN)
     with contextlib.suppress(OSError):
@@ -103,9 +97,7 @@ def start_anew() -> None:
 
 
 def is_transient(error: Exception) -> bool:
-    """Return whether this error at the daemon's start may go away by itself, so that a later start
-    may succeed. A full disk is an example.
-    """
+    """Return whether this error at the daemon's start may go away by itself."""
     # The low byte is SQLite's primary result code.
     code = getattr(error.__cause__, "sqlite_errorcode", 0) & 0xFF
     return isinstance(error, LockedError | EmptyStateError) or code in FULL or is_passing(error)
@@ -122,8 +114,9 @@ def lower_priority() -> None:
 
 
 def tune_malloc() -> None:
-    """Configure glibc's malloc to reuse the buffers of messages. Getting new pages from the kernel
-    costs as much as copying the message.
+    """Configure glibc's malloc to reuse the buffers of messages.
+
+    Getting new pages from the kernel costs as much as copying the message.
     """
     with contextlib.suppress(AttributeError):  # Another libc may have no mallopt.
         for name, value in (
@@ -135,9 +128,7 @@ def tune_malloc() -> None:
 
 
 class Process:
-    """A Process runs one replication daemon, and connects it with signals, systemd and the exit
-    code.
-    """
+    """Connects one replication daemon with signals, systemd and the exit code."""
 
     def __init__(self, prepared: Prepared, arguments: Arguments) -> None:
         self._prepared = prepared

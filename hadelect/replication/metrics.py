@@ -1,5 +1,4 @@
-"""This file defines the Prometheus metrics at REPLICATION_HTTP_ADDRESS. They describe this head
-node's copy of the state, and the work that is done for it.
+"""The Prometheus metrics at REPLICATION_HTTP_ADDRESS.
 
 If HAD has a metric of the same name, the two have the same meaning.
 """
@@ -33,7 +32,7 @@ class Metrics:
         disable_created_metrics()  # type: ignore[no-untyped-call]
         self.registry = CollectorRegistry()
         self.bytes_in = self.bytes_out = self.conflicts = 0
-        self.alarming_asides = 0  # This counts the saved copies that have an alarm.
+        self.alarming_asides = 0  # The number of saved copies that have an alarm.
         self.refusals = dict.fromkeys(REFUSED, 0)
         self._counters()
         self._gauges()
@@ -58,7 +57,7 @@ class Metrics:
             "replica_work", "Operations on the files of the state.", "work", "result"
         )
         for direction in ("in", "out"):
-            # This shows the counter as 0. An alert needs a first value.
+            # Show the counter as 0, because an alert needs a first value.
             self._bytes.labels(direction)
         for what in REFUSED:
             self._refused.labels(what)
@@ -121,7 +120,7 @@ class Metrics:
         self._bytes.labels("in").inc(size)
 
     def kept_aside(self) -> None:
-        """Add 1 to the metric that counts the saved copies that this head node has made."""
+        """Count a new saved copy."""
         self.conflicts += 1
         self._conflicts.inc()
 
@@ -143,11 +142,7 @@ class Metrics:
     # --- Read at each scrape ---
 
     def text(self, replica: Replica, connected: Mapping[Name, bool]) -> bytes:
-        """Return all metrics in Prometheus's text format, after updating the gauges.
-
-        `replica` is the report about the local copy. `connected` says for each other head node
-        whether its replication daemon is connected.
-        """
+        """Update the gauges, and return all metrics in Prometheus's text format."""
         version = replica.version
         self._term.set(version.term if version else 0)
         self._sequence.set(version.sequence if version else 0)

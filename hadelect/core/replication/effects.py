@@ -1,5 +1,4 @@
-"""This file defines the effects: the orders that the replication daemon's deciding code (policy.py)
-gives to the rest of the daemon, such as "fetch this version" or "send this report to HAD".
+"""The orders that the replication policy gives to the rest of the daemon.
 
 Six effects are work on files: Scan, OpenTerm, Snapshot, Fetch, Install and Restore. Only one of
 them runs at a time. Each is answered exactly once, by an event with the same `id`: its result, or
@@ -31,8 +30,7 @@ LEFTOVER_MS = Millis(30_000)
 
 
 class Concern(Enum):
-    """A Concern says how much a saved copy should worry an operator. From low to high, the levels
-    are LEFTOVER (the last seconds before a failover), KEPT (probably harmless) and ALARM.
+    """How much a saved copy should worry an operator, from low to high.
 
     The values are stored on disk.
     """
@@ -46,15 +44,13 @@ class Concern(Enum):
 
 @frozen_struct
 class Save:
-    """A Save says why files must become a saved copy before they are replaced, and whether that
-    copy gets an alarm.
-    """
+    """Why files must become a saved copy before they are replaced, and with which concern."""
 
     because: str
     concern: Concern
-    # `parted_ms` says how long ago the replacing state last had everything that the saved files
-    # had. If the live files were written more than LEFTOVER_MS after that, the concern becomes
-    # ALARM. If `parted_ms` is None, the concern stays as given.
+    # How long ago the replacing state last had everything that the saved files had. If the live
+    # files were written more than LEFTOVER_MS after that, the concern becomes ALARM. With None, the
+    # concern stays as given.
     parted_ms: Millis | None = None
 
 
@@ -63,25 +59,19 @@ class Save:
 
 @frozen_struct
 class Scan:
-    """A Scan tells the daemon to compare the scheduler's files with the last version that was taken
-    or installed here.
-
-    By default the comparison uses only stat(). The answer is Scanned.
-    """
+    """Compare the live files with the held version, by default only with stat()."""
 
     id: int
-    # `exact` asks to read all files, because mapped writes and a power cut do not show in stat().
-    exact: bool = False
-    dated: bool = False  # `dated` asks to find out when the files were last changed.
+    exact: bool = False  # Read all files, because stat() misses mapped writes and a power cut.
+    dated: bool = False  # Find out when the files were last changed.
 
 
 @frozen_struct
 class OpenTerm:
-    """OpenTerm tells the daemon to record the first version of `term`, without reading any file.
-    That version has the same content as the held version, and `onto` as its parent.
+    """Record the first version of `term`, with the held version's content and the parent `onto`.
 
-    A new leader does this first, so that its lineage differs from those of all other head nodes.
-    The daemon answers with the event TermOpened.
+    No file is read. A new leader does this first, so that its lineage differs from those of all
+    other head nodes.
     """
 
     id: int
@@ -92,39 +82,27 @@ class OpenTerm:
 
 @frozen_struct
 class Snapshot:
-    """A Snapshot tells the daemon to record the scheduler's files as a new version of `term`, with
-    the version `onto` as its parent. The daemon answers with the event Snapped.
-
-    `gap` is None if only the scheduler is known to have changed the files. Otherwise it says what
-    else has happened to them, such as an edit or a power cut. The new version is then marked with
-    that cause, and the previous version first becomes a saved copy.
-    """
+    """Record the live files as a new version of `term`, with the parent `onto`."""
 
     id: int
     onto: Lineage | None
     term: Term
-    full: bool  # `full` asks to read all files, not only those with reported writes.
-    empty: bool = False  # `empty` means that an operator has accepted an empty state.
-    # Even without a `gap`, the store marks the version if it finds that most files are gone, or
-    # that files were replaced by older ones (accidents.py). If `gap` is POWER_CUT, files that the
-    # power cut has emptied first get their content back. If there is no version here yet, the files
-    # are accepted as they are.
+    full: bool  # Read all files, not only those with reported writes.
+    empty: bool = False  # An operator has accepted an empty state.
+    # What other than the scheduler has changed the files, such as an edit or a power cut. The new
+    # version is then a break with this cause, and the previous version first becomes a saved copy.
+    # Even with None, the store marks a break if it finds an accident (accidents.py). With
+    # POWER_CUT, files that the power cut has emptied first get their content back. If there is no
+    # version here yet, the files are accepted as they are.
     gap: BreakCause | None = None
-    # `unsaved` means that an operator allows the work even without room to save.
-    unsaved: bool = False
-    # `last` means that the snapshot is full, has no gap, and the next scheduler waits for it.
-    last: bool = False
+    unsaved: bool = False  # An operator allows the work even without room for a saved copy.
+    last: bool = False  # The snapshot is full, has no gap, and the next scheduler waits for it.
     origin: Origin | None = None
 
 
 @frozen_struct
 class Fetch:
-    """A Fetch tells the daemon to download the version `lineage` from the head node `source`, or to
-    resume that download.
-
-    Only the differences from the version that is installed here are transferred. The answer is
-    Fetched.
-    """
+    """Download the differences from the held version to `lineage`, or resume that download."""
 
     id: int
     source: Name
@@ -133,38 +111,33 @@ class Fetch:
 
 @frozen_struct
 class Install:
-    """An Install tells the daemon to replace the scheduler's files by the version `lineage`.
+    """Replace the live files by a fetched version, or repair them from the held version.
 
-    That is a fetched version, or the version that was installed before, to repair the files. The
-    daemon locks the file state.lock, so that no scheduler starts meanwhile. The work fails with
-    LOCKED if a scheduler runs. The daemon answers with the event Installed.
+    The daemon locks state.lock, so that no scheduler starts meanwhile. The work fails with LOCKED
+    if a scheduler runs.
     """
 
     id: int
     lineage: Lineage
-    # `save_live` says how to save the live files first. They are not saved if everything in them is
-    # also in `lineage`, or in a saved copy of `held`.
+    # None if everything in the live files is also in `lineage`, or in a saved copy of `held`.
     save_live: Save | None = None
     save_held: Save | None = None
-    unsaved: bool = False  # `unsaved` has the same meaning as in Snapshot.
+    unsaved: bool = False  # As in Snapshot.
 
 
 @frozen_struct
 class Restore:
-    """A Restore tells the daemon to make the content of `source` the scheduler's files, and to
-    record it as a new version of `term`.
+    """Put `source` into the live files, and record it as a break in `term`, with the parent `onto`.
 
-    `source` is a stored version, the name of a saved copy, or None to adopt the files as they are.
-    The new version has the version `onto` as its parent, and is marked as restored or adopted. The
-    daemon locks the file state.lock, so that no scheduler starts meanwhile, and makes a saved copy
-    of what it replaces. The daemon answers with the event Restored.
+    The daemon locks state.lock, so that no scheduler starts meanwhile, and makes a saved copy of
+    what it replaces.
     """
 
     id: int
-    source: Version | str | None  # `source` has the same meaning as in AskRestore.
+    source: Version | str | None  # As in AskRestore.
     onto: Lineage | None
     term: Term
-    unsaved: bool = False  # `unsaved` has the same meaning as in Snapshot.
+    unsaved: bool = False  # As in Snapshot.
     origin: Origin | None = None
 
     @property
@@ -174,24 +147,19 @@ class Restore:
 
 @frozen_struct
 class Cancel:
-    """Cancel tells the daemon to cancel the piece of work on files that has this id.
-
-    The work is still answered, either with the failure CANCELLED or with its normal result.
-    """
+    """Cancel a piece of work. It is still answered, with CANCELLED or with its normal result."""
 
     id: int
 
 
 @frozen_struct
 class CompareInBackground:
-    """CompareInBackground tells the daemon to compare all of the scheduler's files with the held
-    version, without blocking other work.
+    """Compare all live files with the held version, without blocking other work.
 
     If the files differ, the daemon reports that with a Changed event.
     """
 
-    # `is_written` means that our scheduler runs. Then the files are read, as in a full Snapshot.
-    is_written: bool
+    is_written: bool  # Our scheduler runs, so the files are read as in a full Snapshot.
 
 
 Work = Scan | OpenTerm | Snapshot | Fetch | Install | Restore
@@ -201,11 +169,7 @@ Work = Scan | OpenTerm | Snapshot | Fetch | Install | Restore
 
 @frozen_struct
 class Announce:
-    """Announce tells the daemon to send its status message to the head node `to`, if that node is
-    connected.
-
-    A newer message replaces one that has not been sent yet.
-    """
+    """Send an advert to a peer if it is connected. The advert replaces one that is not sent yet."""
 
     to: Name
     advert: Advert
@@ -213,39 +177,30 @@ class Announce:
 
 @frozen_struct
 class Report:
-    """A Report tells the daemon to send the local HAD this report about the copy of the state.
-
-    The daemon repeats the last report whenever HAD connects.
-    """
+    """Send a report to the local HAD, and repeat the last report whenever HAD connects."""
 
     replica: Replica
 
 
 @frozen_struct
 class ActionDone:
-    """ActionDone tells the daemon to send HAD the answer to its request number `id`. The request
-    was to make the files ready for a start (Prepare), or to copy the scheduler's last writes
-    (Flush).
-
-    If `ok` is False, `because` says why the request has failed. Otherwise `because` is empty, or is
-    a remark for operators, for example about the changes that the start loses.
-    """
+    """Answer HAD's Prepare or Flush."""
 
     id: int
     ok: bool
+    # Why the request has failed. With `ok`, it is empty or a remark for operators, for example
+    # about the changes that the start loses.
     because: str = ""
 
 
 @frozen_struct
 class Waive:
-    """Waive tells the daemon to allow the next start of the scheduler although the state files are
-    missing. An operator has accepted that.
-    """
+    """Allow the scheduler's next start without its state files, as an operator has accepted."""
 
 
 @frozen_struct
 class Answer:
-    """An Answer tells the daemon to reply to the operator's command with this id."""
+    """Reply to an operator's command."""
 
     id: int
     ok: bool
@@ -254,42 +209,29 @@ class Answer:
 
 @frozen_struct
 class Persist:
-    """Persist tells the daemon to write the provenance (who last wrote the scheduler's files) to
-    disk, for the daemon's next run.
-
-    The write must be done before any later work touches a file.
-    """
+    """Write the provenance to disk. That must be done before any later work touches a file."""
 
     provenance: Provenance
 
 
 @frozen_struct
 class Note:
-    """A Note tells the daemon to write to disk what it needs to compute its lag after a restart.
+    """Write to disk what the daemon needs to compute its lag after a restart.
 
-    The main values are how long ago the local copy had all writes (`age_ms`), and the newest
-    version that is known to exist (`known`). The daemon also stores the present time, so that it
-    can add the time that passes until the restart.
+    The daemon also stores the present time, so that it can add the time until the restart.
     """
 
     known: Version | None
-    age_ms: Millis  # `age_ms` says how long ago the held version had all of the leader's state.
-    # `highest_foreign` is the term in which a scheduler was last started, or NO_TERM if that
-    # scheduler ran on the files here.
-    highest_foreign: Term = NO_TERM
-    lag: LagRecord | None = None  # `lag` has its times on a clock that shows 0 now.
-    lag_of: TermEnd | None = None  # `lag_of` is the version that `lag` describes.
-    planned_end: Term = NO_TERM  # `planned_end` has the same meaning as in LeaderUpdate.
-    unflushed: Term = NO_TERM  # `unflushed` has the same meaning as in State.
+    age_ms: Millis  # How long ago the held version had all of the leader's state.
+    highest_foreign: Term = NO_TERM  # As in Advert.
+    lag: LagRecord | None = None  # Its times are on a clock that shows 0 now.
+    lag_of: TermEnd | None = None  # The version that `lag` describes.
+    planned_end: Term = NO_TERM  # As in LeaderUpdate.
+    unflushed: Term = NO_TERM  # As in State.
 
 
 class Matter(Enum):
-    """A Matter is the category of a log message of the replication daemon, such as INSTALLED (a
-    version was installed) or LOSS (a start loses changes).
-
-    The category appears in the field `matter` of the log. It also decides whether the message is
-    passed on to HAD.
-    """
+    """The category of a log message, which also decides whether HAD gets the message."""
 
     ROLE = "role"
     VERSION = "version"  # A leader took a version.
@@ -305,9 +247,7 @@ class Matter(Enum):
 
 @frozen_struct
 class Emit:
-    """Emit tells the daemon to write the message `because` to its log. Messages about saved copies,
-    losses, refused starts and operators' commands also go to HAD, for its history.
-    """
+    """Write a message to the log. Messages of some categories also go to HAD, for its history."""
 
     matter: Matter
     because: str
@@ -334,11 +274,7 @@ Effect = (
 
 
 class Decided(Protocol):
-    """Decided is the type of what the replication daemon's `step` function returns for one event:
-    the next state, and the effects to carry out.
-
-    The caller does not look into that state. It only passes the state to the next call of `step`.
-    """
+    """The result of `step`. The caller only passes `state` on to the next call."""
 
     @property
     def state(self) -> Any: ...
@@ -347,9 +283,7 @@ class Decided(Protocol):
 
 
 class ReplicationEffectHandler(Protocol):
-    """A ReplicationEffectHandler does what the replication daemon has decided, with one method for
-    each kind of effect. For example, `begin` starts work on the files, and `report` sends a report
-    to HAD.
+    """Carries out the effects.
 
     The real daemon (replication/daemon/driver.py) and the simulator
     (tests/simulator/replication.py) each implement one.

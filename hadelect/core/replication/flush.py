@@ -1,5 +1,4 @@
-"""These functions answer Flush, which is HAD's request to copy the ended scheduler's last writes to
-another head node.
+"""Answers Flush, HAD's request to copy the ended scheduler's last writes to another head node.
 
 HAD sends the request before the leader resigns, and waits at most REPLICATION_FLUSH_TIMEOUT for the
 answer.
@@ -23,12 +22,8 @@ class FlushStatus(Enum):
 
 @frozen_struct
 class FlushOutcome:
-    """A FlushOutcome says whether the copy of the scheduler's last writes to another head node is
-    still running, is done, or has failed.
-    """
-
     status: FlushStatus
-    because: str = ""  # `because` is empty unless the status is FAILED.
+    because: str = ""  # Empty unless the status is FAILED.
 
 
 def failed(because: str) -> FlushOutcome:
@@ -62,11 +57,7 @@ def continue_flush(rules: ReplicationRules, state: Draft) -> None:
 
 
 def flush_outcome(rules: ReplicationRules, state: State, flushing: Flushing) -> FlushOutcome:
-    """Return how far the copy of the ended scheduler's last writes to the next leader has come.
-
-    The status is DONE if the next leader has the writes, and WAITING while they may still reach it.
-    The status is FAILED, with a reason, if they cannot reach it within REPLICATION_FLUSH_TIMEOUT.
-    """
+    """Return whether the next leader has the last writes, may still get them, or cannot in time."""
     if not lineages.may_write(state, flushing.term):
         return failed(f"here is {state.version} of a later leadership: nothing is taken")
     lasted, wanted = state.now - flushing.since, flushing.successor
@@ -89,11 +80,7 @@ def flush_outcome(rules: ReplicationRules, state: State, flushing: Flushing) -> 
 
 
 def may_be_reached(rules: ReplicationRules, state: State, flushing: Flushing) -> bool:
-    """Return whether to go on waiting for the next leader's replication daemon to get the
-    scheduler's last writes. `flushing` is HAD's request to copy them, and names the next leader.
-
-    Return True if that daemon is connected, or has been away so briefly that it may be restarting.
-    """
+    """Return whether the next leader's daemon is connected, or may just be restarting."""
     wanted = [peer for peer in state.peers if flushing.successor in {None, peer.name}]
     if any(peer.up for peer in wanted) or state.now < state.began + rules.silent_ms:
         return True
@@ -106,9 +93,7 @@ def may_be_reached(rules: ReplicationRules, state: State, flushing: Flushing) ->
 
 
 def is_elsewhere(rules: ReplicationRules, state: State, wanted: Name | None) -> bool:
-    """Return whether the head node `wanted` is reachable and has our version. If `wanted` is None,
-    any other head node will do.
-    """
+    """Return whether the peer `wanted` (or any peer, for None) is reachable and has our version."""
     return any(
         lineage is not None and lineage.version == state.version and wanted in {None, peer.name}
         for peer, lineage in lineages.reachable(rules, state)

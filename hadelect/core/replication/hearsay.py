@@ -1,4 +1,4 @@
-"""These functions use what other head nodes report second-hand about how current a version is.
+"""Uses what other head nodes report second-hand about how current a version is.
 
 This is needed only if the voters cannot prove in which term a scheduler was last started. That is
 the case in mode none, in a pool with a voter of an earlier release, after `pause` or `disable`, and
@@ -22,25 +22,16 @@ GAIN_MS = 500
 
 
 def vouched_at(state: State) -> Millis:
-    """Return the last time at which the local copy had all writes, according to the reports of
-    other standbys.
-
-    Return LONG_AGO if a scheduler has started in a later term than the reports cover. Also return
-    LONG_AGO if the voters can prove in which term a scheduler last started, because then only the
-    leader's own word is used.
-    """
+    """Return when our copy last had all writes according to other standbys, or else LONG_AGO."""
     vouched = state.lag.vouched
     is_believed = not state.had.update.is_certain and vouched.term >= state.terms.last_start
     return vouched.at if is_believed else LONG_AGO
 
 
 def on_vouched(state: Draft, new: Confirmation, ours: Millis) -> None:
-    """Store another standby's report that the local copy had all writes at the time `new.at`, if
-    that shortens the lag by more than GAIN_MS or brings it to 0.
+    """Store another standby's report that our copy had all writes, if it shortens the lag enough.
 
     `ours` is the last time at which the copy is known to have had all writes without this report.
-    Ignore the report if a scheduler has started after the term `new.term`, or if the voters can
-    prove in which term a scheduler last started.
     """
     if state.had.update.is_certain or new.term < state.terms.last_start:
         return
@@ -51,12 +42,9 @@ def on_vouched(state: Draft, new: Confirmation, ours: Millis) -> None:
 def adopt_end_of_leadership(
     rules: ReplicationRules, state: Draft, advert: Advert, late_ms: int
 ) -> None:
-    """Learn from a peer's status message `advert` since when the pool has had no leader. The lag
-    stops growing at that time.
+    """Learn from a peer's advert since when the pool has had no leader.
 
-    The peer's time is used if this daemon does not know the time itself, or knows a clearly earlier
-    one. `late_ms` is how much longer than usual the message was on its way. Do nothing while there
-    is a leader, or if the voters can prove in which term a scheduler last started.
+    The lag stops growing at that time. `late_ms` is the result of `lag.extra_delay`.
     """
     ours = state.writer
     if state.had.update.is_certain or ours.exists or state.leads or advert.idle_ms >= UNKNOWN_MS:

@@ -1,5 +1,4 @@
-"""These functions compute the lag of this head node's copy: how many seconds of writes would be
-lost if the scheduler were started on that copy now.
+"""Computes the lag: how many seconds of writes a start on our copy would lose now.
 
 The leader regularly confirms to the standbys when its version had all writes. The lag is the time
 since the last confirmation for the version that is here. It stops growing when the leader's term is
@@ -61,11 +60,7 @@ FRESH_MS = 1_000  # An idle leader's check at 10.0 keeps our lag at 0 until 11.0
 
 
 def lag_ms(rules: ReplicationRules, state: State) -> Millis:
-    """Return how many milliseconds of the scheduler's writes the local copy may lack.
-
-    Return UNKNOWN_MS if no limit is known, for example because there is no copy. The lag is
-    normally 0 on the head node whose scheduler wrote last, and on a standby whose leader is idle.
-    """
+    """Return the lag of our copy, or UNKNOWN_MS if no limit is known, as without a copy."""
     if state.writes or not (state.terms.last_start or state.held) or shares_newest(rules, state):
         return Millis(0)
     if is_other_state(state) or has_lost_a_split(state):
@@ -80,8 +75,7 @@ def lag_ms(rules: ReplicationRules, state: State) -> Millis:
 
 
 def too_old(rules: ReplicationRules, state: State) -> bool:
-    """Return whether a start on the local copy could lose more than REPLICATION_MAX_LAG, and so
-    needs an operator's consent.
+    """Return whether a start on our copy could lose more than REPLICATION_MAX_LAG.
 
     If the last known scheduler ran on this very copy, only the writes that a power cut may have
     lost are counted.
@@ -102,9 +96,7 @@ def growth_ms(missed_ms: Millis) -> Millis:
 
 
 def current_as_of(state: State) -> Millis:
-    """Return a time T such that the local copy has every write that the pool's schedulers made
-    before T.
-    """
+    """Return a time such that our copy has every earlier write of the pool's schedulers."""
     record = state.lag
     at = record.confirmed.at
     for match in record.matches:
@@ -115,11 +107,7 @@ def current_as_of(state: State) -> Millis:
 
 
 def is_other_state(state: State) -> bool:
-    """Return whether the local copy belongs to another state than the one on which the scheduler
-    last ran, for example after a restore on another head node.
-
-    States are told apart by the random id that each gets when it is created, adopted or restored.
-    """
+    """Return whether the last scheduler ran on a state with another Origin than our copy."""
     held, mark = state.held, state.had.update.mark
     return held is not None and mark is not None and not is_marked_state(held, mark)
 
@@ -131,17 +119,14 @@ def has_lost_a_split(state: State) -> bool:
 
 
 def has_final_version(state: State) -> bool:
-    """Return whether the local copy has everything that the last scheduler wrote, and the voters
-    confirm that no scheduler has started since.
-    """
+    """Return whether we have all of the last scheduler's writes, and no scheduler ran since."""
     left = state.lag.left
     is_last = state.had.update.is_certain and left.term == state.terms.last_start
     return left.is_final and is_last and not newer(state.known, state.version)
 
 
 def wrote_newest(state: State) -> bool:
-    """Return whether the pool's last scheduler ran on this head node, and its writes are still
-    here.
+    """Return whether the pool's last scheduler ran here, and its writes are still here.
 
     A power cut may have lost the very last writes (`LagRecord.cut_ms`).
     """
@@ -150,19 +135,13 @@ def wrote_newest(state: State) -> bool:
 
 
 def nobody_led_unheard(rules: ReplicationRules, state: State) -> bool:
-    """Return whether this daemon can rule out that another head node has led without its knowledge.
-
-    It can if the voters confirm the last start of a scheduler, if it has seen the last leader's
-    term end, or if it reaches all other head nodes.
-    """
+    """Return whether we can rule out that another head node has led without our knowledge."""
     is_known = state.had.update.is_certain or state.writer.end_seen
     return is_known or not lineages.unreachable(rules, state)
 
 
 def shares_newest(rules: ReplicationRules, state: State) -> bool:
-    """Return whether STATE_FILE is on a shared disk, and the last leader wrote to the very files
-    that this head node sees.
-    """
+    """Return whether the last leader wrote to the very files that we see, on a shared disk."""
     if not state.shares_with:
         return False
     leader = rules.leader_of(state.terms.last_start)
@@ -170,9 +149,7 @@ def shares_newest(rules: ReplicationRules, state: State) -> bool:
 
 
 def follows_idle_leader(state: State) -> bool:
-    """Return whether the leader has found its files unchanged within the last FRESH_MS, and this
-    head node has the leader's version.
-    """
+    """Return whether we have the leader's version, and the leader was idle within FRESH_MS."""
     leader = state.had.update.leader
     peer = state.peer(leader) if leader else None
     advert = peer.advert if peer else None
@@ -182,11 +159,10 @@ def follows_idle_leader(state: State) -> bool:
 
 
 def age_ms(state: State) -> Millis:
-    """Return how long ago the last version on this head node was known to have all writes of the
-    pool.
+    """Return how long ago the held version was known to have all writes of the pool.
 
-    The age is sent to the peers and stored on disk. Unlike the lag, it also grows while nobody
-    leads, and it ignores local writes that are in no version yet.
+    Unlike the lag, the age also grows while nobody leads, and it ignores local writes that are in
+    no version yet.
     """
     if state.writes and state.had.flushed:  # Nothing writes any more.
         return Millis(0)
@@ -194,8 +170,7 @@ def age_ms(state: State) -> Millis:
 
 
 def parted_ms(rules: ReplicationRules, state: State, lineage: Lineage) -> Millis:
-    """Return for how many milliseconds the version `lineage` has been missing the writes that this
-    head node's copy got. Return UNKNOWN_MS if that is not known.
+    """Return for how long `lineage` has been missing the writes that our copy got, or UNKNOWN_MS.
 
     Example: cm1 is cut off, and goes on writing. cm2 continues from a copy that had all of cm1's
     writes 40 s ago. For a version of cm2, the result on cm1 is 40,000.
@@ -212,8 +187,7 @@ def parted_ms(rules: ReplicationRules, state: State, lineage: Lineage) -> Millis
 
 
 def is_within_any(version: TermEnd, ends: tuple[TermEnd, ...]) -> bool:
-    """Return whether `version` is part of a lineage. `ends` describes that lineage by the last
-    version of each of its terms.
+    """Return whether `version` is part of the lineage whose terms have these `ends`.
 
     Example: 64.3 is part of the lineage (64.7, 129.2), provided that the same store wrote 64.3 and
     64.7. 64.8 is not.
@@ -222,7 +196,6 @@ def is_within_any(version: TermEnd, ends: tuple[TermEnd, ...]) -> bool:
 
 
 def bounded(length_ms: int) -> Millis:
-    """Return the length of time, limited to the range from 0 to UNKNOWN_MS."""
     return Millis(min(max(0, length_ms), UNKNOWN_MS))
 
 
@@ -230,11 +203,9 @@ def bounded(length_ms: int) -> Millis:
 
 
 def at_boot(rules: ReplicationRules, found: Found, now: Millis) -> LagRecord:
-    """Return the record from which a restarted daemon computes its lag, built from what it has
-    `found` on its disk.
+    """Return the lag record of a daemon that has just started.
 
-    The record says when the local copy last had all writes. The stored times are used only if they
-    describe the version that is on disk now, or one of its ancestors.
+    The stored times are used only if they describe the held version, or one of its ancestors.
     """
     if found.lag is None:  # An earlier release has stored only the age.
         at = Millis(now - found.age_ms)
@@ -247,12 +218,7 @@ def at_boot(rules: ReplicationRules, found: Found, now: Millis) -> LagRecord:
 
 
 def without_times(record: LagRecord) -> LagRecord:
-    """Return the lag record `record` without any of the times at which the local copy was known to
-    be current. Only the last term that each head node led is left.
-
-    This is for a copy whose content was replaced, as by a restore, so that those times no longer
-    apply.
-    """
+    """Return the record without its times, which do not apply after the copy was replaced."""
     return LagRecord(matches=tuple([Match(match.name, match.led) for match in record.matches]))
 
 
@@ -260,12 +226,9 @@ def without_times(record: LagRecord) -> LagRecord:
 
 
 def on_started(rules: ReplicationRules, state: Draft) -> None:
-    """Reset the record from which the lag is computed, because the local scheduler was started in a
-    new term.
+    """Reset the lag record, because our scheduler was started in a new term.
 
-    The confirmations of earlier leaders are discarded. In their place, record until when the held
-    version has all writes to the files here. Call this before `provenance.on_started`, which
-    overwrites what is known about the files.
+    Call this before `provenance.on_started`, which overwrites what is known about the files.
     """
     update = state.had.update
     # A restarted daemon may find a scheduler that has run ever since the election.
@@ -281,8 +244,7 @@ def on_started(rules: ReplicationRules, state: Draft) -> None:
 
 
 def on_permitted(rules: ReplicationRules, state: Draft) -> None:
-    """Record that the scheduler's files equal the held version now, when HAD gets the permit to
-    start the scheduler. Do nothing if they may differ, or if the scheduler is only restarted.
+    """Record that the live files equal the held version at the moment when a start is permitted.
 
     If the daemon crashes during the start, its next run knows that only later writes can be missing
     in that version.
@@ -293,11 +255,7 @@ def on_permitted(rules: ReplicationRules, state: Draft) -> None:
 
 
 def on_taken(rules: ReplicationRules, state: Draft, until: Millis) -> None:
-    """Record that the last version has everything that was written to the scheduler's files here
-    before `until`.
-
-    This is called after a snapshot, and after each check that finds the files unchanged.
-    """
+    """Record that the held version has every write to the live files before `until`."""
     mine, confirmed = state.lag.match(rules.me), state.lag.confirmed
     if not provenance.may_become_version(state) or until <= mine.copied_until:
         return
@@ -308,11 +266,7 @@ def on_taken(rules: ReplicationRules, state: Draft, until: Millis) -> None:
 
 
 def on_break_taken(rules: ReplicationRules, state: Draft) -> None:
-    """Forget the times at which other head nodes confirmed that the local copy was current.
-
-    Call this after recording a version that is not the scheduler's work, such as one of a deleted
-    state. That version may lack what was confirmed.
-    """
+    """Forget the confirmations of other head nodes, because a break may lack what was confirmed."""
     old, record = state.lag, without_times(state.lag)
     if old.confirmed.term == state.provenance.term:
         record = replace(record, confirmed=old.confirmed)
@@ -320,9 +274,7 @@ def on_break_taken(rules: ReplicationRules, state: Draft) -> None:
 
 
 def on_restored(rules: ReplicationRules, state: Draft, lineage: Lineage) -> None:
-    """Record that the local copy has all of the pool's state as of now, so that its lag is measured
-    from now. Call this after an operator has restored or adopted the version `lineage`.
-    """
+    """Measure the lag from now, because an operator has just restored or adopted `lineage`."""
     term = lineage.version.term
     on_break_taken(rules, state)
     mine = replace(state.lag.match(rules.me), led=term, copied_until=state.now)
@@ -334,12 +286,10 @@ def on_restored(rules: ReplicationRules, state: Draft, lineage: Lineage) -> None
 
 
 def on_advert(rules: ReplicationRules, state: Draft, peer: Peer, advert: Advert) -> None:
-    """Update the time at which the local copy last had all writes, from what the peer's status
-    message `advert` says about the peer's version.
+    """Apply what the advert proves, or remember the proof until its version is installed here.
 
-    If that version is not installed here yet, remember the peer's statement until it is. The ages
-    in the message are corrected for its delay, because this process may have been frozen, or the
-    link may be slow.
+    The ages in the advert are corrected for its delay, because this process may have been frozen,
+    or the link may be slow.
     """
     late_ms = extra_delay(peer, advert, state.now)
     hearsay.adopt_end_of_leadership(rules, state, advert, late_ms)
@@ -360,12 +310,7 @@ def on_advert(rules: ReplicationRules, state: Draft, peer: Peer, advert: Advert)
 def proof_of(
     state: State, peer: Peer, advert: Advert, lineage: Lineage, sent_at: Millis
 ) -> LagProof:
-    """Return what the peer's status message `advert` proves about the peer's version `lineage`: the
-    time at which that version had all writes, and up to which term that is known.
-
-    The result also says whether the peer is the leader, was the last leader, or only repeats what
-    it has heard. `sent_at` is when the message was sent, on the local clock.
-    """
+    """Return what the advert proves about `lineage`. `sent_at` is on the local clock."""
     current_at = Millis(sent_at - advert.age_ms) if advert.age_ms < UNKNOWN_MS else LONG_AGO
     if advert.leads:
         source = Source.FINAL if advert.is_final else Source.LEADER
@@ -382,10 +327,7 @@ def proof_of(
 
 
 def has_lost_store(state: State, peer: Peer, lineage: Lineage) -> bool:
-    """Return whether the peer has evidently lost its stored versions. That is so if the version
-    `lineage`, which it reports now, is older than a version that the peer itself recorded as the
-    leader.
-    """
+    """Return whether the peer reports an older version than one that it took as the leader."""
     known = state.known
     # The copy of such a peer says nothing about what its scheduler had written.
     is_peers = known is not None and known.term == state.lag.match(peer.name).led
@@ -393,7 +335,7 @@ def has_lost_store(state: State, peer: Peer, lineage: Lineage) -> bool:
 
 
 def is_held(state: State, lineage: Lineage) -> bool:
-    """Return whether the version on this head node has all writes that are in `lineage`.
+    """Return whether the held version has all writes that are in `lineage`.
 
     It is not enough that `lineage` is an ancestor, because a restore or a deletion may lie between
     the two.
@@ -402,11 +344,7 @@ def is_held(state: State, lineage: Lineage) -> bool:
 
 
 def apply(state: Draft, proof: LagProof) -> None:
-    """Use a peer's statement that the version `proof.lineage` had all writes at a certain time, to
-    shorten the lag of the local copy.
-
-    Call this only if the held version has all writes of `proof.lineage`.
-    """
+    """Shorten the lag by a proof. Call this only if `is_held` is true of `proof.lineage`."""
     record, match = state.lag, state.lag.match(proof.peer)
     match = replace(match, copied_until=max(match.copied_until, proof.complete_at))
     ours = max(state.provenance.term, state.version.term if state.version else NO_TERM)
@@ -426,21 +364,14 @@ def apply(state: Draft, proof: LagProof) -> None:
 
 
 def later(old: Confirmation, new: Confirmation) -> Confirmation:
-    """Return the more useful of two confirmations that the local copy was current.
-
-    The one of the higher term wins. Within a term, a confirmation from after the scheduler's end
-    wins, and otherwise the later one.
-    """
+    """Return the more useful of two confirmations."""
     return max(old, new, key=lambda one: (one.term, one.is_final, one.at))
 
 
 def on_installed(state: Draft, *, continues_last: bool) -> None:
-    """Update the record from which the lag is computed, after a version was installed here. The
-    peers' earlier statements about when that version had all writes take effect now.
+    """Apply the proofs that have waited for the version that was just installed.
 
-    `continues_last` is True if the installed version is the previous held version plus a
-    scheduler's writes. If it is False, as after a restore, all times recorded for the previous
-    version are discarded.
+    `continues_last` says whether that version continues the previous held version.
     """
     if not continues_last:
         state.lag = without_times(state.lag)
@@ -453,8 +384,7 @@ def on_installed(state: Draft, *, continues_last: bool) -> None:
 
 
 def shortest_delay(peer: Peer, advert: Advert, now: Millis) -> Millis | None:
-    """Return the shortest travel time of this peer's status messages so far, including `advert`,
-    which arrives at `now`. Return None if no message had a time of sending.
+    """Return the shortest travel time of the peer's adverts, or None if none had a `sent_at`.
 
     A travel time is the arrival on our clock minus the sending on the peer's clock, so it may be
     negative.
@@ -469,7 +399,7 @@ def shortest_delay(peer: Peer, advert: Advert, now: Millis) -> Millis | None:
 
 
 def extra_delay(peer: Peer, advert: Advert, now: Millis) -> int:
-    """Return how many milliseconds longer than usual this message of the peer was on its way.
+    """Return how many milliseconds longer than usual the advert was on its way.
 
     Example: the time of arrival minus `sent_at` is usually 70.0 s, and now it is 72.0 s. The
     message is 2 s late.

@@ -1,5 +1,4 @@
-"""After a restart of the whole pool, these functions make a new leader wait for the head node that
-led last.
+"""Makes a new leader wait for the head node that led last, after a restart of the whole pool.
 
 If all head nodes are rebooted at once, the leader's last writes reach no other machine. They are on
 the leader's own disk, and that machine may be the last one to come back. Its replication daemon
@@ -18,12 +17,10 @@ from hadelect.core.vocabulary import Millis, Name
 
 
 def awaited(rules: ReplicationRules, state: State) -> Name | None:
-    """Return the name of the previous leader, if this head node should not start the scheduler yet
-    because that one may still deliver newer writes. Otherwise return None.
+    """Return the previous leader, if our start must wait for its last writes.
 
-    This happens after a restart of the whole pool. The wait ends at the latest
-    REPLICATION_FLUSH_TIMEOUT after this daemon's start, when an operator accepts a loss, or shortly
-    before the lag would exceed REPLICATION_MAX_LAG.
+    The wait ends at the latest REPLICATION_FLUSH_TIMEOUT after this daemon's start, when an
+    operator accepts a loss, or shortly before the lag would exceed REPLICATION_MAX_LAG.
     """
     term = state.terms.last_start
     last = state.peer(Name(lineages.leader_of(rules, term)))
@@ -39,9 +36,7 @@ def awaited(rules: ReplicationRules, state: State) -> Name | None:
 
 
 def may_bring_more(rules: ReplicationRules, state: State, last: Peer) -> bool:
-    """Return whether the last leader may still deliver newer writes, because its replication daemon
-    has not connected yet or is still making its last version.
-    """
+    """Return whether the last leader has not connected yet, or is still making its last version."""
     if last.heard_at == LONG_AGO:
         return True
     is_busy = last.advert is None or not (last.advert.sure or last.advert.leads)
@@ -49,7 +44,6 @@ def may_bring_more(rules: ReplicationRules, state: State, last: Peer) -> bool:
 
 
 def announce_wait(rules: ReplicationRules, state: Draft) -> None:
-    """Write to the log that the start of the scheduler waits for the last leader, if it does."""
     if name := awaited(rules, state):
         left = (state.began + rules.flush_ms - state.now) / 1000
         words = f"waits up to {left:.0f} s for {name}, which led last and may have later writes"
@@ -57,11 +51,10 @@ def announce_wait(rules: ReplicationRules, state: Draft) -> None:
 
 
 def delays_prepare(rules: ReplicationRules, state: Draft) -> bool:
-    """Return whether HAD's request to prepare a start of the scheduler must still wait, because the
-    head node that led last may yet deliver newer writes.
+    """Return whether the open Prepare must still wait for the last leader.
 
-    While the request waits, also postpone the deadline by which the peers must report their
-    versions. So the last leader has time to report once it is back.
+    If so, also postpone the deadline for the peers' answers, so that the last leader has time to
+    answer once it is back.
     """
     preparing = state.had.preparing
     if preparing is None or awaited(rules, state) is None:

@@ -1,12 +1,4 @@
-"""These functions find the newest version of the state, the head node that has it, and the version
-that our next one must follow.
-
-A lineage is a version together with its ancestry.
-
-1. The version with the highest term and sequence is the newest. It does not matter which head node
-   has it.
-2. A peer is reachable only if its stream is open, and it has sent a message within `silent_ms`.
-"""
+"""Finds the newest version, the head node that has it, and the parent of our next version."""
 
 from collections.abc import Iterator
 
@@ -24,18 +16,14 @@ from hadelect.core.vocabulary import Name, Term
 
 
 def reachable(rules: ReplicationRules, state: State) -> Iterator[tuple[Peer, Lineage | None]]:
-    """Yield each peer that is connected and has sent its status within `rules.silent_ms`, together
-    with the version that the peer has (or None).
-    """
+    """Yield each peer that is connected and not silent, together with the peer's version."""
     for peer in state.peers:
         if peer.up and peer.advert and state.now - peer.heard_at < rules.silent_ms:
             yield peer, peer.advert.lineage
 
 
 def unreachable(rules: ReplicationRules, state: State) -> tuple[tuple[Name, str], ...]:
-    """Return the name of each head node whose replication daemon is not connected or is silent,
-    together with the reason.
-    """
+    """Return each peer that is not connected or is silent, together with the reason."""
     silent = "it does not answer"
     return tuple(
         [
@@ -51,9 +39,8 @@ def newest_reachable(
 ) -> tuple[Lineage | None, Peer | None]:
     """Return the newest version that is here or on a reachable peer, and the peer to fetch it from.
 
-    The version is None if there is none. The peer is None if no fetch is needed or possible. If
-    several peers have the version, the leader is preferred. Peers in `without` are ignored, and so
-    are peers from which a fetch has just failed.
+    The peer is None if no fetch is needed or possible. The leader is preferred to other peers.
+    Peers in `without` are ignored, and so are peers from which a fetch has just failed.
     """
     lineage, holder = state.held, None
     for peer, theirs in reachable(rules, state):
@@ -69,28 +56,21 @@ def newest_reachable(
 
 
 def received_version(state: State) -> Version | None:
-    """Return the version that is fetched but not installed yet, or None if there is none."""
     return state.received.version if state.received else None
 
 
 def leader_of(rules: ReplicationRules, term: Term) -> Name | str:
-    """Return the name of the head node that led `term`, or "a former member", for use in a
-    message.
-    """
     return rules.leader_of(term) or "a former member"
 
 
 def has_heard_all(rules: ReplicationRules, state: State) -> bool:
-    """Return whether the wait for the peers after this daemon's start is over: every peer has
-    reported its version, or 5 s (`rules.young_ms`) have passed.
-    """
+    """Return whether our wait for the peers' first adverts after the daemon's start is over."""
     waited = state.now >= state.began + rules.young_ms
     return waited or all(peer.advert is not None for peer in state.peers)
 
 
 def lineage_to_continue(rules: ReplicationRules, state: State, term: Term) -> Lineage | None:
-    """Return the parent of the next version that this head node records in `term`. That is normally
-    the held version, or None if there is none.
+    """Return the parent of our next version in `term`, which is normally the held version.
 
     If this head node has lost versions of `term` that its peers still know, the result has the
     highest version number that they know. So no number is used twice.
@@ -119,19 +99,12 @@ def lineage_to_continue(rules: ReplicationRules, state: State, term: Term) -> Li
 
 
 def may_write(state: State, term: Term) -> bool:
-    """Return whether this head node may take versions in `term`. It may not if it already has a
-    version of a higher term.
-    """
+    """Return whether we may take versions in `term`."""
     return state.held is None or state.held.version.term <= term
 
 
 def origin_to_continue(state: State) -> Origin | None:
-    """Return the origin (the id of the state) that the next version taken here must carry, or None
-    if no id is known.
-
-    That is the origin of the previous version. If there is none, it is the id under which HAD has
-    started the scheduler.
-    """
+    """Return the origin that our next version must carry, or None if no state id is known."""
     mark = state.had.update.mark
     if state.held is not None and state.held.origin is not None:
         return state.held.origin
@@ -139,8 +112,5 @@ def origin_to_continue(state: State) -> Origin | None:
 
 
 def learn_version(state: Draft, version: Version | None) -> None:
-    """Record `version` as the newest version that is known to exist, unless a newer one is
-    known.
-    """
     if newer(version, state.known):
         state.known = version

@@ -1,6 +1,4 @@
-"""These functions handle the operator's commands `hadelect state accept`, `state restore` and
-`state adopt`.
-"""
+"""Handles the operator's commands `hadelect state accept`, `state restore` and `state adopt`."""
 
 from hadelect.core.frozen import replace
 from hadelect.core.replication import lag, verdict
@@ -61,8 +59,7 @@ def remedy_for(asked: AskRestore) -> str:
 
 
 def _ask_had() -> str:
-    """Return the advice for an operator whose `state restore` went directly to this daemon while
-    the pool has a leader.
+    """Return the advice for a `state restore` that came directly although the pool has a leader.
 
     A restore must then go through the leader's HAD, which stops the scheduler first.
     """
@@ -75,9 +72,7 @@ def _ask_had() -> str:
 
 
 def restore_refusal(state: State, remedy: str) -> str:
-    """Return why a restore or an adoption is not possible on this head node now, or "" if it is
-    possible. `remedy` is the advice to add if the pool has a leader.
-    """
+    """Return why a restore or an adoption is not possible here now, or "" if it is possible."""
     if state.restoring is not None or state.activity in {Activity.PREPARING, Activity.FLUSHING}:
         return "other work on the state is under way here: try again in a moment"
     if state.activity is Activity.WRITING:
@@ -87,10 +82,9 @@ def restore_refusal(state: State, remedy: str) -> str:
 
 
 def drop_waiting_restore(state: Draft) -> None:
-    """Fail the operator's restore or adoption if it has not begun yet.
+    """Fail a restore or adoption that has not begun yet, because the pool has a leader again.
 
-    This is called when the pool has a leader again. If the restore ran later, it would undo the
-    writes of that leader's scheduler.
+    If the restore ran later, it would undo the writes of that leader's scheduler.
     """
     if state.restoring is not None and not isinstance(state.job.work, Restore):
         remedy = remedy_for(state.restoring)

@@ -1,5 +1,4 @@
-"""The replication policy decides which version of the state is taken, offered, fetched, saved and
-started on.
+"""Decides which version of the state is taken, offered, fetched, saved and started on.
 
 The policy is one state machine, like the election: step(rules, state, event, now) -> (state,
 effects). The two machines share no state. HAD tells the policy who leads, and the policy reports to
@@ -97,9 +96,7 @@ from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
 
 def boot(rules: ReplicationRules, found: Found, now: Millis) -> Decision:
-    """Return the first state and effects of a replication daemon that has just started, from what
-    it has found on its disk.
-    """
+    """Return the first state and effects of a daemon that has just started."""
     held, received, record = found.held, found.received, provenance.at_boot(rules, found)
     scan_due = Millis(now + rules.interval_ms)
     known = newest([one.version if one else None for one in (held, received)] + [found.known])
@@ -124,9 +121,7 @@ def boot(rules: ReplicationRules, found: Found, now: Millis) -> Decision:
 
 
 def step(rules: ReplicationRules, state: State, event: Event, now: Millis) -> Decision:
-    """Decide what the replication daemon does about one event at the time `now`. Return the next
-    state, and the effects that the daemon must carry out. `state` itself is not changed.
-    """
+    """Return the next state and the effects for one event. `state` itself is not changed."""
     draft = Draft.of(state)
     draft.now = now
     if state.awaits_had and now > wake_at(rules, state) + rules.beat_ms:
@@ -141,8 +136,7 @@ def step(rules: ReplicationRules, state: State, event: Event, now: Millis) -> De
 
 
 def facts_about_last_end(state: State) -> tuple[Term, Term, Term, Millis, bool]:
-    """Return five values that describe how the last scheduler ended. Whenever one of them changes,
-    they must be written to disk at once.
+    """Return the facts about the last scheduler's end. A change must be written to disk at once.
 
     1. The term whose leader has confirmed that the local copy has all its writes.
     2. The last term in which the local scheduler was stopped on purpose.
@@ -157,11 +151,7 @@ def facts_about_last_end(state: State) -> tuple[Term, Term, Term, Millis, bool]:
 
 
 def finish_step(rules: ReplicationRules, state: Draft) -> Decision:
-    """Do what is due after every event, and return the next state with all effects.
-
-    Go on with HAD's requests to prepare a start or to copy the last writes. Begin the next work on
-    the files. Send the reports that are due to HAD and to the peers.
-    """
+    """Do what is due after every event, and return the next state with all effects."""
     reports.persist(state)
     if not late_leader.delays_prepare(rules, state):
         prepare.continue_prepare(rules, state)
@@ -254,11 +244,7 @@ def on_had_event(
 
 
 def on_leader_update(rules: ReplicationRules, state: Draft, update: LeaderUpdate) -> None:
-    """Store HAD's news about who leads.
-
-    If the local scheduler has started, begin to take versions of its files. If it has ended, make a
-    version of its last writes due.
-    """
+    """Store HAD's news about who leads, and react if our scheduler has started or ended."""
     before, wrote = state.had, state.writes
     same = update.leads and update.term == before.update.term
     state.had = replace(
@@ -291,11 +277,7 @@ def on_leader_update(rules: ReplicationRules, state: Draft, update: LeaderUpdate
 
 
 def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
-    """Begin to record versions of the state in this head node's new term, because HAD reports that
-    the local scheduler was started or runs in that term.
-
-    Warn if the scheduler was started on an older version than the newest known one.
-    """
+    """Begin to take versions in our new term, in which HAD has started the scheduler."""
     had, term = state.had, state.had.update.term
     lost = newer(state.known, state.version) and state.known != had.given_up
     flushing = had.flushing and replace(had.flushing, term=term, snapped=False)
@@ -328,9 +310,7 @@ def on_controllee_started(state: Draft) -> None:
 
 
 def on_controllee_ended(state: Draft) -> None:
-    """Record that the local scheduler has ended. Make a new version of its files due at once, even
-    after a recent failure, because its last writes may be in no version yet.
-    """
+    """Make a version due at once, because the scheduler's last writes may be in no version yet."""
     state.writer = replace(state.writer, own_end=state.now)
     # Until that version is taken, anybody's changes would be mistaken for the scheduler's.
     state.job = replace(state.job, again_at=state.now)
@@ -347,7 +327,7 @@ def on_controllee_ended(state: Draft) -> None:
 
 
 def on_changed(state: Draft, event: Changed) -> None:
-    """Record that somebody has written to the scheduler's files.
+    """Record a write to the live files.
 
     If no scheduler runs here, the files should not change. They must then be compared fully again
     before any start.
@@ -359,10 +339,7 @@ def on_changed(state: Draft, event: Changed) -> None:
 
 
 def on_checked(rules: ReplicationRules, state: Draft, event: Checked) -> None:
-    """Record that the file watcher has noticed all writes to the scheduler's files before
-    `event.at`. If this head node leads and its files are unchanged, tell the standbys at once that
-    its version is still current.
-    """
+    """Record the watcher's check. An idle leader tells the standbys at once that it is idle."""
     state.live = replace(state.live, checked_at=max(state.live.checked_at, event.at))
     if state.writes and state.clean:
         state.live = replace(state.live, idle=True)
@@ -379,9 +356,7 @@ def lag_at(rules: ReplicationRules, state: State, now: Millis) -> Millis:
 
 
 def wake_at(rules: ReplicationRules, state: State) -> Millis:
-    """Return the next time at which `step` must be called, with a Tick, even if no other event
-    comes. That is the earliest deadline, or the time of the next regular report or comparison.
-    """
+    """Return when `step` must be called with a Tick, even if no other event comes."""
     sent, had = state.sent, state.had
     due: list[int] = [sent.advert_due, sent.report_due, state.live.scan_due, state.job.again_at]
     due += [state.began + rules.young_ms, had.away_until]
@@ -403,9 +378,7 @@ def wake_at(rules: ReplicationRules, state: State) -> Millis:
 
 
 def on_stream_changed(rules: ReplicationRules, state: Draft, event: PeerUp | PeerDown) -> None:
-    """Record that the stream to another replication daemon has opened or closed, and forget the
-    status that this daemon sent on the old stream.
-    """
+    """Record that a peer's stream has opened or closed, and forget the peer's old advert."""
     peer = state.peer(event.name)
     if peer is None:
         return
@@ -443,11 +416,9 @@ def on_advert(rules: ReplicationRules, state: Draft, event: Heard) -> None:
 
 
 def with_our_origin(state: State, advert: Advert) -> Advert:
-    """Return a peer's status message `advert`. If it reports the very version that we hold, its
-    `origin` (the id of the state) is replaced by ours.
+    """Return the advert, with our `origin` if it reports the very version that we hold.
 
-    A peer of an earlier release sends no such id. Without this correction, its version would not
-    compare equal to ours.
+    A peer of an earlier release sends no origin, so its version would not compare equal to ours.
     """
     held, lineage = state.held, advert.lineage
     if (
@@ -464,8 +435,6 @@ def warn_of_conflict(state: Draft, peer: Peer, advert: Advert) -> None:
     """Warn if the peer has a version with the same number as ours, but with other content.
 
     This means that a head node has lost its stored versions, or that somebody has manipulated them.
-    If the peer leads, also mark our files as changed, so that they are saved before they are
-    replaced.
     """
     version = advert.lineage.version if advert.lineage else None
     if not conflicting(version, state.version):

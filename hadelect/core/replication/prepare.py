@@ -1,4 +1,4 @@
-"""These functions answer Prepare, which is HAD's request for permission to start the scheduler.
+"""Answers Prepare, which is HAD's request for permission to start the scheduler.
 
 HAD gets the permission once the files have the newest state that can be reached. Otherwise it gets
 a refusal. If our copy is ready and nothing newer is known, the permission is given at once. In all
@@ -39,10 +39,7 @@ from hadelect.core.vocabulary import Millis
 
 
 def on_prepare(rules: ReplicationRules, state: Draft, asked: Prepare) -> None:
-    """Permit HAD at once to start the scheduler, if the local copy needs no work and no newer
-    version is known. Otherwise remember HAD's request `asked`, and ask all peers for their
-    versions.
-    """
+    """Permit the start at once if possible, and otherwise ask all peers for their versions."""
     terms.on_version_mentioned(rules, state, asked.known)
     terms.on_started(rules, state, asked.after)
     if needs_no_work(rules, state):
@@ -59,12 +56,7 @@ def on_prepare(rules: ReplicationRules, state: Draft, asked: Prepare) -> None:
 
 
 def needs_no_work(rules: ReplicationRules, state: State) -> bool:
-    """Return whether a new leader may start its scheduler at once, without asking the peers for
-    their versions.
-
-    It may if its files are ready, no newer version is known, and the previous leader is not still
-    searching its own files for last writes.
-    """
+    """Return whether a new leader may start its scheduler without asking the peers first."""
     if state.writes or newer(state.known, state.version) or not verdict(rules, state).ready:
         return False
     last_leader = rules.leader_of(state.terms.last_start)
@@ -75,9 +67,7 @@ def needs_no_work(rules: ReplicationRules, state: State) -> bool:
 
 
 def continue_prepare(rules: ReplicationRules, state: Draft) -> None:
-    """Take the next step towards answering HAD's request to start the scheduler: scan, take a
-    version, fetch, install, permit or refuse. Do nothing if no request is open.
-    """
+    """Take the next step towards answering the open Prepare, if there is one."""
     preparing = state.had.preparing
     if preparing is None:
         return
@@ -104,12 +94,7 @@ def must_take_own_files(rules: ReplicationRules, state: State) -> bool:
 
 
 def get_newest(rules: ReplicationRules, state: Draft, preparing: Preparing) -> None:
-    """Begin to fetch or install the newest reachable version, for a scheduler that HAD wants to
-    start.
-
-    If there is nothing to fetch or install, repair the local copy, or permit or refuse the start on
-    it.
-    """
+    """Begin to fetch or install the newest reachable version, or else go on with our own copy."""
     lineage, holder = lineages.newest_reachable(rules, state, preparing.without)
     got = state.received
     # A leader that has started its scheduler never changes to another lineage.
@@ -126,9 +111,6 @@ def get_newest(rules: ReplicationRules, state: Draft, preparing: Preparing) -> N
 
 
 def cancel_useless_fetch(rules: ReplicationRules, state: Draft, preparing: Preparing) -> None:
-    """Cancel the running fetch if its source is disconnected, or if its version is not the newest
-    reachable one.
-    """
     doing = state.job.work
     if not isinstance(doing, Fetch):
         return
@@ -139,9 +121,6 @@ def cancel_useless_fetch(rules: ReplicationRules, state: Draft, preparing: Prepa
 
 
 def waits_for_peers(rules: ReplicationRules, state: State, preparing: Preparing) -> bool:
-    """Return whether a new leader should still wait for its peers to report their versions, before
-    it chooses the version to start on.
-    """
     if state.now >= preparing.until:
         return False
     lineage, _ = lineages.newest_reachable(rules, state, preparing.without)
@@ -155,11 +134,7 @@ def waits_for_peers(rules: ReplicationRules, state: State, preparing: Preparing)
 
 
 def start_on_own_copy(rules: ReplicationRules, state: Draft, preparing: Preparing) -> None:
-    """Repair the local files if they need it. Otherwise permit or refuse the start of the scheduler
-    on them.
-
-    This is called when no newer version than ours can be fetched.
-    """
+    """Repair the live files if they need it. Otherwise permit or refuse the start on them."""
     if state.held is not None and must_repair(state) and not may_start_unrepaired(state):
         work.begin(state, work.install(rules, state, state.held))
         return
@@ -189,14 +164,7 @@ def needs_consent(rules: ReplicationRules, state: State) -> bool:
 
 
 def may_start_unrepaired(state: State) -> bool:
-    """Return whether the scheduler may start without first resetting its missing or changed files
-    to the held version.
-
-    - If the files are missing, return True only if an operator has accepted an empty state for this
-      start, or for an earlier start in this term.
-    - If the files are changed, return True only if the stored held version is damaged, and either
-      an operator has accepted a loss or a power cut has left these files.
-    """
+    """Return whether the scheduler may start although its files are missing or were changed."""
     if state.live.missing:
         return bool(state.consent.empty) or began_empty(state)
     return state.held_is_damaged and (
@@ -205,18 +173,15 @@ def may_start_unrepaired(state: State) -> bool:
 
 
 def began_empty(state: State) -> bool:
-    """Return whether the scheduler was started without any files in this term, and no version has
-    been taken since.
-    """
+    """Return whether the scheduler started without files in this term, and has no version yet."""
     return state.writes and state.provenance.gap is BreakCause.EMPTY_START
 
 
 def may_fetch_later(rules: ReplicationRules, state: State, preparing: Preparing) -> bool:
-    """Return whether a newer version, whose download has failed, may still be obtained later. The
-    scheduler should then not start on the older copy yet.
+    """Return whether a start should wait for a newer version whose fetch has failed.
 
-    Return False if no download has failed. Also return False if there is no hope left: each source
-    has failed `work.TRIES` times, and no other head node took over when this one refused to start.
+    There is no hope left once each source has failed `work.TRIES` times, and no other head node
+    took over when this one refused to start.
     """
     failing = [peer for peer in state.peers if peer.name in preparing.without]
     hopeless = all(peer.failures >= work.TRIES for peer in failing)
@@ -225,9 +190,7 @@ def may_fetch_later(rules: ReplicationRules, state: State, preparing: Preparing)
 
 
 def what_would_be_lost(rules: ReplicationRules, state: State, preparing: Preparing) -> str:
-    """Return a phrase for operators that says what a start on the local copy would lose, such as
-    "cm1 led since, and what it wrote is not here". Return "" if no loss is known.
-    """
+    """Return a phrase that says what a start on our copy would lose, or "" if no loss is known."""
     if state.writes:
         return ""
     ours = f"here is {state.version}" if state.version else "this head node has no copy"
@@ -251,12 +214,7 @@ def what_would_be_lost(rules: ReplicationRules, state: State, preparing: Prepari
 
 
 def how_to_get_it(rules: ReplicationRules, state: State) -> str:
-    """Return the operator's advice for a start that was refused because the newest state is out of
-    reach.
-
-    The advice is to bring a head node back, or to accept the loss. It mentions the last leader if
-    that head node is disconnected, and otherwise all disconnected head nodes.
-    """
+    """Return the advice for a start that was refused because the newest state is out of reach."""
     away = [peer.name for peer in state.peers if not peer.up]
     last = lineages.leader_of(rules, state.terms.last_start)
     who = last if last in away else " or ".join(away)
@@ -280,11 +238,7 @@ def loss_in_words(rules: ReplicationRules, state: State) -> str:
 
 
 def finish_prepare(rules: ReplicationRules, state: Draft, request: int, lost: str) -> None:
-    """Answer HAD's request number `request` with the permit to start the scheduler.
-
-    `lost` says in words which changes this start loses, and is logged as a warning. It is "" if the
-    start loses nothing.
-    """
+    """Permit the start. `lost` is the result of `what_would_be_lost`."""
     because = ""
     if lost:
         why = f"accepted: {state.consent.loss}" if state.consent.loss else "within the limit"
@@ -292,7 +246,7 @@ def finish_prepare(rules: ReplicationRules, state: Draft, request: int, lost: st
         state.warn(Matter.LOSS, because, state.known)
     if must_repair(state) and not state.shares_with:
         because = start_unrepaired(state)
-    if state.writes:  # This is a restart, so no new term begins that would use up the consent.
+    if state.writes:  # A restart begins no new term that would use up the consent.
         state.consent = replace(state.consent, loss="", empty="")
     given_up = state.known if lost else None
     state.had = replace(state.had, preparing=None, refused="", given_up=given_up)
@@ -303,9 +257,7 @@ def finish_prepare(rules: ReplicationRules, state: Draft, request: int, lost: st
 
 
 def start_unrepaired(state: Draft) -> str:
-    """Record that the scheduler will start although its files are missing, or differ from the last
-    version and cannot be repaired. Log a warning, and return its text.
-    """
+    """Record a start on files that are missing or cannot be repaired, and return the warning."""
     term = state.had.update.term
     if state.live.missing:
         why = state.consent.empty or "at the first start of this leadership"

@@ -1,6 +1,6 @@
-"""These functions keep the provenance up to date, which is the record of who last wrote the live
-files (STATE_FILE). Only files on which this head node's scheduler has run may become a new version
-of the state.
+"""Keeps the provenance up to date, which is the record of who last wrote the live files.
+
+Only files on which this head node's scheduler has run may become a new version of the state.
 
 The record is in one of six phases. In the first three, the files may become a version. In the
 others, the newest version replaces them.
@@ -25,7 +25,7 @@ from hadelect.core.replication.versions import BreakCause, Lineage, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
 # After a power cut, the held version replaces the live files if they were written at most this long
-# after it. The version's age comes from the last note, which may be 11 s old.
+# after it. The version's age comes from the last note, which may be `note_ms + slow_beat_ms` old.
 RECENT_MS = 15_000
 OURS = (Phase.RUNNING, Phase.ENDED, Phase.EDITED)
 
@@ -44,12 +44,10 @@ OURS = (Phase.RUNNING, Phase.ENDED, Phase.EDITED)
 
 
 def may_become_version(state: State) -> bool:
-    """Return whether the scheduler's files on this head node may be recorded as a new version of
-    the state.
+    """Return whether the live files may be recorded as a new version of the state.
 
-    They may if the local scheduler was the last to run on them, and they are still in the same
-    directory. There is one exception: a former leader's files may not if somebody has edited them
-    and a newer version is known.
+    They may if our scheduler was the last to run on them, and they are still in the same directory.
+    But a former leader's files may not if somebody has edited them and a newer version is known.
     """
     phase = state.provenance.phase
     if phase is Phase.EDITED and not state.writes and newer(state.known, state.version):
@@ -58,19 +56,13 @@ def may_become_version(state: State) -> bool:
 
 
 def are_remains_of_deletion(state: State) -> bool:
-    """Return whether the state was deleted under the scheduler, so that the files have only what
-    the scheduler wrote while it stopped.
-    """
+    """Return whether the files have only what a stopping scheduler wrote into a deleted state."""
     record = state.provenance
     return record.phase is Phase.REPLACED and record.gap is BreakCause.VANISHED
 
 
 def has_unsaved_writes(state: State) -> bool:
-    """Return whether the scheduler's files have changes that are in no version yet, and that this
-    head node may still make a version of.
-
-    It may not do so once a version of a later term has arrived.
-    """
+    """Return whether the live files have changes that we may still make a version of."""
     live, got, term = state.live, state.received, state.provenance.term
     overtaken = got is not None and got.version.term > term
     ours = may_become_version(state) and lineages.may_write(state, term) and not overtaken
@@ -78,9 +70,7 @@ def has_unsaved_writes(state: State) -> bool:
 
 
 def complete_term(state: State) -> Term:
-    """Return the last term in which the local scheduler ran, if all that it wrote is still on this
-    machine. Otherwise return NO_TERM.
-    """
+    """Return our scheduler's last term if all its writes are still here, or else NO_TERM."""
     record = state.provenance
     out_of_reach = record.phase is Phase.RUNNING and state.live.other_directory
     return NO_TERM if out_of_reach or are_remains_of_deletion(state) else record.term
@@ -90,12 +80,10 @@ def complete_term(state: State) -> Term:
 
 
 def at_boot(rules: ReplicationRules, found: Found) -> Provenance:
-    """Return the record of who last wrote the scheduler's files, for a daemon that has just
-    started. `found` is what the daemon has read from its disk.
+    """Return the provenance of a daemon that has just started, which is normally the stored one.
 
-    The result is normally the stored record. If the scheduler has started or ended while the daemon
-    was down, the result says that nobody watched the files. Then the held version becomes a saved
-    copy before the next version is recorded.
+    If the scheduler has started or ended while the daemon was down, the gap is UNWATCHED. Then the
+    held version becomes a saved copy before the next version is recorded.
     """
     record = found.provenance or from_catalog(rules, found.held, found.store)
     if found.held is not None and record.term < found.held.version.term:
@@ -110,12 +98,7 @@ def at_boot(rules: ReplicationRules, found: Found) -> Provenance:
 
 
 def with_power_cut_bound(lag: LagRecord, record: Provenance) -> LagRecord:
-    """Return the lag record `lag`, making sure that it counts the writes that a power cut may have
-    lost.
-
-    If `record` says that a power cut has left the scheduler's files, but `lag` counts no such loss,
-    the result counts 15 s (RECENT_MS).
-    """
+    """Return `lag`, making sure that it counts the writes that a power cut may have lost."""
     # The two records are stored separately, so a full disk or a second power cut may have lost the
     # newer `lag`.
     is_forgotten = record.phase is Phase.CRASHED and not lag.cut_ms
@@ -123,13 +106,7 @@ def with_power_cut_bound(lag: LagRecord, record: Provenance) -> LagRecord:
 
 
 def from_catalog(rules: ReplicationRules, held: Lineage | None, store: int) -> Provenance:
-    """Return a guess of who last wrote the scheduler's files, for a disk that has no record of
-    that.
-
-    If this head node recorded the held version itself, assume that its scheduler may have written
-    since. Otherwise treat the files as a standby's copy. `store` is the id of the local store, by
-    which its own versions are recognized.
-    """
+    """Guess the provenance for a disk that has no record of it. `store` is our store's id."""
     # The term decides only if the version has no store id, because under an earlier HAD_LIST that
     # term may have belonged to another head node.
     if held is None or not (held.store == store if held.store else rules.wrote(held.version)):
@@ -138,12 +115,10 @@ def from_catalog(rules: ReplicationRules, held: Lineage | None, store: int) -> P
 
 
 def cut_before(record: Provenance, found: Found, now: Millis) -> Millis | None:
-    """Return the time that decides, after a reboot, whether to trust the scheduler's files. If they
-    were last changed before that time, they may be half-written, and the held version normally
-    replaces them. If they were changed later, they are kept.
+    """Return the time that decides, after a reboot, whether to trust the live files.
 
-    `record` says who last wrote the files, and `found` is what the daemon has read from its disk.
-    Return None if there was no reboot, or if the files are not the local scheduler's.
+    Files that were last changed before that time may be half-written, and the held version normally
+    replaces them. Return None if there was no reboot, or if the files are not our scheduler's.
     """
     if not found.rebooted or record.phase not in OURS:
         return None
@@ -156,12 +131,7 @@ def cut_before(record: Provenance, found: Found, now: Millis) -> Millis | None:
 
 
 def on_started(state: Draft) -> None:
-    """Record that the local scheduler was started on the live files, which makes them the pool's
-    state.
-
-    If these files do not come from the held version, also record why, for example because they were
-    deleted or another disk was mounted. The next version will carry that reason.
-    """
+    """Record that our scheduler was started on the live files, which makes them the state."""
     gap = state.provenance.gap
     if state.live.missing and state.consent.empty:
         gap = BreakCause.EMPTY_START
@@ -176,13 +146,12 @@ def on_started(state: Draft) -> None:
 
 
 def have_vanished(state: State) -> bool:
-    """Return whether the scheduler's files were found missing, and have not been repaired since."""
+    """Return whether the live files were found missing, and have not been repaired since."""
     return bool(state.live.missing) or state.provenance.phase is Phase.REPLACED
 
 
 def on_stop_begun(state: Draft) -> None:
-    """If the scheduler's files are missing when HAD begins to stop the scheduler, mark them so that
-    what the scheduler still writes does not become a version.
+    """Keep what a stopping scheduler writes into a deleted state from becoming a version.
 
     Example: after `rm -rf STATE/*`, slurmctld saves its list of jobs at SIGTERM, but not their
     scripts. A start on those files would fail every pending job.
@@ -193,12 +162,6 @@ def on_stop_begun(state: Draft) -> None:
 
 
 def on_scanned(state: Draft, event: Scanned) -> None:
-    """Update the record of who last wrote the scheduler's files, after they were compared with the
-    last version.
-
-    `event` has the result. It may show that the files are unchanged, missing, edited, or left by a
-    power cut.
-    """
     record, cut = state.provenance, state.live.cut_before
     if record.phase is Phase.COPY:
         on_copy_scanned(state, event)
@@ -216,8 +179,7 @@ def on_scanned(state: Draft, event: Scanned) -> None:
 
 
 def on_copy_scanned(state: Draft, event: Scanned) -> None:
-    """Record whether the comparison `event` has found that somebody edited this head node's copy
-    between its election and the start of the scheduler.
+    """Record whether somebody edited our copy between our election and the scheduler's start.
 
     The scheduler may start on these files without a repair. Its first version is then marked as
     edited.
@@ -229,11 +191,9 @@ def on_copy_scanned(state: Draft, event: Scanned) -> None:
 
 
 def is_emptied_by_cut(state: State, event: Scanned) -> bool:
-    """Return whether a power cut, rather than a deletion, explains why the comparison `event` has
-    found the scheduler's files empty.
+    """Return whether a power cut, rather than a deletion, explains why the live files are empty.
 
-    That is assumed after a reboot if the files were last changed around the time of the cut. Return
-    False if no file is left, because then the time of the change is unknown.
+    If no file is left, the time of the change is unknown, and the result is False.
     """
     cut = state.live.cut_before
     if cut is None or state.provenance.phase is Phase.EDITED or event.changed_ms >= UNKNOWN_MS:
@@ -242,13 +202,11 @@ def is_emptied_by_cut(state: State, event: Scanned) -> bool:
 
 
 def on_crash_image(state: Draft, *, beyond_ms: int) -> None:
-    """Decide after a power cut whether the state goes on from the held version or from the files on
-    disk, which differ from it. Record the decision.
+    """Decide after a power cut whether the state goes on from the held version or the live files.
 
     The held version is preferred if it lacks only the last seconds, because the files may be
-    half-written. `beyond_ms` says by how much the files' last change is later than the limit for
-    that (`Live.cut_before`). If it is positive, the files are kept, and the held version becomes a
-    saved copy.
+    half-written. `beyond_ms` is the time from `Live.cut_before` to the files' last change. If it is
+    positive, the files are kept, and the held version becomes a saved copy.
     """
     record = state.provenance
     # An earlier boot has already decided for the files.
@@ -265,10 +223,10 @@ def on_crash_image(state: Draft, *, beyond_ms: int) -> None:
 
 
 def on_missing(state: Draft) -> None:
-    """Record that the scheduler's files have vanished.
+    """Record that the live files have vanished.
 
-    If the scheduler may still run here, whatever it writes next becomes a version that is marked
-    "files were deleted". Otherwise, files that appear in their place do not become a version.
+    If the scheduler may still run here, whatever it writes next becomes a break. Otherwise, files
+    that appear in their place do not become a version.
     """
     record = state.provenance
     if record.phase is Phase.COPY:
@@ -286,11 +244,10 @@ def on_missing(state: Draft) -> None:
 
 
 def on_all_taken(state: Draft, *, in_use: bool, new_version: bool = False) -> None:
-    """Record that the scheduler's files equal the held version, so that every write is in a
-    version. If the scheduler has ended, any later change is known to be somebody else's.
+    """Record that the live files equal the held version.
 
-    `in_use` means that a scheduler may still run on the files. `new_version` means that they are
-    equal because a version was just recorded, and not because a comparison found no change.
+    If the scheduler has ended, any later change is known to be somebody else's. `in_use` means that
+    a scheduler may still run. `new_version` is False if a comparison just found no change.
     """
     record, phase = state.provenance, Phase.ENDED
     if record.phase is Phase.COPY:
@@ -305,8 +262,7 @@ def on_all_taken(state: Draft, *, in_use: bool, new_version: bool = False) -> No
 
 
 def on_snapshot_failed(state: Draft) -> None:
-    """Record that the last writes of the ended scheduler could not be recorded as a version. Do
-    nothing if the scheduler still runs.
+    """Record that the last writes of an ended scheduler could not become a version.
 
     From now on, those writes cannot be told from changes that somebody else makes. So the held
     version will become a saved copy before the next version is recorded.
@@ -317,8 +273,7 @@ def on_snapshot_failed(state: Draft) -> None:
 
 
 def on_installed(state: Draft, lineage: Lineage) -> None:
-    """Update the record of who last wrote the scheduler's files, after the version `lineage` has
-    replaced them.
+    """Record that the version `lineage` has replaced the live files.
 
     Call this while `state.held` is still the previous version.
     """

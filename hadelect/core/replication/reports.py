@@ -1,8 +1,7 @@
-"""These functions send the daemon's status to its peers and to HAD, and store it for the daemon's
-next run.
+"""Sends the daemon's status to its peers and to HAD, and stores it for the daemon's next run.
 
-1. The peers get an advert (the status message) whenever it changes, and regularly as a heartbeat. A
-   peer that has asked for an advert gets one at once.
+1. The peers get an advert whenever it changes, and regularly as a heartbeat. A peer that has asked
+   for an advert gets one at once.
 2. HAD learns at once whether it may start the scheduler here, and every second how old the copy is.
 3. A note is written to disk periodically. The next run takes the age of its copy from that note, so
    the note must never understate the age.
@@ -38,9 +37,6 @@ def send_reports(rules: ReplicationRules, state: Draft) -> None:
 
 
 def announce(rules: ReplicationRules, state: Draft) -> None:
-    """Send our status message to all peers if it has changed or is due. Otherwise send it only to
-    the peers that have just connected or asked for it.
-    """
     advert, sent = advert_of(rules, state), state.sent
     to_all = state.now >= sent.advert_due or advert != sent.advert
     to = [peer for peer in state.peers if peer.up and (to_all or peer.owed)]
@@ -57,9 +53,7 @@ def announce(rules: ReplicationRules, state: Draft) -> None:
 
 
 def advert_of(rules: ReplicationRules, state: State) -> Advert:
-    """Return the status message for the peers, without the fields that change all the time, such as
-    the ages. The caller compares it with the last one to see whether it has news.
-    """
+    """Return our advert without the fields that change all the time, so that it can be compared."""
     new = state.awaits_had and state.now < state.began + rules.young_ms  # HAD will connect soon.
     settled = state.live.scanned and not provenance.has_unsaved_writes(state)
     sure = (settled or bool(state.shares_with)) and not (state.writes or new)
@@ -87,9 +81,7 @@ def advert_of(rules: ReplicationRules, state: State) -> Advert:
 
 
 def report(rules: ReplicationRules, state: Draft) -> None:
-    """Send HAD a report about the local copy: its version, its lag, its warnings, and whether a
-    scheduler could start on it. Do nothing unless the report has changed or is due.
-    """
+    """Send HAD a report about our copy, if the report has changed or is due."""
     found = verdict(rules, state)
     warned = state.warned
     if is_written_by_stranger(rules, state):
@@ -125,8 +117,7 @@ def report(rules: ReplicationRules, state: Draft) -> None:
 
 
 def forgotten_term(rules: ReplicationRules, state: State) -> Term:
-    """Return the term in which another head node last ran the scheduler, if the present leader has
-    a lower term and the local copy is too old for a start. Otherwise return NO_TERM.
+    """Return the value for `Replica.forgotten_term`, which is normally NO_TERM.
 
     Example: a scheduler ran in term 257. Then all HADs lose their records, and elect a leader for
     term 1. Return 257, so that later versions can get a higher term. Otherwise the lag would grow
@@ -138,12 +129,10 @@ def forgotten_term(rules: ReplicationRules, state: State) -> Term:
 
 
 def lag_is_due(state: State, new: Replica, old: Replica) -> bool:
-    """Return whether to send HAD the report `new`, although it differs from `old` at most in the
-    lag.
+    """Return whether to send the report `new`, which differs from `old` at most in the lag.
 
     Between two reports, HAD adds the time that passes to the lag (`queries.aged`). So a report is
-    due at once if the lag becomes 0, if it stops being 0, or if the leader disappears. Otherwise a
-    report is due at most once in `slow_beat_ms`.
+    due at once if the lag becomes 0, if it stops being 0, or if the leader disappears.
     """
     is_time = state.now >= state.sent.report_due
     if (new.lag_ms == 0) != (old.lag_ms == 0):
@@ -157,11 +146,7 @@ def lag_is_due(state: State, new: Replica, old: Replica) -> bool:
 
 
 def persist(state: Draft) -> None:
-    """Add an effect that writes the record of who last wrote the scheduler's files to disk, if that
-    record has changed.
-
-    After a reboot, do nothing until the files have been checked for damage from a power cut.
-    """
+    """Write the provenance to disk if it has changed."""
     # Only the old record on disk shows that there was a reboot, so it stays until the first Scan.
     if state.provenance != state.sent.provenance and state.live.cut_before is None:
         state.sent = replace(state.sent, provenance=state.provenance)
@@ -169,19 +154,12 @@ def persist(state: Draft) -> None:
 
 
 def note_at_once(rules: ReplicationRules, state: Draft) -> None:
-    """Make the daemon write to disk at the end of this step how long ago its copy had all writes,
-    instead of waiting for the next regular time.
-    """
+    """Make a note due at the end of this step."""
     state.sent = replace(state.sent, note_due=Millis(state.now - rules.note_ms))
 
 
 def note(rules: ReplicationRules, state: Draft) -> None:
-    """Add an effect that writes to disk how long ago the local copy had all writes, if that is due.
-    A restarted daemon computes its lag from this.
-
-    It is due about every 10 s (`rules.note_ms`), and sooner after news, for example that a
-    scheduler has started on another head node.
-    """
+    """Write a note if its regular time has come, or if there is news."""
     sent, age, foreign = state.sent, lag.age_ms(state), terms.foreign_term(state)
     lacking = state.known if newer(state.known, state.version) else None
     facts = (lacking, foreign, age < UNKNOWN_MS)

@@ -1,6 +1,4 @@
-"""These functions update what the replication daemon knows when work on the files has finished or
-failed, such as a comparison, a download or the installation of a version.
-"""
+"""Updates what the daemon knows when a piece of work on the files has finished or failed."""
 
 from typing import assert_never
 
@@ -47,7 +45,7 @@ VERBS: dict[type[Work], str] = {
 def on_result(rules: ReplicationRules, state: Draft, event: Result) -> None:
     work = state.job.work
     if work is None or work.id != event.id:
-        return  # This is not the answer to the running work.
+        return  # The event is not the answer to the running work.
     state.job = replace(state.job, work=None, percent=None)
     if not isinstance(event, Failed | Fetched):
         state.job = replace(state.job, failures=0, trouble="", again_at=state.now)
@@ -77,8 +75,7 @@ def on_result(rules: ReplicationRules, state: Draft, event: Result) -> None:
 
 
 def on_scanned(rules: ReplicationRules, state: Draft, event: Scanned) -> None:
-    """Record the result `event` of comparing the scheduler's files with the held version: they are
-    unchanged, changed or missing. Set the time of the next periodic comparison.
+    """Record the result of a comparison, and set the time of the next periodic one.
 
     On a head node without a running scheduler, the result "unchanged" is not trusted if somebody
     wrote during the comparison. The files are then compared again.
@@ -103,11 +100,10 @@ def on_scanned(rules: ReplicationRules, state: Draft, event: Scanned) -> None:
 
 
 def scan_again_if_in_use(rules: ReplicationRules, state: Draft) -> None:
-    """Make the daemon check the scheduler's files again within a second, if HAD reports no running
-    scheduler but its processes may not all have exited.
+    """Repeat the comparison soon if HAD reports no scheduler, but its processes may still run.
 
-    The check also shows whether the files are still in use. The daemon must know when that ends, to
-    tell the scheduler's writes from later edits.
+    The daemon must know when the files are no longer in use, to tell the scheduler's writes from
+    later edits.
     """
     if (
         state.provenance.phase is Phase.RUNNING
@@ -156,11 +152,7 @@ def set_held(state: Draft, lineage: Lineage) -> None:
 
 
 def tell_of_saved(state: Draft, saved: tuple[Saved, ...]) -> None:
-    """Log each saved copy that a piece of work has made.
-
-    Also end an operator's consent to replace files without a saved copy, because that consent is
-    valid for only one piece of work.
-    """
+    """Log the new saved copies, and end `consent.unsaved`, which lasts for one piece of work."""
     for copy in saved:
         words = f"a copy is saved as {copy.name}: {copy.because}"
         if copy.alarms:
@@ -181,9 +173,7 @@ def on_fetched(state: Draft, work: Fetch) -> None:
 
 
 def on_switched(state: Draft, saved: tuple[Saved, ...]) -> None:
-    """Record that the scheduler's files were just replaced by a version, and log the saved copies
-    that were made of the old files.
-    """
+    """Record that a version has just replaced the live files."""
     old = state.live
     scanned = state.activity is Activity.WRITING or not old.touched
     at = max(old.checked_at, state.job.since)
@@ -244,9 +234,7 @@ def on_failed(rules: ReplicationRules, state: Draft, work: Work, event: Failed) 
 
 
 def learn_from_failure(state: Draft, work: Work, event: Failed) -> None:
-    """Record what a failed piece of work has shown about the files, for example that they are
-    missing or that a stored version is damaged.
-    """
+    """Record what the failure has shown, such as missing files or a damaged version."""
     if event.failure is Failure.EMPTY:
         state.live = replace(state.live, missing=event.because, scanned=True, dirty=True)
         state.job = replace(state.job, whole=event.whole or state.job.whole)
@@ -263,13 +251,7 @@ def learn_from_failure(state: Draft, work: Work, event: Failed) -> None:
 
 
 def fail_preparation(state: Draft, work: Work, event: Failed) -> None:
-    """Decide what the failure `event` of `work` on the files means for HAD's waiting request to
-    start the scheduler. Normally, mark the request to be refused.
-
-    If only the recording of a new version has failed, the request goes on, unless the files may
-    still be damaged by a power cut. Do nothing if no request waits, or if the work began before the
-    request.
-    """
+    """Mark the open Prepare to be refused, unless it can go on without the failed work."""
     preparing = state.had.preparing
     if preparing is None or work.id <= preparing.before:
         return
@@ -285,9 +267,7 @@ def fail_preparation(state: Draft, work: Work, event: Failed) -> None:
 
 
 def on_fetch_failed(rules: ReplicationRules, state: Draft, work: Fetch, event: Failed) -> None:
-    """Record that a fetch has failed, and avoid its source for a while, so that another peer is
-    tried next.
-    """
+    """Avoid the source of a failed fetch for a while, so that another peer is tried next."""
     source = state.peer(work.source)
     if source is None:  # The source was removed from the pool meanwhile.
         return

@@ -1,4 +1,4 @@
-"""These rules say how much of a disk replication may use, and which saved copies it may delete.
+"""Says how much of a disk replication may use, and which saved copies it may delete.
 
 Each disk has a floor, which is the number of bytes that should stay free. The floor is a reserve
 for other programs, plus room for the scheduler to write its largest file anew. HTCondor does that
@@ -22,8 +22,8 @@ from hadelect.core.frozen import frozen_struct
 
 MIB = 1 << 20
 RESERVE_SHARE = 32  # The reserve is the size of the disk divided by this number.
-MOST_RESERVE = 128 * MIB  # The reserve is at most so many bytes.
-MOST_RESERVED_FILES = 10_000  # The reserve is at most so many inodes.
+MOST_RESERVE = 128 * MIB
+MOST_RESERVED_FILES = 10_000
 LEAST_AFTER_COPY = 16 * MIB  # A saved copy leaves this much free even on a tiny disk.
 LEAST_INODES = 2000  # Enough for a scheduler's start and its first jobs.
 # A second copy with fewer bytes or entries would give the scheduler next to nothing.
@@ -33,31 +33,24 @@ GROWTH_SHARE = 4  # The inodes for a quarter more entries stay free.
 
 @frozen_struct
 class Disk:
-    """A Disk describes the size and free room of a file system that has STATE_FILE or
-    HAD_STATE_DIR. Sizes are in bytes.
-    """
+    """A file system that has STATE_FILE or HAD_STATE_DIR. Sizes are in bytes."""
 
     size: int
     free: int
-    largest_file: int = 0  # `largest_file` is 0 if no part of the state is on this disk.
-    inodes: int = 0  # `inodes` is 0 if the file system has no limit.
+    largest_file: int = 0  # It is 0 if no part of the state is on this disk.
+    inodes: int = 0  # It is 0 if the file system has no limit.
     free_inodes: int = 0
-    # Of the part of the state that is on this disk.
+    # The size of the part of the state that is on this disk.
     state_bytes: int = 0
     state_entries: int = 0
 
     @property
     def reserve(self) -> int:
-        """Return how many bytes of this disk replication should leave free for other programs: 1/32
-        of the disk, but at most 128 MiB.
-        """
+        """Return how many bytes replication should leave free for other programs."""
         return min(self.size // RESERVE_SHARE, MOST_RESERVE)
 
     @property
     def floor(self) -> int:
-        """Return how many bytes should stay free: the reserve for other programs, plus room for the
-        scheduler to write its largest file anew.
-        """
         return self.reserve + self.largest_file
 
     @property
@@ -79,16 +72,12 @@ class Disk:
 
 
 def bytes_lacking(disk: Disk, size: int) -> int:
-    """Return how many bytes must be freed so that `size` more bytes fit on the disk, without using
-    the room that should stay free for the scheduler and other programs. Return 0 if they fit.
-    """
+    """Return how many bytes must be freed so that `size` more bytes fit above the floor."""
     return max(0, size + disk.floor - disk.free)
 
 
 def bytes_lacking_for_copy(disk: Disk, size: int) -> int:
-    """Return how many bytes must be freed before a saved copy of `size` bytes may be written to the
-    disk.
-    """
+    """Return how many bytes must be freed before a saved copy of `size` bytes may be written."""
     return max(bytes_lacking(disk, size), size + LEAST_AFTER_COPY - disk.free)
 
 
@@ -111,8 +100,7 @@ def crowds_scheduler(disk: Disk, size: int = 0, entries: int = 0) -> bool:
 
 
 def is_small_pack(disk: Disk, size: int) -> bool:
-    """Return whether `size` bytes of an older version's data are so few that they may be kept even
-    if the disk is short of room.
+    """Return whether `size` bytes of an older version may be kept even if room is short.
 
     A standby may still be downloading that older version. If its data were always dropped at once,
     a busy leader could never deliver a whole version.
@@ -141,9 +129,7 @@ LEAST_BYTES = MIB  # Each precaution counts as at least so many bytes.
 
 
 class Series(Enum):
-    """A Series is a kind of routine saved copy, such as the copies made before a drill, or those of
-    the last writes before a failover. Only the newest copies of each series are kept.
-    """
+    """A kind of routine saved copy. Only the newest copies of each series are kept."""
 
     LEFTOVER = "leftover"  # The copy has the last writes that a failover left behind.
     DRILL = "drill"  # The copy was made before `hadelect drill`.
@@ -151,12 +137,7 @@ class Series(Enum):
 
 
 def count_kept(series: Series, sizes: Sequence[int]) -> int:
-    """Return how many saved copies of one routine kind (`series`) to keep, counted from the newest.
-    `sizes` has the size of each existing copy in bytes, newest first.
-
-    The result is NEWEST_KEPT. For the series PRECAUTION, it is as many as fit into
-    PRECAUTIONS_BYTES, but the newest copy is always kept.
-    """
+    """Return how many of the newest copies to keep. `sizes` is in bytes, newest first."""
     if series is not Series.PRECAUTION:
         return NEWEST_KEPT
     total = 0

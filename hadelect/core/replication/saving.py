@@ -1,5 +1,4 @@
-"""These rules say which files become a saved copy before they are replaced, and whether that copy
-gets an alarm.
+"""Says which files become a saved copy before they are replaced, and which copies get an alarm.
 
 Files are saved whenever the version that replaces them was not made from them by a scheduler.
 accidents.py says which changes under a running scheduler are treated in that way. room.py says how
@@ -33,17 +32,12 @@ WRITTEN_LATE = Save("somebody changed these files while they were being replaced
 
 
 def is_enough(concern: Concern, how: Save) -> bool:
-    """Return whether an existing saved copy makes it needless to save the same files again.
-
-    `concern` says how much the existing copy should worry an operator, and `how` describes the copy
-    that would be made. The existing copy is enough if its concern is at least as high.
-    """
+    """Return whether an existing copy with `concern` makes it needless to save the files again."""
     return RANK.index(concern) >= RANK.index(how.concern)
 
 
 def after_last_write(how: Save, written_ms: float) -> Save:
-    """Return `how`, the reason and alarm level for a saved copy. The level becomes ALARM if the
-    files have more than 30 s (LEFTOVER_MS) of writes that the version which replaces them lacks.
+    """Return `how`, with an alarm if the replacing version lacks more than LEFTOVER_MS of writes.
 
     These writes began `how.parted_ms` ago, and ended `written_ms` ago.
     """
@@ -52,21 +46,12 @@ def after_last_write(how: Save, written_ms: float) -> Save:
 
 
 def before_break(cause: BreakCause) -> Save:
-    """Return the reason and the alarm level for a saved copy of the version from before an unusual
-    change of the state. `cause` is that change, such as a restore or a deletion.
-
-    The saved copy gets an alarm unless the cause is harmless, as an operator's restore is.
-    """
+    """Return how to save the version that came before a break."""
     return Save(CAUSES[cause], Concern.KEPT if cause in HARMLESS else Concern.ALARM)
 
 
 def how_to_save_held(rules: ReplicationRules, state: State, lineage: Lineage) -> Save | None:
-    """Return the reason and the alarm level for a saved copy of the held version, which the version
-    `lineage` is about to replace.
-
-    Return None if nothing needs to be saved, for example because a scheduler made `lineage` from
-    the held version.
-    """
+    """Return how to save the held version before `lineage` replaces it, or None if needless."""
     held = state.held
     if held is None or held.version.digest == lineage.version.digest:
         return None
@@ -79,12 +64,10 @@ def how_to_save_held(rules: ReplicationRules, state: State, lineage: Lineage) ->
 
 
 def left_behind(rules: ReplicationRules, state: State, lineage: Lineage, because: str) -> Save:
-    """Return the reason and the alarm level for a saved copy of local writes that are missing in
-    `lineage`, the version that will replace them. `because` is the reason that operators will see.
+    """Return how to save local writes that are missing in `lineage`, which will replace them.
 
-    Normally the result has no alarm, because these are the last seconds before a failover. It has
-    one if `lineage` comes from an accident after the held version, such as a deletion of the
-    leader's files.
+    These are normally the last seconds before a failover, and get no alarm. They get one if
+    `lineage` comes from an accident after the held version, such as a deletion on the leader.
     """
     cause = break_after(lineage, state.held) if state.held else None
     concern = before_break(cause).concern if cause else Concern.LEFTOVER
@@ -92,16 +75,13 @@ def left_behind(rules: ReplicationRules, state: State, lineage: Lineage, because
 
 
 def is_adopted_since(lineage: Lineage, held: Lineage) -> bool:
-    """Return whether the version `lineage` comes from a `hadelect state adopt` that happened after
-    the version `held`. Return False if a restore or an accident has followed that adoption.
-    """
+    """Return whether the last break of `lineage` is an adoption that came after `held`."""
     last = lineage.last_break
     return last is not None and last.cause is BreakCause.ADOPTED and last.place > held.version.place
 
 
 def missed_term(lineage: Lineage, held: Lineage) -> bool:
-    """Return whether the ancestors of `lineage` begin before the term of `held`, but skip that
-    term.
+    """Return whether the ancestors of `lineage` begin before the term of `held`, but skip it.
 
     Then `lineage` lacks everything that was written in that term. Example: an operator adopts the
     files of cm3 while it is alone, as version 66.1. Then cm2 leads term 65 for a day. The operator
@@ -112,11 +92,7 @@ def missed_term(lineage: Lineage, held: Lineage) -> bool:
 
 
 def how_to_save_live(rules: ReplicationRules, state: State, lineage: Lineage) -> Save | None:
-    """Return the reason and the alarm level for a saved copy of the scheduler's files on this head
-    node, which the version `lineage` is about to replace.
-
-    Return None if the files have not changed since the last version.
-    """
+    """Return how to save the live files before `lineage` replaces them, or None if needless."""
     if not state.live.dirty:
         return None
     mine = state.version
@@ -145,17 +121,13 @@ def how_to_save_live(rules: ReplicationRules, state: State, lineage: Lineage) ->
 
 
 def live_files_continue_held(state: State) -> bool:
-    """Return whether the scheduler's files differ from the last version only by the last writes of
-    the local scheduler.
-    """
+    """Return whether the live files are the held version plus only our scheduler's last writes."""
     record = state.provenance
     unbroken = record.gap in {None, BreakCause.UNWATCHED} and not state.live.missing
     return provenance.may_become_version(state) and record.phase is Phase.RUNNING and unbroken
 
 
 def begins_with_adoption(lineage: Lineage) -> bool:
-    """Return whether the version `lineage` looks like that of a newly set up pool: it comes from
-    adopted files, and its ancestry has at most one earlier term.
-    """
+    """Return whether `lineage` looks like that of a pool that was newly set up by an adoption."""
     first = lineage.last_break
     return first is not None and first.cause is BreakCause.ADOPTED and len(lineage.ends) <= 1

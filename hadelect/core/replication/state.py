@@ -1,8 +1,6 @@
-"""This file defines the replication daemon's settings (`ReplicationRules`), and all that it knows
-between two events (`State`), such as its held version, who leads, and what its peers report.
+"""The replication daemon's settings, and all that the daemon knows between two events.
 
-`State` is the daemon's memory, not the scheduler's files. policy.py explains the words that the
-comments use.
+policy.py explains the words that the comments use.
 """
 
 from enum import Enum
@@ -23,45 +21,33 @@ SILENT_MS = Millis(3_000)
 
 @frozen_struct
 class ReplicationRules:
-    """ReplicationRules holds the settings that the replication daemon's decisions depend on: this
-    head node's name, the list of all head nodes, and times such as REPLICATION_MAX_LAG, in
-    milliseconds.
-    """
-
-    # `me` is this machine's entry in HAD_LIST. Replication daemons know each other by these
-    # entries.
-    me: Name
-    # `members` lists the head nodes in the order of HAD_LIST. Witnesses are left out, because they
-    # have no copy.
+    me: Name  # This machine's entry in HAD_LIST, by which the peers know it.
+    # The head nodes in the order of HAD_LIST. Witnesses are left out, because they have no copy.
     members: tuple[Name, ...]
-    # `term_offsets` has the term offset of each head node, as in PoolSettings. If it is empty, each
-    # head node's offset is its index in `members`.
+    # One for each head node, as in PoolSettings. If the tuple is empty, each head node's offset is
+    # its index in `members`.
     term_offsets: tuple[int, ...] = ()
-    # `interval_ms` is REPLICATION_INTERVAL, the time between two full comparisons.
+    # The time between two full comparisons. Set by REPLICATION_INTERVAL.
     interval_ms: Millis = Millis(300_000)
-    # `max_lag_ms` is REPLICATION_MAX_LAG. A start loses more than this only with consent.
+    # Set by REPLICATION_MAX_LAG. A start loses more than this only with consent.
     max_lag_ms: Millis = Millis(300_000)
-    flush_ms: Millis = Millis(30_000)  # `flush_ms` is REPLICATION_FLUSH_TIMEOUT.
-    # `compares_in_background` means that versions need not wait for the periodic comparison.
+    flush_ms: Millis = Millis(30_000)  # Set by REPLICATION_FLUSH_TIMEOUT.
+    # If True, versions need not wait for the periodic comparison.
     compares_in_background: bool = False
 
     # The protocol fixes the following times.
-    beat_ms: Millis = Millis(500)  # `beat_ms` is the time between two adverts of a leader.
-    # `slow_beat_ms` is the time between two adverts of a standby, and between two reports of the
-    # lag.
+    beat_ms: Millis = Millis(500)  # The time between two adverts of a leader.
+    # The time between two adverts of a standby, and between two reports of the lag.
     slow_beat_ms: Millis = Millis(1_000)
-    silent_ms: Millis = SILENT_MS  # A peer that is silent for `silent_ms` is out of reach.
-    # `patience_ms` is how long a new leader waits for its peers' answers.
-    patience_ms: Millis = Millis(2_000)
-    note_ms: Millis = Millis(10_000)  # `note_ms` is the time between two notes for the next run.
-    # `young_ms` is how long a daemon that has just started waits for its peers. The daemon also
-    # waits this long for a HAD that is not connected, and for a new leader.
+    silent_ms: Millis = SILENT_MS  # A peer that is silent for this long is out of reach.
+    patience_ms: Millis = Millis(2_000)  # How long a new leader waits for its peers' answers.
+    note_ms: Millis = Millis(10_000)  # The time between two notes for the next run.
+    # How long a daemon that has just started waits for its peers. The daemon also waits this long
+    # for a HAD that is not connected, and for a new leader.
     young_ms: Millis = Millis(5_000)
-    # `soon_ms` is the time from a scheduler's start to one full comparison.
-    soon_ms: Millis = Millis(10_000)
-    # `retry_ms` is the wait after a failure. It doubles with each further failure.
-    retry_ms: Millis = Millis(500)
-    retry_longest_ms: Millis = Millis(10_000)  # `retry_longest_ms` is the limit of that wait.
+    soon_ms: Millis = Millis(10_000)  # The time from a scheduler's start to one full comparison.
+    retry_ms: Millis = Millis(500)  # The wait after a failure. Each further failure doubles it.
+    retry_longest_ms: Millis = Millis(10_000)
 
     @cached_property
     def peers(self) -> tuple[Name, ...]:
@@ -80,10 +66,7 @@ class ReplicationRules:
         )
 
     def leader_of(self, term: Term) -> Name | None:
-        """Return the only head node that may lead `term`, or None if it is no longer in the pool.
-
-        Each head node has its own remainder modulo TERM_STRIDE, so a term identifies its leader.
-        """
+        """Return the only head node that may lead `term`, or None if it has left the pool."""
         return self._by_term_offset.get(term % TERM_STRIDE)
 
     def wrote(self, version: Version) -> bool:
@@ -101,10 +84,6 @@ class ReplicationRules:
 
 
 class Activity(Enum):
-    """An Activity says what the replication daemon is doing at the moment, such as keeping a
-    standby's copy up to date, preparing a start, or taking versions on the leader.
-    """
-
     STANDBY = "standby"  # The daemon keeps its copy up to date.
     ELECTED = "elected"  # The head node leads, and may start its scheduler at any moment.
     PREPARING = "preparing"  # HAD waits until the newest state is in the live files.
@@ -115,196 +94,159 @@ class Activity(Enum):
 
 @frozen_struct
 class Peer:
-    """A Peer holds what this daemon knows of the replication daemon on another head node: whether
-    it is connected, its last status message and when that came, and how often downloads from it
-    have failed.
-    """
+    """What we know of the replication daemon on another head node."""
 
     name: Name
-    up: bool = False  # `up` means that the stream to the peer is open.
-    trouble: str = "not reached yet"  # `trouble` says why the stream is not open.
-    # `heard_at` is when the peer's last advert arrived. If none has arrived yet, it is when the
-    # stream opened.
+    up: bool = False  # The stream to the peer is open.
+    trouble: str = "not reached yet"  # Why the stream is not open.
+    # When the peer's last advert arrived, or when the stream opened if none has arrived yet.
     heard_at: Millis = LONG_AGO
-    # `usual` is the shortest time from an advert's `sent_at` to its arrival on this stream. It
-    # includes the offset between the two clocks.
+    # The shortest time from an advert's `sent_at` to its arrival on this stream. It includes the
+    # offset between the two clocks.
     usual: Millis | None = None
-    advert: Advert | None = None  # `advert` is None until the first advert comes on this stream.
-    asked: int = 0  # `asked` is the highest `asks` that the peer has sent on this stream.
-    owed: bool = False  # `owed` means that the peer must get an advert at once.
-    avoid_until: Millis = LONG_AGO  # Nothing is fetched from the peer before `avoid_until`.
-    failures: int = 0  # `failures` counts the transfers from the peer that have failed in a row.
+    advert: Advert | None = None  # None until the first advert comes on this stream.
+    asked: int = 0  # The highest `asks` that the peer has sent on this stream.
+    owed: bool = False  # The peer must get an advert at once.
+    avoid_until: Millis = LONG_AGO  # Nothing is fetched from the peer before this time.
+    failures: int = 0  # How many fetches from the peer have failed in a row.
     # The message of the last failure. A repeat of the same kind does not replace it, because its
     # numbers differ, and each attempt would be a line of the log.
     because: str = ""
-    failed_by: tuple[Failure, int | None] | None = None  # With the errno.
+    failed_by: tuple[Failure, int | None] | None = None  # The last failure's kind and errno.
 
 
 @frozen_struct
 class Live:
-    """Live holds what the daemon knows of the scheduler's files in STATE_FILE: whether they differ
-    from the held version, whether they are missing, and when they must next be compared with that
-    version.
-    """
+    """What the daemon knows of the live files."""
 
-    # `scanned` means that the daemon has compared all files with `held` since it started. While no
-    # scheduler runs here, that comparison must be later than the last write.
+    # The daemon has compared all files with `held` since it started. While no scheduler runs here,
+    # that comparison must be later than the last write.
     scanned: bool = False
-    dirty: bool = False  # `dirty` means that the files differ from `held`, or may differ.
-    due: bool = False  # `due` means that it is time for a snapshot.
-    # `touched` means that the files were written since the running work began.
-    touched: bool = False
-    missing: str = ""  # `missing` is a message if files that once existed are missing or empty.
-    # `other_directory` means that the files are in another directory than the one that had `held`,
-    # usually because a disk was mounted or unmounted.
+    dirty: bool = False  # The files differ from `held`, or may differ.
+    due: bool = False  # It is time for a snapshot.
+    touched: bool = False  # The files were written since the running work began.
+    missing: str = ""  # A message, if files that once existed are missing or empty.
+    # The files are not in the directory that had `held`, usually because a disk was mounted or
+    # unmounted.
     other_directory: bool = False
-    checked_at: Millis = LONG_AGO  # Every write before `checked_at` has been noticed.
-    idle: bool = False  # `idle` means that a check after the last new version has found no write.
-    scan_due: Millis = LONG_AGO  # `scan_due` is when the next full comparison is due.
-    # Changes before `cut_before` are treated as damage from a power cut. The field is set only from
-    # a reboot until the first Scan.
+    checked_at: Millis = LONG_AGO  # Every write before this time has been noticed.
+    idle: bool = False  # A check after the last new version has found no write.
+    scan_due: Millis = LONG_AGO  # When the next full comparison is due.
+    # Changes before this time are treated as damage from a power cut. The field is set only from a
+    # reboot until the first Scan.
     cut_before: Millis | None = None
 
 
 @frozen_struct
 class Preparing:
-    """Preparing holds the progress of HAD's request to make the files ready for a start of the
-    scheduler. It has the deadline for the peers to report their versions, the peers from which a
-    download has failed, and any failure that forbids the start.
-    """
+    """The progress of a Prepare that is not answered yet."""
 
     id: int
-    ask: int  # `ask` is the value of `asks` that the peers must echo.
-    until: Millis  # `until` is the deadline for the peers' answers.
-    # `before` is the id of the last work that began before the Prepare. A failure of that work does
-    # not fail the Prepare, because the work is tried again.
+    ask: int  # The value of `asks` that the peers must echo.
+    until: Millis  # The deadline for the peers' answers.
+    # The id of the last work that began before the Prepare. A failure of that work does not fail
+    # the Prepare, because the work is tried again.
     before: int = 0
-    without: tuple[Name, ...] = ()  # `without` names the peers from which a fetch has failed.
-    because: str = ""  # `because` says why the last of those fetches failed.
-    # `broken` says why work on our own files has failed. The Prepare is then refused.
-    broken: str = ""
-    # `snapped` means that the snapshot of the last scheduler's writes is done, or has failed.
-    snapped: bool = False
+    without: tuple[Name, ...] = ()  # The peers from which a fetch has failed.
+    because: str = ""  # Why the last of those fetches failed.
+    broken: str = ""  # Why work on our own files has failed. The Prepare is then refused.
+    snapped: bool = False  # The snapshot of the last scheduler's writes is done, or has failed.
 
 
 @frozen_struct
 class Flushing:
-    """Flushing holds the progress of HAD's request to copy the ended scheduler's last writes to
-    another head node. It says who must get them (`successor`), when the request came, and whether
-    they are recorded as a version yet (`snapped`).
-    """
+    """The progress of a Flush that is not answered yet."""
 
     id: int
     term: Term
     successor: Name | None
     since: Millis
-    # `before` is the id of the last work that began before the Flush. That work may lack the last
-    # write.
+    # The id of the last work that began before the Flush. That work may lack the last write.
     before: int
-    snapped: bool = False  # `snapped` means that the last write is in `held`.
-    patience_ms: Millis | None = None  # `patience_ms` has the same meaning as in Flush.
+    snapped: bool = False  # The last write is in `held`.
+    patience_ms: Millis | None = None  # As in Flush.
 
 
 @frozen_struct
 class Had:
-    """Had holds what the replication daemon knows from the HAD on this machine: who leads, whether
-    the scheduler runs here, and any unanswered request to prepare a start or to copy the last
-    writes.
-    """
+    """What the replication daemon knows from the HAD on this machine."""
 
     update: LeaderUpdate = LeaderUpdate(None)
-    # `named` is the last term that HAD has reported on this connection. A term of this head node is
-    # recorded only after its scheduler was started. We trust HAD's word that a term has ended only
-    # up to this term.
+    # The last term that HAD has reported on this connection. A term of this head node is recorded
+    # only after its scheduler was started. We trust HAD's word that a term has ended only up to
+    # this term.
     named: Term = NO_TERM
-    # `away_until` is set while HAD is not connected. Until that instant HAD may come back, and this
-    # head node may still lead.
+    # Set while HAD is not connected. Until this time HAD may come back, and we may still lead.
     away_until: Millis = LONG_AGO
     preparing: Preparing | None = None
-    # `refused` says why the last Prepare of this term was refused, so that the reason is logged
-    # only once.
+    # Why the last Prepare of this term was refused, so that the reason is logged only once.
     refused: str = ""
-    # `given_up` is the version that the last Prepare reported as lost.
-    given_up: Version | None = None
+    given_up: Version | None = None  # The version that the last Prepare reported as lost.
     flushing: Flushing | None = None
-    # `flushed` means that the scheduler is dead, and its last write is in `held`.
-    flushed: bool = False
+    flushed: bool = False  # The scheduler is dead, and its last write is in `held`.
 
 
 @frozen_struct
 class Job:
-    """A Job holds the work on files that is running now, such as a comparison or a download. It
-    also says how often such work has failed in a row, why, and when to try again.
-    """
+    """The work on files that is running now, and the recent failures of such work."""
 
     work: Work | None = None
-    since: Millis = LONG_AGO  # `since` is when the work began.
-    covers: Millis = LONG_AGO  # The work includes all writes before `covers`.
-    unwanted: bool = False  # `unwanted` means that the work was cancelled.
-    percent: int | None = None  # `percent` says how far the work is, if it is a long Fetch.
-    serial: int = 0  # `serial` is the id of the last work of this run.
-    again_at: Millis = LONG_AGO  # No work on our own files begins before `again_at`.
-    failures: int = 0  # `failures` counts the pieces of work that have failed in a row.
-    trouble: str = ""  # `trouble` says why the last piece failed.
-    # `lacks_room` means that the last failed piece had no room to save what it replaces.
-    lacks_room: bool = False
-    # `saved_at` has the times of the last few installations that made a saved copy.
-    saved_at: tuple[Millis, ...] = ()
-    # `whole` is the last version from before a deletion of the state. It is set only if the held
-    # version was taken in the middle of that deletion.
+    since: Millis = LONG_AGO
+    covers: Millis = LONG_AGO  # The work includes all writes before this time.
+    unwanted: bool = False  # The work was cancelled.
+    percent: int | None = None  # Set only during a long Fetch.
+    serial: int = 0  # The id of the last work of this run.
+    again_at: Millis = LONG_AGO  # No work on our own files begins before this time.
+    failures: int = 0  # How many pieces of work have failed in a row.
+    trouble: str = ""  # Why the last piece of work failed.
+    lacks_room: bool = False  # The last failed work had no room to save what it replaces.
+    saved_at: tuple[Millis, ...] = ()  # When the last few installations made a saved copy.
+    # The last version from before a deletion of the state. It is set only if the held version was
+    # taken in the middle of that deletion.
     whole: Version | None = None
 
 
 @frozen_struct
 class Consent:
-    """Consent holds the risks that an operator has accepted with `hadelect state accept`.
+    """The risks that an operator has accepted with `hadelect state accept`.
 
     Each field is the reason that the operator gave, or "" if that risk is not accepted.
     """
 
-    loss: str = ""  # `loss` lets the next start go on although changes are lost.
-    empty: str = ""  # `empty` lets the next start go on without a state.
-    # `unsaved` allows once to replace files although there is no room for a saved copy.
-    unsaved: str = ""
+    loss: str = ""  # The next start may lose changes.
+    empty: str = ""  # The next start may go on without a state.
+    unsaved: str = ""  # Files may be replaced once although there is no room for a saved copy.
 
 
 @frozen_struct
 class Terms:
-    """The terms that the replication daemon remembers."""
-
-    # `last_start` is the highest term in which a scheduler may have written. It never falls.
+    # The highest term in which a scheduler may have written. It never falls.
     last_start: Term = NO_TERM
-    # `unstarted` is the last term that this head node led without starting a scheduler. The voters
-    # may have a mark for that term. But HAD has been connected all the time, so we know that
-    # nothing was started.
+    # The last term that this head node led without starting a scheduler. The voters may have a mark
+    # for that term. But HAD has been connected all the time, so we know that nothing was started.
     unstarted: Term = NO_TERM
-    # `planned_end` is our own last term whose scheduler was stopped on purpose.
-    planned_end: Term = NO_TERM
+    planned_end: Term = NO_TERM  # Our last term whose scheduler was stopped on purpose.
     yielded: Term = NO_TERM  # Our last term that has ended because it met an older leader.
 
 
 @frozen_struct
 class Writer:
-    """Writer records whether the pool has a leader whose scheduler may be writing, and if not,
-    since when.
+    """Whether the pool has a leader whose scheduler may be writing, and if not, since when.
 
     The lag of a copy does not grow while no scheduler writes.
     """
 
-    exists: bool = False  # `exists` means that the pool has a leader that may write.
-    lost_at: Millis = LONG_AGO  # If there is no such leader, `lost_at` says since when.
-    # `end_seen` means that the last term is known to have ended at `lost_at`. Otherwise `lost_at`
-    # may be just the time at which this daemon started.
+    exists: bool = False
+    lost_at: Millis = LONG_AGO
+    # The last term is known to have ended at `lost_at`. Otherwise `lost_at` may be just the time at
+    # which this daemon started.
     end_seen: bool = False
-    # `own_end` is when our last scheduler ended. It is LONG_AGO if this run has not seen that.
+    # When our last scheduler ended, or LONG_AGO if this run has not seen that.
     own_end: Millis = LONG_AGO
 
 
 class Source(Enum):
-    """A Source says who has stated that a version had all writes at a certain time: the present
-    leader, a leader whose term or scheduler has ended, or a standby that only repeats what it has
-    heard.
-    """
+    """Who has stated that a version had all writes at a certain time."""
 
     LEADER = "leader"  # The leader said it while its scheduler could write.
     LAST_LEADER = "last leader"  # The last leader said it after its term.
@@ -314,8 +256,7 @@ class Source(Enum):
 
 @frozen_struct
 class LagProof:
-    """A LagProof records until when the version `lineage` had all writes, according to a message of
-    `peer`.
+    """A peer's statement that the version `lineage` had all writes until a certain time.
 
     The proof shortens the lag of this head node as soon as that version is installed here. All
     times are on the local clock.
@@ -323,53 +264,45 @@ class LagProof:
 
     peer: Name
     lineage: Lineage
-    complete_at: Millis  # At `complete_at`, `lineage` had all that the peer had.
-    # At `current_at`, `lineage` had all of the pool's state, unless somebody led after `knows`.
+    complete_at: Millis  # At this time, `lineage` had all that the peer had.
+    # At this time, `lineage` had all of the pool's state, unless somebody led after `knows`.
     current_at: Millis
-    knows: Term  # `knows` is the last term that `current_at` takes into account.
+    knows: Term  # The last term that `current_at` takes into account.
     source: Source
 
 
 @frozen_struct
 class Sent:
-    """Sent holds the replication daemon's last status message to its peers, its last report to HAD,
-    and the last records that it wrote to disk. With these, and the times at which the next ones are
-    due, the daemon knows when to send or write again.
-    """
+    """What the daemon last sent or wrote to disk, and when it must do so again."""
 
-    advert: Advert | None = None  # `advert` is stored without its ages and `echoes`.
+    advert: Advert | None = None  # Stored without its ages and `echoes`.
     advert_due: Millis = LONG_AGO
-    asks: int = 0  # `asks` counts how often we have asked the peers for a fresh advert.
+    asks: int = 0  # How often we have asked the peers for a fresh advert.
     report: Replica | None = None
     report_due: Millis = LONG_AGO
-    # `note` has what the last note said: the version that we lack, the last term whose writes we
-    # may lack, and whether the age of our copy is known.
+    # What the last note said: the version that we lack, the last term whose writes we may lack, and
+    # whether the age of our copy is known.
     note: tuple[Version | None, Term, bool] = (None, NO_TERM, False)
     note_due: Millis = LONG_AGO
     provenance: Provenance | None = None
 
 
 class State(Frozen):
-    """State holds all that the replication daemon knows between two events, such as the held
-    version, whether the files have changed, who leads, what the peers report, and the running work.
+    """The daemon's memory between two events, not the scheduler's files."""
 
-    It is the daemon's memory, not the scheduler's files.
-    """
-
-    now: Millis  # `now` is the time of the last step.
-    began: Millis  # `began` is when this run began.
+    now: Millis  # The time of the last step.
+    began: Millis  # When this run began.
     peers: tuple[Peer, ...]
 
     # These fields are on disk, too.
-    # `held` is the last version that was installed in the live files or taken of them.
-    held: Lineage | None
-    received: Lineage | None  # `received` is a version that is fetched, but not installed yet.
-    known: Version | None  # `known` is the newest version that we have ever heard of.
+    held: Lineage | None  # The last version that was installed in the live files or taken of them.
+    received: Lineage | None  # A version that is fetched, but not installed yet.
+    known: Version | None  # The newest version that we have ever heard of.
     provenance: Provenance
     lag: LagRecord
     terms: Terms
-    # `unflushed` is the term of a planned stop whose last writes may be missing in the state on
-    # which our scheduler started (unflushed.py).
+    # The term of a planned stop whose last writes may be missing in the state on which our
+    # scheduler started (unflushed.py).
     unflushed: Term
 
     # These fields last only for this run.
@@ -378,15 +311,13 @@ class State(Frozen):
     writer: Writer
     sent: Sent
     job: Job = Job()
-    # `held_is_damaged` means that this disk has lost a part of the held version. Only a peer can
-    # supply that version again.
+    # This disk has lost a part of the held version. Only a peer can supply that version again.
     held_is_damaged: bool = False
-    # `proofs` are about versions that are not installed here yet.
-    proofs: tuple[LagProof, ...] = ()
+    proofs: tuple[LagProof, ...] = ()  # About versions that are not installed here yet.
     consent: Consent = Consent()
-    # `restoring` is an operator's `state restore` or `state adopt` that is not answered yet.
+    # An operator's `state restore` or `state adopt` that is not answered yet.
     restoring: AskRestore | None = None
-    # `shares_with` lists the head nodes that use the same live files as we do, on a shared disk.
+    # The head nodes that use the same live files as we do, on a shared disk.
     shares_with: tuple[Name, ...] = ()
     warned: tuple[Warned, ...] = ()
 
@@ -411,33 +342,24 @@ class State(Frozen):
 
     @property
     def writes(self) -> bool:
-        """Return whether this head node leads, and has started its scheduler since it was elected.
-        The scheduler may have ended again.
-        """
+        """Return whether we lead and have started our scheduler, which may have ended again."""
         return self.had.update.leads and self.had.update.started
 
     @property
     def awaits_had(self) -> bool:
-        """Return whether the local HAD is not connected, but is still expected to connect at any
-        moment.
+        """Return whether the local HAD is not connected, but is expected at any moment.
 
-        During this time a scheduler may still be writing to the files here, although the daemon
-        knows of none.
+        Meanwhile a scheduler may be writing to the live files, although the daemon knows of none.
         """
         return self.now < self.had.away_until
 
     @property
     def clean(self) -> bool:
-        """Return whether the scheduler's files are known to equal the last version that was taken
-        or installed here.
-        """
+        """Return whether the live files are known to equal the held version."""
         return self.live.scanned and not self.live.dirty
 
     @property
     def version(self) -> Version | None:
-        """Return the last version that was taken or installed on this head node, or None if there
-        is none.
-        """
         return self.held.version if self.held else None
 
     def peer(self, name: Name) -> Peer | None:
@@ -446,24 +368,18 @@ class State(Frozen):
 
 @frozen_struct
 class Decision:
-    """A Decision is what the replication daemon's `step` function returns for one event: the next
-    state, and the effects to carry out.
-    """
-
     state: State
     effects: tuple[Effect, ...] = ()
 
 
 class Draft(State, frozen=False):
-    """A Draft is a mutable copy of the replication daemon's State, on which the handlers of one
-    event work. It also collects their effects.
+    """A mutable copy of the State, on which the handlers of one event work.
 
     `step` freezes the Draft again before it returns. A function that takes a Draft may change it,
     and a function that takes a State only reads.
     """
 
-    # `effects` must stay the only field that Draft adds, because `decision` cuts off the last
-    # field.
+    # Draft must add no other field, because `decision` cuts off only the last field.
     effects: tuple[Effect, ...] = ()
 
     @classmethod
@@ -474,13 +390,10 @@ class Draft(State, frozen=False):
         return Decision(State(*astuple(self)[:-1]), self.effects)
 
     def do(self, *effects: Effect) -> None:
-        """Add these effects to the result of the step."""
         self.effects += effects
 
     def tell(self, matter: Matter, words: str, version: Version | None = None) -> None:
-        """Add an effect that writes `words` to the log. `matter` is the message's category, and
-        `version` is the version that it is about.
-        """
+        """Add an effect that writes `words` to the log."""
         self.do(Emit(matter, words, version))
 
     def warn(self, matter: Matter, words: str, version: Version | None = None) -> None:

@@ -1,9 +1,8 @@
-"""These functions track in which terms a scheduler was started, and whether a scheduler may be
-writing now.
+"""Tracks in which terms a scheduler was started, and whether a scheduler may be writing now.
 
 The local HAD knows the starts from the state mark that the voters store (core/scheduler/marks.py).
-The status messages and the versions of the peers are evidence, too. They matter if the members have
-lost their records.
+The adverts and the versions of the peers are evidence, too. They matter if the members have lost
+their records.
 """
 
 from hadelect.core.frozen import replace
@@ -18,12 +17,7 @@ from hadelect.core.vocabulary import NO_TERM, Millis, Term
 
 
 def on_started(rules: ReplicationRules, state: Draft, term: Term) -> None:
-    """Record that a scheduler may have run in `term`, on any head node. If that is the highest such
-    term, the lag depends on it from now on.
-
-    Ignore NO_TERM, and a term that this head node is known to have led without starting a
-    scheduler.
-    """
+    """Record that a scheduler may have run in `term`, on any head node."""
     if term in {NO_TERM, state.terms.unstarted}:
         return
     leader = rules.leader_of(term) or FORMER_MEMBER
@@ -37,9 +31,7 @@ def on_started(rules: ReplicationRules, state: Draft, term: Term) -> None:
 
 
 def on_leader_update(rules: ReplicationRules, state: Draft, before: LeaderUpdate) -> None:
-    """Record the starts of schedulers that HAD's latest update reports. `before` is HAD's previous
-    update.
-    """
+    """Record the starts that HAD's latest update reports. `before` is HAD's previous update."""
     update, terms = state.had.update, state.terms
     unstarted = terms.unstarted
     if update.leads:
@@ -56,9 +48,7 @@ def on_leader_update(rules: ReplicationRules, state: Draft, before: LeaderUpdate
 
 
 def on_advert(rules: ReplicationRules, state: Draft, advert: Advert) -> None:
-    """Record the terms in which a scheduler was started, according to a peer's status message
-    `advert`. Also record the newest version that the message mentions.
-    """
+    """Record the starts of schedulers, and the versions, that a peer's advert mentions."""
     on_version_mentioned(rules, state, advert.lineage.version if advert.lineage else None)
     on_version_mentioned(rules, state, advert.known)
     on_started(rules, state, max(advert.leads, advert.wrote))
@@ -69,26 +59,20 @@ def on_advert(rules: ReplicationRules, state: Draft, advert: Advert) -> None:
 
 
 def on_version_mentioned(rules: ReplicationRules, state: Draft, version: Version | None) -> None:
-    """Record that a peer or HAD knows of `version`, which proves that a scheduler was started in
-    its term. Do nothing for None.
-    """
+    """Record that `version` exists, which proves that a scheduler was started in its term."""
     if version is not None:
         lineages.learn_version(state, version)
         on_started(rules, state, version.term)
 
 
 def foreign_term(state: State) -> Term:
-    """Return the term of the pool's last start of a scheduler, if that scheduler did not run on
-    this head node's files. Otherwise return NO_TERM.
-    """
+    """Return the term of the pool's last start, or NO_TERM if that scheduler ran on our files."""
     last = state.terms.last_start
     return NO_TERM if last == state.provenance.term else last
 
 
 def others_led_since(state: State) -> bool:
-    """Return whether a scheduler ran on another head node in a later term than that of our
-    version.
-    """
+    """Return whether another head node ran a scheduler in a term after our version's term."""
     return state.version is not None and foreign_term(state) > state.version.term
 
 
@@ -96,12 +80,10 @@ def others_led_since(state: State) -> bool:
 
 
 def update_writer(rules: ReplicationRules, state: Draft) -> None:
-    """Update `state.writer`, which says whether the pool has a leader whose scheduler may be
-    writing, and if not, since when.
+    """Record whether the pool has a leader whose scheduler may be writing.
 
-    There is such a leader if the local HAD reports one, or a peer within reach says that it leads.
-    If neither does any more, the leader may only be cut off. So its term is recorded as ended only
-    if the local HAD had known of that term.
+    A leader that neither the local HAD nor a peer reports any more may only be cut off. So its term
+    is recorded as ended only if the local HAD had known of that term.
     """
     other = state.had.update.leader is not None and not state.leads
     heard = any(peer.advert and peer.advert.leads for peer, _ in lineages.reachable(rules, state))
@@ -114,16 +96,13 @@ def update_writer(rules: ReplicationRules, state: Draft) -> None:
 
 
 def ended_at(state: State) -> Millis:
-    """Return the latest time at which any scheduler of the pool may have written. That is the end
-    of the last leader's term. If there is a leader, or that end is not known, it is the present
-    time.
-    """
+    """Return the latest time at which any scheduler of the pool may have written."""
     writer = state.writer
     return writer.lost_at if writer.end_seen and not writer.exists else state.now
 
 
 def idle_ms(state: State) -> Millis:
-    """Return for how long the pool has had no leader, for the status message to the peers.
+    """Return for how long the pool has had no leader.
 
     Return 0 while there is a leader, and UNKNOWN_MS if we did not see the last term end.
     """
@@ -135,7 +114,7 @@ def idle_ms(state: State) -> Millis:
 
 
 def is_abandoned(rules: ReplicationRules, state: State) -> bool:
-    """Return whether the pool has had no leader for at least 5 s (`rules.young_ms`).
+    """Return whether the pool has had no leader for at least `rules.young_ms`.
 
     If a head node with a newer copy could lead, it would have taken over within that time.
     """

@@ -1,5 +1,4 @@
-"""These functions make a new leader warn if it has started without the last writes of a planned
-stop.
+"""Makes a new leader warn if it has started without the last writes of a planned stop.
 
 The old leader makes a saved copy of those writes, with an alarm, as soon as its replication daemon
 gets the new state (work.py). But that machine may have been switched off, or may be reinstalled
@@ -17,8 +16,7 @@ from hadelect.core.vocabulary import NO_TERM, Name
 
 
 def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
-    """Begin to warn if HAD says that the previous leader could not hand over its last writes, and
-    they have not arrived since.
+    """Begin to warn if the previous leader's last writes were not handed over, and are not here.
 
     Call this before `lag.on_started`, which erases the evidence that the writes have arrived.
     """
@@ -31,12 +29,7 @@ def on_leadership_began(rules: ReplicationRules, state: Draft) -> None:
 
 
 def on_advert(rules: ReplicationRules, state: Draft, sender: Name, advert: Advert) -> None:
-    """End the warning that the previous leader could not hand over its last writes, if the status
-    message `advert` from `sender` shows that the previous leader is back with its disk.
-
-    For that, `sender` must be the previous leader, its HAD must remember the planned stop, and its
-    version must be the held version or an ancestor of it.
-    """
+    """End the warning if the advert shows that the previous leader is back with its disk."""
     # If the old leader had more writes, it has made a saved copy of them by now, and the alarm of
     # that copy replaces the warning. Its HAD must be connected, because only HAD shows that alarm
     # to the pool. A HAD that does not remember the planned stop has lost its disk, and the writes.

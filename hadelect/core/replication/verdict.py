@@ -1,5 +1,4 @@
-"""These functions judge whether a scheduler could start on this head node's files now, and if not,
-why.
+"""Judges whether a scheduler could start on this head node's files now, and if not, why.
 
 HAD gets the verdict in every report of the replication daemon. A problem makes the head node unfit,
 so that it does not become the leader. If the copy is ready, HAD may start the scheduler without any
@@ -23,7 +22,7 @@ class CopyVerdict:
 
     ready: bool
     problem: str = ""  # For operators.
-    name: FaultName = FaultName.COPY_NOT_UPDATED  # That of `problem`.
+    name: FaultName = FaultName.COPY_NOT_UPDATED  # The name of the problem.
 
 
 NOT_YET = CopyVerdict(ready=False)
@@ -61,7 +60,7 @@ def verdict_on_copy(rules: ReplicationRules, state: State) -> CopyVerdict:
     """Return the verdict for a standby, or for a new leader that has not started its scheduler."""
     if not state.live.scanned or provenance.has_unsaved_writes(state) or state.restoring:
         return NOT_YET
-    # This is no problem, because a start repairs the files first.
+    # The verdict names no problem here, because a start repairs the files first.
     if is_written_by_stranger(rules, state):
         return NOT_YET
     lineage, holder = lineages.newest_reachable(rules, state)
@@ -80,8 +79,7 @@ def verdict_on_copy(rules: ReplicationRules, state: State) -> CopyVerdict:
 
 
 def may_start_without_copy(rules: ReplicationRules, state: State) -> bool:
-    """Return whether a head node that has no version of the state may start the scheduler on its
-    files, without an operator's consent.
+    """Return whether a head node without a version may start on its files, without consent.
 
     It may if no scheduler was ever started in the pool, or if the last scheduler ran on these very
     files. The daemon knows the latter from its own records, or from HAD if that scheduler ran
@@ -95,9 +93,7 @@ def may_start_without_copy(rules: ReplicationRules, state: State) -> bool:
 
 
 def must_repair(state: State) -> bool:
-    """Return whether the scheduler's files must be reset to the last version, because they are
-    missing or have changes that may not become a version, such as an edit on a standby.
-    """
+    """Return whether the live files are missing, or have changes that may not become a version."""
     changed = state.live.dirty and not provenance.may_become_version(state)
     return state.held is not None and bool(changed or state.live.missing)
 
@@ -111,9 +107,7 @@ def why_unrepaired(state: State) -> str:
 
 
 def is_written_by_stranger(rules: ReplicationRules, state: State) -> bool:
-    """Return whether some other program keeps writing to this standby's copy, so that the files
-    have changed again after several repairs.
-    """
+    """Return whether some other program has changed this standby's files after several repairs."""
     return not state.writes and state.live.dirty and work.saves_too_often(rules, state)
 
 
@@ -121,30 +115,22 @@ def is_written_by_stranger(rules: ReplicationRules, state: State) -> bool:
 
 
 def is_needed(state: State, peer: Peer) -> bool:
-    """Return whether we need to fetch from this peer, because it has a newer version or the version
-    that is damaged here.
-    """
+    """Return whether the peer has a newer version, or the version that is damaged here."""
     lineage = peer.advert.lineage if peer.advert else None
     mends = state.held_is_damaged and lineage == state.held
     return lineage is not None and (mends or newer(lineage.version, state.version))
 
 
 def all_sure(rules: ReplicationRules, state: State) -> bool:
-    """Return whether there is no need to wait for any peer to report its newest version.
-
-    Every peer must be connected. Each must also have reported that all writes in its files are in
-    its version, unless it has been silent for 3 s (`rules.silent_ms`).
-    """
+    """Return whether every peer is connected, and none is worth waiting for any longer."""
     return not any(not peer.up or has_not_answered(rules, state, peer, 0) for peer in state.peers)
 
 
 def has_not_answered(rules: ReplicationRules, state: State, peer: Peer, ask: int) -> bool:
-    """Return whether this peer has yet to report its newest version, including any writes in its
-    own files. Return False if it has been silent for 3 s (`rules.silent_ms`), and so is not worth
-    waiting for.
+    """Return whether we still expect this peer to report its newest version, with all its writes.
 
-    `ask` is the serial number of our request for a fresh report. Only an answer to that request, or
-    to a later one, is accepted. With `ask` 0, an old report will do.
+    A silent peer is not worth waiting for. Only an advert that echoes at least `ask` is an answer,
+    so with `ask` 0 an old advert will do.
     """
     if state.now - peer.heard_at >= rules.silent_ms:
         return False
@@ -156,18 +142,12 @@ def has_not_answered(rules: ReplicationRules, state: State, peer: Peer, ask: int
 
 
 def later_state_problem(state: State) -> str:
-    """Return the message for a leader that cannot replicate, because its copy has a higher term
-    than the term that it leads.
-    """
     term = state.had.update.term
     return f"its state, {state.version}, is of a later leadership than {term}: it is not replicated"
 
 
 def fetch_problem(state: State) -> str:
-    """Return the message for operators that the newest version cannot be downloaded, with the peers
-    that have it and the error. Return "" if one of these peers has failed fewer than `work.TRIES`
-    times.
-    """
+    """Return why the newest version cannot be fetched, or "" while a peer is still worth trying."""
     holders = [peer for peer in state.peers if is_needed(state, peer)]
     if any(peer.failures < work.TRIES for peer in holders):
         return ""
@@ -176,9 +156,7 @@ def fetch_problem(state: State) -> str:
 
 
 def too_old_problem(state: State, *, lacks: bool) -> str:
-    """Return the message that the local copy is too old for a start. `lacks` means that a newer
-    version is known, but no reachable peer has it.
-    """
+    """`lacks` means that a newer version is known, but no reachable peer has it."""
     if lag.is_other_state(state):
         return f"{state.version} here belongs to another state than the one that the pool ran on"
     if lacks:
@@ -187,9 +165,7 @@ def too_old_problem(state: State, *, lacks: bool) -> str:
 
 
 def too_old_remedy(state: State) -> str:
-    """Return the advice to append to the message about a copy that is too old. Return "" while
-    there is a leader, which can update the copy.
-    """
+    """Return advice to append to the problem, or "" while a leader can update the copy."""
     if state.writer.exists:
         return ""
     return (
@@ -199,12 +175,7 @@ def too_old_remedy(state: State) -> str:
 
 
 def how_to_go_on(state: State) -> str:
-    """Return advice for the operator if the scheduler's files are missing, or are damaged and
-    cannot be repaired.
-
-    The text begins with a semicolon, so that it can be appended to a message. Return "" if there is
-    no advice.
-    """
+    """Return advice to append to a message about missing or damaged files, or ""."""
     if state.live.missing and state.activity is Activity.WRITING:
         whole = state.job.whole or state.version
         return f"; `{HADELECT} state restore {whole} --reason WHY` brings it back"

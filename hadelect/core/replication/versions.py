@@ -1,4 +1,4 @@
-"""This file defines the versions of the scheduler's state, and the functions that compare them.
+"""The versions of the scheduler's state, and the functions that compare them.
 
 A Lineage is a version together with its ancestry: the last version of each earlier term that it was
 made from. So two lineages can be compared without any other history. There are three comparisons:
@@ -28,19 +28,15 @@ ENDS_KEPT = 64
 
 @frozen_struct
 class Version:
-    """A Version identifies one content of all of the scheduler's files, such as version 64.42.
-
-    The leader of `term` has recorded it, and `sequence` numbers the versions of that term from 1.
-    `digest` is a hash of the content. Versions are ordered only by term and sequence.
-    """
+    """One content of all of the scheduler's files, such as version 64.42."""
 
     term: Term
-    sequence: int
-    digest: str  # `digest` is the digest of the whole set, in hexadecimal.
+    sequence: int  # Numbers the versions of the term, from 1.
+    digest: str  # A hash of the content of all files, in hexadecimal.
 
     @property
     def place(self) -> tuple[int, int]:
-        """Return the pair (term, sequence), by which versions are ordered."""
+        """Return the key by which versions are ordered."""
         return self.term, self.sequence
 
     def __str__(self) -> str:
@@ -48,19 +44,17 @@ class Version:
 
 
 class TermEnd(NamedTuple):
-    """A TermEnd identifies the last version of one term in a version's ancestry, and the store (a
-    head node's version directory) that wrote it.
-    """
+    """The last version of one term in a version's ancestry."""
 
     term: Term
     sequence: int
-    # `store` is 0 if an earlier release did not record the store. Then it matches every store.
+    # The id of the store (a head node's version directory) that wrote the version. It is 0 if an
+    # earlier release did not record the store, and then matches every store.
     store: int = 0
 
 
 class BreakCause(Enum):
-    """A BreakCause says what has changed the state other than a scheduler's normal writes, such as
-    a restore, an edit by hand, a deletion or a power cut.
+    """What has changed the state, other than a scheduler's normal writes.
 
     The values are stored on disk and sent to other head nodes, so they must not change.
     """
@@ -80,15 +74,12 @@ class BreakCause(Enum):
 
 
 def break_cause(value: str) -> BreakCause:
-    """Return the BreakCause with this value, or UNKNOWN if this release has no such cause."""
     return next((cause for cause in BreakCause if cause.value == value), BreakCause.UNKNOWN)
 
 
 @frozen_struct
 class Break:
-    """A Break identifies a version that no scheduler made from the version before it, and says why.
-    A restored backup is an example.
-    """
+    """A version that no scheduler made from the version before it, such as a restored backup."""
 
     term: Term
     sequence: int
@@ -101,138 +92,110 @@ class Break:
 
 @frozen_struct
 class Origin:
-    """An Origin says which state a version belongs to, so that unrelated states can be told apart.
+    """Which state a version belongs to, so that unrelated states can be told apart.
 
     A state gets a random id when it is created, adopted or restored. All its later versions inherit
     that id.
     """
 
-    state_id: str  # `state_id` is empty only in a request for a new id (`continued`).
-    # `replaces` is the last term that was known when an operator adopted or restored this state.
-    # The operator has not chosen this state over what the leader of a later term wrote.
+    state_id: str  # Empty only in a request for a new id (`continued`).
+    # The last term that was known when an operator adopted or restored this state. The operator has
+    # not chosen this state over what the leader of a later term wrote.
     replaces: Term = NO_TERM
 
 
 @frozen_struct
 class StateMark:
-    """A StateMark records that a scheduler may have been started in `term`, on the state that has
-    the id `state_id`.
+    """The record that a scheduler may have been started in `term`, on the state `state_id`.
 
     The leader writes the mark before it starts the scheduler, and the voters store the mark. So
     every later leader knows of that start (core/scheduler/marks.py).
     """
 
     term: Term
-    number: int = 0  # `number` counts how often an operator has replaced the state in this term.
-    # `state_id` is empty if the leader did not say. Then the mark matches every state.
-    state_id: str = ""
+    number: int = 0  # How often an operator has replaced the state in this term.
+    state_id: str = ""  # Empty if the leader did not say. Then the mark matches every state.
 
     @property
     def place(self) -> tuple[int, int]:
-        """Return the sort key of this mark: its term, and how often an operator has replaced the
-        state in that term. A later mark has a higher key.
-        """
+        """Return the key by which marks are ordered."""
         return self.term, self.number
 
     @property
     def names_state(self) -> bool:
-        """Return whether the mark has the id of a replicated state. Return False if the id is
-        empty, or if the leader ran without replication.
-        """
+        """Return whether the mark has the id of a replicated state."""
         return self.state_id not in {"", UNREPLICATED}
 
 
-NO_MARK = StateMark(NO_TERM)  # This mark says that no scheduler was ever started.
+NO_MARK = StateMark(NO_TERM)  # No scheduler was ever started.
 STATE_ID_DIGITS = 16
 UNREPLICATED = "0" * STATE_ID_DIGITS  # A leader without replication puts this id into its mark.
 
 
 @frozen_struct
 class Lineage:
-    """A Lineage is a version of the state together with its ancestry.
-
-    `ends` lists the last version of each earlier term that this version was made from, oldest
-    first.
-    """
+    """A version of the state together with its ancestry."""
 
     version: Version
+    # The last version of each earlier term that this version was made from, oldest first.
     ends: tuple[TermEnd, ...] = ()
-    store: int = 0  # `store` is the store that wrote this version, as in TermEnd.
-    last_break: Break | None = None  # Earlier releases neither send nor keep `last_break`.
-    origin: Origin | None = None  # Earlier releases neither send nor keep `origin`.
+    store: int = 0  # As in TermEnd.
+    last_break: Break | None = None  # Earlier releases neither send nor keep this field.
+    origin: Origin | None = None  # Earlier releases neither send nor keep this field.
 
     @property
     def end(self) -> TermEnd:
-        """Return this version's term, sequence number and store id. In this short form, a version
-        is listed in the ancestry of later versions.
-        """
+        """Return the short form in which the ancestry of later versions lists this version."""
         return TermEnd(self.version.term, self.version.sequence, self.store)
 
 
 @frozen_struct
 class Replica:
-    """A Replica is a head node's report about its copy of the state: the version, the lag, whether
-    a scheduler could start on it, and any problem or warnings.
+    """A head node's report about its copy of the state.
 
     The replication daemon sends the report to its own HAD, which passes it on to the other members
     and to `hadelect status`.
     """
 
-    # `version` is the installed version, or on a leader the last version that was taken. It is None
-    # if the head node never had a version.
-    version: Version | None = None
-    # `known` is the newest version that the head node has ever learned of. It is stored on disk.
-    known: Version | None = None
-    # `ready` means that a scheduler could start on this head node's files now, as far as the head
-    # node knows.
-    ready: bool = False
-    # `lag_ms` is the lag of the copy. A failover to this head node could lose the writes of this
-    # much time.
-    lag_ms: Millis = Millis(0)
-    # `problem` says why no scheduler should start here. It is "" if one may start.
-    problem: str = ""
-    # `led` is the last term that HAD had reported to the daemon when the daemon made this report.
+    version: Version | None = None  # The held version, or None if the head node never had one.
+    known: Version | None = None  # The newest version ever heard of, also in earlier runs.
+    ready: bool = False  # A scheduler could start on the files now, as far as the head node knows.
+    lag_ms: Millis = Millis(0)  # A failover to this head node could lose the writes of this time.
+    problem: str = ""  # Why no scheduler should start here, or "" if one may start.
+    # The last term that HAD had reported to the daemon when the daemon made this report.
     led: Term = NO_TERM
-    # `unreachable` lists the head nodes whose replication daemons this daemon cannot talk to, each
-    # with the reason. Earlier releases do not report this.
+    # The peers that the daemon cannot talk to, each with the reason. Earlier releases do not report
+    # them.
     unreachable: tuple[tuple[Name, str], ...] = ()
-    # `warnings` say what an operator must look at, each with its remedy. The pool is degraded while
-    # there is a warning. Unlike a problem, a warning does not prevent the start of a scheduler.
+    # What an operator must look at, each with its remedy. The pool is degraded while there is a
+    # warning. Unlike a problem, a warning does not prevent the start of a scheduler.
     warnings: tuple[str, ...] = ()
-    # `fetched_percent` says how much of a slow transfer is done. It is only shown to people.
-    fetched_percent: int | None = None
-    # `forgotten_term` is a term that the daemon knows of, that is higher than HAD's, and that makes
-    # the copy look too old. This happens if the members have lost their records. The next versions
-    # must then get a higher term.
+    fetched_percent: int | None = None  # The progress of a slow fetch. It is only shown to people.
+    # A term that the daemon knows of, that is higher than HAD's, and that makes the copy look too
+    # old. This happens if the members have lost their records. The next versions must then get a
+    # higher term.
     forgotten_term: Term = NO_TERM
-    # `hindrance` is the warning that makes a planned move from or to this head node unsafe. Such a
-    # move needs --force. The head node is the last choice in an election, but leads if no other
-    # can.
+    # The warning that makes a planned move from or to this head node unsafe. Such a move needs
+    # --force. The head node is the last choice in an election, but leads if no other can.
     hindrance: str = ""
-    # `state_id` is the id of the installed version's state. Only our own HAD needs it.
-    state_id: str = ""
+    state_id: str = ""  # The id of the held version's state. Only our own HAD needs it.
     # The names (fault_names.py) for `problem` and each of `warnings`, but none before 0.5.0.
     problem_name: str = ""
     warning_names: tuple[str, ...] = ()
     # A start on this copy would be refused if the leader failed now. None before 0.5.0.
     needs_consent: bool | None = None
-    # About links that lead out of the leader's state. Unlike `warnings`, it degrades no pool.
+    # A warning about links that lead out of the leader's state. It does not degrade the pool.
     link_warning: str = ""
 
 
 def newer(one: Version | None, other: Version | None) -> bool:
-    """Return whether `one` comes after `other` in the order of term and sequence.
-
-    None is older than every version. A newer version need not contain the older one, because the
-    two may have forked.
-    """
+    """Return whether `one` comes after `other`. None is older than every version."""
     if one is None:
         return False
     return other is None or one.place > other.place
 
 
 def newest(versions: Iterable[Version | None]) -> Version | None:
-    """Return the version with the highest term and sequence, or None if there is no version."""
     found: Version | None = None
     for version in versions:
         if newer(version, found):
@@ -243,8 +206,7 @@ def newest(versions: Iterable[Version | None]) -> Version | None:
 def contains(lineage: Lineage | None, older: Lineage | None) -> bool:
     """Return whether `older` is the same version as `lineage`, or is one of its ancestors.
 
-    None stands for "no state", which every lineage contains. Two versions with the same term and
-    sequence number are the same only if their content is equal, too.
+    None stands for "no state", which every lineage contains.
     """
     if older is None:
         return True
@@ -256,12 +218,7 @@ def contains(lineage: Lineage | None, older: Lineage | None) -> bool:
 
 
 def break_after(lineage: Lineage, older: Lineage) -> BreakCause | None:
-    """Return the cause of the last break in the ancestry of `lineage`, or None if there is no break
-    or the ancestry of `older` includes that break, too.
-
-    A break is a version that no scheduler made from the version before it, such as a restored
-    backup.
-    """
+    """Return the cause of the last break in `lineage`, unless `older` includes that break, too."""
     last = lineage.last_break
     if last is None or last == older.last_break:
         return None
@@ -272,17 +229,12 @@ def break_after(lineage: Lineage, older: Lineage) -> BreakCause | None:
 
 
 def continues(lineage: Lineage, older: Lineage | None) -> bool:
-    """Return whether `lineage` was made from `older` only by the writes of schedulers.
-
-    Then `lineage` can replace `older`, and nothing is lost. Return True if `older` is None.
-    """
+    """Return whether `lineage` was made from `older` only by the writes of schedulers."""
     return older is None or (contains(lineage, older) and break_after(lineage, older) is None)
 
 
 def within(one: TermEnd, end: TermEnd) -> bool:
-    """Return whether `one` is the same version as `end`, or an earlier version that the same store
-    wrote in the same term.
-    """
+    """Return whether `one` is `end`, or an earlier version of the same store and term."""
     alike = one.store == end.store or 0 in {one.store, end.store}
     return alike and one.term == end.term and one.sequence <= end.sequence
 
@@ -298,13 +250,11 @@ def conflicting(one: Version | None, other: Version | None) -> bool:
 
 
 def is_state_id(text: str) -> bool:
-    """Return whether the text is a valid id of a state: 16 hexadecimal digits, or empty."""
     return len(text) in {0, STATE_ID_DIGITS} and not text.strip("0123456789abcdef")
 
 
 def is_marked_state(lineage: Lineage, mark: StateMark) -> bool:
-    """Return whether the version `lineage` belongs to the state on which a scheduler was started
-    according to `mark`, rather than to an unrelated state. This compares their state ids.
+    """Return whether `lineage` belongs to the state on which `mark` says that a scheduler started.
 
     Also return True if either has no state id, or if an operator has restored or adopted the state
     of `lineage` after that start.
@@ -318,14 +268,10 @@ def is_marked_state(lineage: Lineage, mark: StateMark) -> bool:
 def continued(
     lineage: Lineage | None, term: Term, digest: str, store: int, origin: Origin | None = None
 ) -> Lineage:
-    """Return a new version with its ancestry, whose parent is `lineage`. If `lineage` is None,
-    return the first version of a state.
+    """Return the next version in `term`, whose parent is `lineage` (None for a first version).
 
-    The new version gets the next sequence number in `term`. `digest` is the hash of its content,
-    and `store` is the id of the store that writes it. `origin` has the id of the state that it
-    belongs to: None keeps the parent's id, and an empty id asks for a new one.
-
-    Raise ValueError if `lineage` has a higher term than `term`.
+    If `origin` is None, the version inherits the parent's state id. An origin with an empty id asks
+    for a new id. Raise ValueError if `lineage` has a higher term than `term`.
     """
     if lineage is not None and term < lineage.version.term:
         raise ValueError(
@@ -344,11 +290,6 @@ def continued(
 
 
 def as_break(lineage: Lineage, cause: BreakCause | None) -> Lineage:
-    """Return `lineage` with a mark that says that its version comes from `cause`, such as a restore
-    or a deletion, and not from a scheduler's normal writes.
-
-    If `cause` is None, return `lineage` unchanged.
-    """
     if cause is None:
         return lineage
     return replace(lineage, last_break=Break(lineage.version.term, lineage.version.sequence, cause))

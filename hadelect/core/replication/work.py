@@ -1,4 +1,4 @@
-"""These functions choose the next piece of work on the files. Only one piece runs at a time.
+"""Chooses the next piece of work on the files. Only one piece runs at a time.
 
 A leader whose scheduler runs takes versions. A new leader prepares the start (prepare.py). Every
 other head node keeps its copy up to date, in this order:
@@ -37,7 +37,7 @@ from hadelect.core.replication.state import Activity, Draft, ReplicationRules, S
 from hadelect.core.replication.versions import ENDS_KEPT, BreakCause, Lineage, Origin, newer
 from hadelect.core.vocabulary import NO_TERM, Millis, Name, Term, next_term
 
-# A Make builds a piece of work from the id that `begin` gives it.
+# Builds a piece of work from the id that `begin` gives it.
 Make = Callable[[int], Work]
 
 # After this many saved copies in one REPLICATION_INTERVAL, a standby stops installing. Otherwise a
@@ -49,9 +49,6 @@ TRIES = 3
 
 
 def begin(state: Draft, make: Make) -> None:
-    """Tell the daemon to begin a piece of work on the files, such as a snapshot or a fetch, and
-    record it as the running one. `make` builds that work from the id that it gets here.
-    """
     number, live = state.job.serial + 1, state.live
     work = make(number)
     # A write that has not settled may continue while the files are read.
@@ -69,10 +66,7 @@ def begin(state: Draft, make: Make) -> None:
 
 
 def begin_next(rules: ReplicationRules, state: Draft) -> None:
-    """Begin the next piece of work on the files, if none is running and one is due.
-
-    If a fetch is running although the local scheduler has started, cancel the fetch.
-    """
+    """Begin the next piece of work on the files, if none is running and one is due."""
     running = state.job.work
     if running is None:
         if state.now >= state.live.scan_due and may_compare_in_background(rules, state):
@@ -85,8 +79,7 @@ def begin_next(rules: ReplicationRules, state: Draft) -> None:
 
 
 def may_compare_in_background(rules: ReplicationRules, state: State) -> bool:
-    """Return whether the periodic comparison of the scheduler's files with their last version may
-    run in the background, beside other work.
+    """Return whether the periodic comparison may run in the background, beside other work.
 
     It may if it is only a search for writes that nobody has noticed. If a decision depends on its
     result, such as a repair, other work must wait for the comparison.
@@ -109,9 +102,7 @@ def cancel(state: Draft) -> None:
 
 
 def next_work(rules: ReplicationRules, state: State) -> Make | None:
-    """Return a function that builds the next piece of work on the files (such as a snapshot, a
-    fetch or an installation) from its id. Return None if nothing is due.
-    """
+    """Return the next piece of work on the files, or None if nothing is due."""
     # The restored version must be newer than the peers' versions, so these must be known first.
     if state.restoring is not None:
         knows = state.leads or lineages.has_heard_all(rules, state)
@@ -151,9 +142,7 @@ def scan(state: State) -> Make:
 
 
 def next_version(rules: ReplicationRules, state: State) -> Make | None:
-    """Return the work that takes the next version while the scheduler runs, or None if none is
-    due.
-    """
+    """Return the work that takes the next version while the scheduler runs, if one is due."""
     if not lineages.may_write(state, state.had.update.term) or provenance.are_remains_of_deletion(
         state
     ):
@@ -165,11 +154,9 @@ def next_version(rules: ReplicationRules, state: State) -> Make | None:
 
 
 def version_of_stopped(rules: ReplicationRules, state: State) -> Make | None:
-    """Return the work that is due on a leader whose scheduler has ended: to compare the files with
-    the last version, or to take a new version. Return None if neither is due.
+    """Return the work that is due on a leader whose scheduler has ended.
 
-    The files can still change then. For example, an administrator may edit them while the pool is
-    paused.
+    The files can still change then, as when an administrator edits them while the pool is paused.
     """
     if not state.live.scanned or state.now >= state.live.scan_due:
         return scan(state)
@@ -178,11 +165,9 @@ def version_of_stopped(rules: ReplicationRules, state: State) -> Make | None:
 
 
 def last_version(rules: ReplicationRules, state: State) -> Make | None:
-    """Return the next work that is needed to record the ended scheduler's last writes as a version:
-    a comparison of the files, the term's first version, or the version with these writes.
+    """Return the next work that is needed to make a version of the ended scheduler's last writes.
 
-    Return None if the files are no longer the scheduler's own, for example because they were
-    deleted and replaced.
+    Return None if the files are no longer the scheduler's own, for example after a deletion.
     """
     if not state.live.scanned and state.provenance.phase is not Phase.RUNNING:
         return scan(state)
@@ -192,13 +177,7 @@ def last_version(rules: ReplicationRules, state: State) -> Make | None:
 
 
 def open_term(rules: ReplicationRules, state: State) -> Make | None:
-    """Return the work that gives the held version a new number in this leader's term, without
-    reading any file.
-
-    Return None if it already has the highest known number of that term, or if there is no held
-    version. Also return None if the last work has failed, or if something other than the scheduler
-    has changed the files.
-    """
+    """Return the work that gives the held version a number in our term, if it is due."""
     term = state.provenance.term
     onto = lineages.lineage_to_continue(rules, state, term)
     if state.held is None or onto is None or state.provenance.gap or state.job.failures:
@@ -222,11 +201,7 @@ def snapshot(rules: ReplicationRules, state: State, *, full: bool) -> Make:
 
 
 def work_on_own_files(rules: ReplicationRules, state: State) -> Make | None:
-    """Return the work that is due on a standby's files, or None if none is due.
-
-    The work compares the files with the last version, makes a version of them, installs a fetched
-    version, or repairs them.
-    """
+    """Return the work that is due on a standby's live files."""
     if state.shares_with:
         return None  # Another head node's scheduler may be writing to them.
     if not state.live.scanned or state.now >= state.live.scan_due:
@@ -240,8 +215,7 @@ def work_on_own_files(rules: ReplicationRules, state: State) -> Make | None:
 
 
 def should_take_own_files(rules: ReplicationRules, state: State) -> bool:
-    """Return whether this head node, whose scheduler has ended, should now record the changes in
-    its files as a version.
+    """Return whether to make a version now of the changes in our ended scheduler's files.
 
     The scheduler's own last writes are recorded, unless that keeps failing and a peer has a newer
     version. Changes that may be somebody else's are recorded only after the wait for the peers'
@@ -256,9 +230,6 @@ def should_take_own_files(rules: ReplicationRules, state: State) -> bool:
 
 
 def install(rules: ReplicationRules, state: State, lineage: Lineage) -> Make:
-    """Return the work that replaces the scheduler's files by the version `lineage`. The work first
-    makes a saved copy of any local files or held version whose content would be lost.
-    """
     live, held = (
         saving.how_to_save_live(rules, state, lineage),
         saving.how_to_save_held(rules, state, lineage),
@@ -273,9 +244,7 @@ def install(rules: ReplicationRules, state: State, lineage: Lineage) -> Make:
 
 
 def lacks_planned_end(state: State, lineage: Lineage) -> bool:
-    """Return whether replacing the held version by the version `lineage` would lose writes from the
-    last term in which the local scheduler was stopped on purpose.
-    """
+    """Return whether `lineage` lacks held writes from our last term that had a planned stop."""
     held, theirs = state.held, (*lineage.ends, lineage.end)
     ours = (*held.ends, held.end) if held else ()
     term = state.terms.planned_end
@@ -285,20 +254,14 @@ def lacks_planned_end(state: State, lineage: Lineage) -> bool:
 
 
 def after_planned_end(save: Save) -> Save:
-    """Return `save`, the reason and alarm level for a saved copy, as it applies if the scheduler
-    was stopped on purpose.
-
-    If `save` is about the scheduler's last writes (LEFTOVER), the result has an alarm, because a
-    planned move must lose nothing. Any other `save` is returned unchanged.
-    """
+    """Give a saved copy of the last writes an alarm, because a planned move must lose nothing."""
     if save.concern is not Concern.LEFTOVER:
         return save
     return Save(f"a planned move did not carry the last writes: {save.because}", Concern.ALARM)
 
 
 def install_unless_in_use(rules: ReplicationRules, state: State, lineage: Lineage) -> Make | None:
-    """Return the work that replaces the scheduler's files by the version `lineage`, or None if that
-    must wait.
+    """Return the work that installs `lineage`, or None if that must wait.
 
     It waits only if local changes would have to be saved first, and somebody may still be writing.
     The writer may be the scheduler while HAD is briefly disconnected, or another program that has
@@ -313,16 +276,12 @@ def install_unless_in_use(rules: ReplicationRules, state: State, lineage: Lineag
 
 
 def saves_too_often(rules: ReplicationRules, state: State) -> bool:
-    """Return whether this head node had to make a saved copy at least three times (MOST_SAVES)
-    within the last REPLICATION_INTERVAL, before it replaced its files by a version.
-    """
     lately = [at for at in state.job.saved_at if state.now < at + rules.interval_ms]
     return len(lately) >= MOST_SAVES
 
 
 def repair(rules: ReplicationRules, state: State) -> Make | None:
-    """Return the work that resets a standby's missing or changed files to the last version, or None
-    if no repair is due.
+    """Return the work that resets a standby's missing or changed files, if a repair is due.
 
     While nobody leads, edited files are left alone, because an operator may be about to adopt them.
     """
@@ -362,8 +321,7 @@ def restore(rules: ReplicationRules, state: State, asked: AskRestore) -> Make:
 
 
 def term_to_restore_in(rules: ReplicationRules, state: State) -> Term:
-    """Return the term in which to record the version that a `state restore` or `state adopt`
-    creates.
+    """Return the term for the version that a `state restore` or `state adopt` creates.
 
     The term belongs to this head node, and is at least as high as every term in which a scheduler
     was started. So the restored version becomes the newest one in the pool.
@@ -375,5 +333,4 @@ def term_to_restore_in(rules: ReplicationRules, state: State) -> Term:
 
 
 def backoff(rules: ReplicationRules, failures: int) -> Millis:
-    """Return how long to wait before the next attempt, after `failures` failures in a row."""
     return Millis(min(rules.retry_ms << min(failures - 1, 16), rules.retry_longest_ms))

@@ -59,7 +59,7 @@ class AnsweredAlarms:
             await self._end_answered()
 
     async def _end_answered(self, chosen: str = "") -> None:
-        """End the answered alarms, and that of the saved copy which an operator has `chosen`."""
+        """End the answered alarms, and the alarm of the saved copy that an operator has chosen."""
         async with self._one_at_a_time:
             try:
                 with store_errors("the saved copies"):

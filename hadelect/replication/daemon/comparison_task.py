@@ -1,5 +1,4 @@
-"""This file runs the periodic comparison of the scheduler's files with their last version in the
-background.
+"""Runs the periodic comparison of the live files with the held version in the background.
 
 The comparison is done in short pieces, so that other work on the store waits for at most one piece.
 """
@@ -21,7 +20,7 @@ class ComparisonDeps:
     store: Store
     worker: Worker
     metrics: Metrics
-    found: Callable[[], None]  # It is called when the live files may differ from their version.
+    found: Callable[[], None]  # Called when the live files may differ from their version.
     warn: Callable[[str], None]
 
 
@@ -32,17 +31,14 @@ class ComparisonTask:
         self._is_written = False
 
     def ask(self, *, is_written: bool) -> None:
-        """Request a background comparison of all of the scheduler's files with the held version. If
-        one is running, another one follows it.
+        """Request a comparison. If one is running, another one follows it.
 
-        `is_written` means that the scheduler runs on this head node. Then the content of its files
-        is always read, where otherwise stat() may be enough.
+        `is_written` means that the scheduler runs here, so that stat() is not enough.
         """
         self._is_written = is_written
         self._wanted.set()
 
     async def run(self) -> None:
-        """Run each requested comparison, one after the other, until this task is cancelled."""
         deps, now = self._deps, asyncio.get_running_loop().time
         while True:
             await self._wanted.wait()

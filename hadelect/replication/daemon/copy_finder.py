@@ -1,5 +1,4 @@
-"""This file finds the copy that an operator wants to restore on any head node, brings it to this
-head node, and verifies it.
+"""Finds the copy that an operator wants to restore on any head node, fetches it, and verifies it.
 
 The names of copies are not unique in a pool. For example, `7.42-files` has other files on each head
 node. So all reachable head nodes are asked, and the operator must choose if their copies differ.
@@ -27,21 +26,14 @@ ODD_CHARACTERS = re.compile(r"[^A-Za-z0-9.-]+")
 
 
 class NoCopy(Exception):
-    """NoCopy is raised if the version or saved copy that an operator has named cannot be restored.
-    Its message says why, and what to do.
-    """
+    """The named version or saved copy cannot be restored. The message says why, and what to do."""
 
 
 def utc_text(seconds: float) -> str:
-    """Return a time in seconds since 1970 as a text in UTC, such as `2030-01-01T12:00:00Z`."""
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 class CopyFinder:
-    """A CopyFinder looks on all head nodes for the version or saved copy that an operator wants to
-    restore, and brings it here.
-    """
-
     def __init__(
         self, exchange: CopyExchange, deps: TransferDeps, rules: Callable[[], ReplicationRules]
     ) -> None:
@@ -49,10 +41,8 @@ class CopyFinder:
         self._deps = deps
         self._rules = rules
         self.one_at_a_time = asyncio.Lock()  # All arriving copies use one directory.
-        # `_pins` protects the version that is about to be restored from pruning.
-        self._pins: list[int] = []
-        # `_fetched` is the saved copy that was downloaded for the next restore, or "".
-        self._fetched = ""
+        self._pins: list[int] = []  # They protect the version to be restored from pruning.
+        self._fetched = ""  # The saved copy that was downloaded for the next restore, or "".
         self._fetched_as = ""  # Its name on the head node that has sent it.
 
     def name_in_pool(self, source: Version | str) -> str:
@@ -60,9 +50,7 @@ class CopyFinder:
         return self._fetched_as if source == self._fetched else str(source)
 
     async def fetch(self, request: pb.FetchCopyRequest) -> pb.FetchCopyReply:
-        """Find the requested version or saved copy on the head nodes, and bring it here unless the
-        request is a dry run. A failure is returned in the reply, not raised.
-        """
+        """Find the requested copy and bring it here. A failure is returned in the reply."""
         try:
             async with self.one_at_a_time:
                 copies = await self._find(request)
@@ -75,8 +63,7 @@ class CopyFinder:
     async def release(self) -> None:
         """Free what `fetch` has kept on this head node for a restore.
 
-        A local version loses its protection against deletion. A downloaded copy is deleted, because
-        the head node that sent it still has it.
+        A downloaded copy is deleted, because the head node that sent it still has it.
         """
         store, fetched, self._fetched = self._deps.store, self._fetched, ""
 
@@ -95,8 +82,7 @@ class CopyFinder:
     # --- Which copy ---
 
     async def _find(self, request: pb.FetchCopyRequest) -> list[Description]:
-        """Return a description of the version or saved copy that the operator wants to restore,
-        from each head node that has it. The local one comes first.
+        """Return a description of the copy from each head node that has it, with ours first.
 
         Raise NoCopy if no head node has the copy, or if the copies differ. Also raise NoCopy if a
         copy is damaged or was edited, unless the operator has chosen its head node.
@@ -129,9 +115,7 @@ class CopyFinder:
         return True
 
     async def _ask(self, member: Name, name: str) -> Description | str:
-        """Return a description of the copy `name` on the head node `member`, or a sentence that
-        says why none can be had from there.
-        """
+        """Return a description of the copy on `member`, or a sentence that says why none came."""
         try:
             if member == self._rules().me:
                 return await self.exchange.describe_own(await self.exchange.source_named(name))
@@ -145,11 +129,9 @@ class CopyFinder:
     # --- Bringing it here ---
 
     async def _bring(self, name: str, copies: list[Description]) -> str:
-        """Make the version or saved copy `name` available on this head node for a restore, verify
-        it, and return the name that it has here.
+        """Bring the copy here and verify it, and return the name that it has here.
 
-        `copies` describes it on each head node that has it, and these are tried in order. Raise
-        NoCopy if all of them fail.
+        The `copies` are tried in order. Raise NoCopy if all of them fail.
         """
         if name != self._fetched:
             await self.release()

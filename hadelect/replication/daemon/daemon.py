@@ -1,5 +1,4 @@
-"""This file checks the configuration of a replication daemon, builds all its parts, and starts and
-stops them in order.
+"""Checks a replication daemon's configuration, builds its parts, and starts and stops them.
 
 Nothing here belongs to the process. Signals and exit codes are in __main__.py. So several daemons
 can run in one process, as they do in tests.
@@ -88,8 +87,8 @@ from hadelect.supervisor.linux import Notifier, boot_id
 # at the port cannot keep HAD and operators out. Both servers have all methods, and each call checks
 # where it came in. Calls of other services are counted and dropped (runtime/net/transport.py).
 
-MAX_REQUEST = 128 << 10  # A received message has at most this many bytes.
-CALLS = 32  # One connection has at most this many calls at a time.
+MAX_REQUEST = 128 << 10  # In bytes, for each received message.
+CALLS = 32  # The most calls that one connection has at a time.
 # At most this many calls of one method wait for the event loop, and gRPC cancels further ones. That
 # is three calls from each peer of the largest pool. A waiting call uses memory even if its caller
 # is gone. With gRPC's own limit of 1,000 to 3,000, a flood takes 50 MB.
@@ -109,9 +108,7 @@ def server_options() -> transport.Options:
 def build_server(
     peers: Peers, uploads: Uploads, local: LocalHad, state_service: StateService, metrics: Metrics
 ) -> grpc.aio.Server:
-    """Return a gRPC server with the services for other daemons, for HAD and for operators. The
-    caller adds the port or the socket.
-    """
+    """Return a gRPC server with all services. The caller adds the port or the socket."""
     server = strict_server(server_options(), lambda: metrics.refused("junk"))
     # The handlers parse stream messages themselves, to refuse and count malformed ones. They also
     # serialize their answers themselves.
@@ -138,21 +135,17 @@ def build_server(
 #
 # All problems are reported at once, one line each, each with the remedy.
 
-LOCK = "state.lock"  # This file in HAD_STATE_DIR is locked while a scheduler runs.
-DIRECTORY = "replication"  # This is the store's directory in HAD_STATE_DIR.
+LOCK = "state.lock"  # The file in HAD_STATE_DIR that is locked while a scheduler runs.
+DIRECTORY = "replication"  # The store's directory in HAD_STATE_DIR.
 
 
 class KeyUnreadable(Exception):
-    """KeyUnreadable is raised if REPLICATION_KEY_FILE cannot be read. Its message is one line, with
-    the remedy.
-    """
+    """REPLICATION_KEY_FILE cannot be read. The message is one line, with the remedy."""
 
 
 @frozen_struct
 class Prepared:
-    """Prepared holds the checked configuration of a replication daemon, with the key, certificates
-    and log that it needs to start.
-    """
+    """A checked configuration, with the key, certificates and log that the daemon needs."""
 
     config: Config
     spec: ReplicationSpec
@@ -164,11 +157,7 @@ class Prepared:
 
 
 def prepare(config: Config) -> Prepared:
-    """Check that a replication daemon can start with this configuration, and load its key,
-    certificates and log.
-
-    Raise ConfigError with all problems that were found.
-    """
+    """Check the configuration and load the files it names. Raise ConfigError with all problems."""
     spec = config.replication
     assert spec is not None
     tried = Attempts(TlsError, PortError, KeyUnreadable, LogError)
@@ -200,9 +189,7 @@ def rules_of(config: Config) -> ReplicationRules:
 
 
 def addresses_of(config: Config) -> list[Address]:
-    """Return the address of the replication daemon on each head node. Each address is named after
-    the head node's entry in HAD_LIST.
-    """
+    """Return each replication daemon's address, named after its head node's entry in HAD_LIST."""
     assert config.replication is not None
     both = zip(config.members, config.replication.daemons, strict=True)
     return [Address(member.name, daemon.host, daemon.port) for member, daemon in both]
@@ -226,9 +213,7 @@ def local_member_of(prepared: Prepared) -> LocalMember:
 def options_of(
     config: Config, habits: Habits = NO_HABITS
 ) -> tuple[Path, tuple[Path, ...], Options]:
-    """Return the arguments for `Store.open`: the store's directory, the entries of STATE_FILE, and
-    options such as the number of old versions to keep.
-    """
+    """Return the arguments for `Store.open`."""
     spec = config.replication
     assert spec is not None
     options = Options(config.state_dir / LOCK, spec.keep, habits)
@@ -249,11 +234,7 @@ def _millis(seconds: float) -> Millis:
 
 
 def found_on_disk(store: Store, note_file: NoteFile) -> Found:
-    """Return what the daemon's previous run has left on disk, such as the held version, how long
-    ago it was current, and who last wrote the scheduler's files.
-
-    Raise StoreError if that cannot be read.
-    """
+    """Return what the daemon's previous run has left on disk, or raise StoreError."""
     note, stored = note_file.read(), store.provenance_file.stored
     record = store.provenance_file.provenance(store.held, store.number)
     return Found(
@@ -279,43 +260,31 @@ def found_on_disk(store: Store, note_file: NoteFile) -> Found:
 PULSE_SECONDS = 1.0
 DEAD_AFTER = 5.0  # After this many seconds without a pulse, the event loop is reported as stuck.
 STOP_GRACE_SECONDS = 0.5
-EXIT_RESTART = 75  # This is EX_TEMPFAIL.
+EXIT_RESTART = 75  # EX_TEMPFAIL.
 QUIET = {Matter.VERSION, Matter.INSTALLED}  # These are logged only with D_FULLDEBUG.
 FOR_HAD = {Matter.CONFLICT, Matter.LOSS, Matter.REFUSED, Matter.OPERATOR}
 
 
 @frozen_struct
 class MemberDeps:
-    """MemberDeps holds what a replication daemon gets from the process that runs it: the code that
-    decides (`core`), a callback that ends the process after a bug, the connection to systemd, and
-    functions that read the configuration again.
-    """
+    """What a replication daemon gets from the process that runs it."""
 
     core: Core
-    crashed: Callable[[], None]
+    crashed: Callable[[], None]  # Ends the process after a bug.
     systemd: Notifier
-    read: Callable[[], Config]  # `read` reads the configuration again, and may raise ConfigError.
-    # `read_scheduler` reads only the settings of the scheduler again, and may raise ConfigError. If
-    # it is None, the settings of the configuration in force are used.
+    read: Callable[[], Config]  # Reads the configuration again, and may raise ConfigError.
+    # Reads only the scheduler's settings again, and may raise ConfigError. With None, the settings
+    # of the configuration in force are used.
     read_scheduler: Callable[[], ControlleeSpec] | None = None
     habits: Habits = NO_HABITS
 
 
 class Daemon:
-    """A Daemon is one replication daemon with all its parts: the store of versions, the watchers of
-    the files, the connections to HAD and to the other head nodes, and the code that decides.
-
-    Create it with `open`, inside a running event loop.
-    """
+    """One replication daemon with all its parts. Create it with `open`, in a running event loop."""
 
     @classmethod
     async def open(cls, prepared: Prepared, process: MemberDeps) -> "Daemon":
-        """Open the store of versions, and return a daemon that is not started yet. Raise StoreError
-        if the store cannot be opened.
-
-        `prepared` has the checked configuration. `process` has what the surrounding process
-        provides, such as the connection to systemd.
-        """
+        """Open the store, and return a daemon that is not started yet. May raise StoreError."""
         worker = Worker()
         arguments = options_of(prepared.config, process.habits)
         store = await worker.do(lambda: Store.open(*arguments))
@@ -372,9 +341,7 @@ class Daemon:
         self._pulse_at = asyncio.get_running_loop().time()
 
     def _compare(self, answer: Callable[[], None]) -> None:
-        """Compare the scheduler's files with their last version before a planned stop, so that the
-        version of its last writes can be taken quickly. Call `answer` when that is done.
-        """
+        """Compare the files before a planned stop, so that the last version is quick to take."""
         loop = asyncio.get_running_loop()
 
         def compare() -> None:
@@ -475,9 +442,7 @@ class Daemon:
     # --- Start and stop ---
 
     async def start(self) -> None:
-        """Listen on the port and the socket, begin to watch the scheduler's files, and begin to
-        handle events. Raise PortError or StoreError if that fails.
-        """
+        """Begin to listen, watch files and handle events. May raise PortError or StoreError."""
         prepared = self._prepared
         found = found_on_disk(self.store, self.note_file)
         self.setup.start()
@@ -506,9 +471,7 @@ class Daemon:
         self._systemd.ready("replicating")
 
     async def run(self) -> int:
-        """Run the daemon's background tasks until `stop_soon` is called, and return the exit code.
-        If a task fails, raise its error.
-        """
+        """Run the tasks until `stop_soon`, and return the exit code. A task's error is raised."""
         catch_up = self.catch_up_task.run(scans_all=not self.driver.rules.compares_in_background)
         own = self.trigger.run(), catch_up, self.comparison.run(), self.setup.run(), self._pulse()
         ending = tls.watch_expiry(self._prepared.tls, self.log.warning)
@@ -530,9 +493,7 @@ class Daemon:
             self.ended.set_result(code)
 
     async def stop(self) -> None:
-        """Close all streams and stop all tasks. The disk needs no cleanup, because it is always
-        consistent.
-        """
+        """Stop all streams and tasks. The disk is always consistent, so it needs no cleanup."""
         self.peers.close()
         self.state_view.close()
         self.local.close()
@@ -597,9 +558,7 @@ class Daemon:
         self.metrics.refused(because)
 
     def _follow(self, agreed: Members) -> None:
-        """Switch to the list of head nodes that the pool has agreed on, which HAD has just sent.
-        That list overrides the configuration file.
-        """
+        """Switch to the head nodes that the pool has agreed on. They override the configuration."""
         old, term_offsets = self.driver.rules, agreed.term_offsets
         members = tuple([Name(daemon.name) for daemon in agreed.daemons])
         if old.me not in members:  # This head node was removed from the pool, so it has no peers.
@@ -661,9 +620,7 @@ class Daemon:
     # --- A reload: runtime.reload.Reloadable ---
 
     def reload(self, operator: str) -> None:
-        """Begin to read the configuration again, in the background. The result is written to the
-        log, together with `operator`, which says who asked for the reload.
-        """
+        """Begin to reload the configuration in the background. `operator` says who has asked."""
         self._reloads.ask(operator)
 
     def reloading(self) -> None:
@@ -675,10 +632,9 @@ class Daemon:
         self._systemd.ready("replicating")
 
     def adopt(self, found: FoundFiles, outcome: Outcome) -> Outcome:
-        """Put the configuration, certificates and log that a reload has read (`found`) into force.
+        """Put the configuration, certificates and log that a reload has read into force.
 
-        Return `outcome`, the report of the reload, with a warning added for each change that needs
-        a restart.
+        Return `outcome`, with a warning added for each change that needs a restart.
         """
         config = found.merged
         if found.pair is not None and self._prepared.tls is not None:
@@ -701,9 +657,7 @@ class Daemon:
     # --- HTTP ---
 
     def _serve_http(self) -> None:
-        """Start the HTTP server at REPLICATION_HTTP_ADDRESS, if that is set. Raise PortError if the
-        address cannot be used.
-        """
+        """Serve REPLICATION_HTTP_ADDRESS if it is set. Raise PortError if it cannot be used."""
         address = self.spec.http_address
         if address is None:
             return

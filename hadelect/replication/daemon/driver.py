@@ -1,7 +1,4 @@
-"""This file has the replication daemon's main loop. It passes each event to the function that
-decides (`step` in core/replication/policy.py), and carries out the effects that this returns, such
-as recording, downloading or installing a version.
-"""
+"""The replication daemon's main loop, which feeds events to the policy and carries out effects."""
 
 import asyncio
 import contextlib
@@ -72,12 +69,7 @@ from hadelect.runtime.clock import boottime_ms
 
 
 class Core(Protocol):
-    """Core is the interface of the code that makes the replication daemon's decisions: `boot`
-    returns the first state, `step` handles one event, `wake_at` sets the timer, and `lag_at`
-    returns the lag.
-
-    The module core/replication/policy.py implements it. Tests may use a simpler one.
-    """
+    """The interface of the module core/replication/policy.py. Tests may use a simpler policy."""
 
     def boot(self, rules: ReplicationRules, found: Found, now: Millis, /) -> Decided: ...
     def step(
@@ -89,9 +81,7 @@ class Core(Protocol):
 
 @frozen_struct
 class World:
-    """World holds the parts of the replication daemon that carry out its decisions, such as the
-    worker on the files, the connections to the peers and to HAD, and the log.
-    """
+    """The parts of the daemon that carry out the effects."""
 
     files: "FileWork"
     peers: Peers
@@ -103,11 +93,7 @@ class World:
 
 
 class Driver:
-    """A Driver is the replication daemon's main loop. It passes one event at a time to the function
-    that decides (`step`), keeps the resulting state, and carries out the resulting effects.
-
-    Create it inside a running event loop.
-    """
+    """The main loop. Create it inside a running event loop."""
 
     def __init__(
         self,
@@ -115,11 +101,7 @@ class Driver:
         core: Core,
         crashed: Callable[[], None],
     ) -> None:
-        """Create a driver that only queues events until `boot` is called.
-
-        `core` is the code that decides about each event. `crashed` is called if deciding or
-        carrying out an effect raises an exception, and must end the process.
-        """
+        """`crashed` must end the process. It is called if the policy or an effect raises."""
         self.rules = rules
         self._core = core
         self._crashed = crashed
@@ -135,9 +117,7 @@ class Driver:
 
     @property
     def replica(self) -> Replica:
-        """Return the last report to HAD about the local copy of the state, with the lag brought up
-        to date. Any thread may call this.
-        """
+        """Return the last report to HAD, with the present lag. Any thread may call this."""
         if self._state is None:
             return self._reported
         return replace(
@@ -152,12 +132,7 @@ class Driver:
     # --- Events ---
 
     def boot(self, world: World, found: Found) -> None:
-        """Build the daemon's first state from what was `found` on disk. Then handle the events that
-        were submitted so far.
-
-        `world` has the parts of the daemon that carry out the effects, such as the connections to
-        HAD and to the peers.
-        """
+        """Build the policy's first state, and then handle the events that were submitted so far."""
         self._world = world
         with self._guard():
             self._busy = True
@@ -168,19 +143,13 @@ class Driver:
         self._drain()
 
     def submit(self, event: Event) -> None:
-        """Decide about `event` and carry out the effects. If another event is being handled, or
-        `boot` was not called yet, queue the event for later.
-        """
+        """Handle the event now, or queue it before `boot` and while another event is handled."""
         self._inbox.append(event)
         if not self._busy and self._world is not None:
             self._drain()
 
     async def ask(self, command: Callable[[int], Accept | AskRestore]) -> effects.Answer:
-        """Handle an operator's `state accept`, `state restore` or `state adopt`, wait until it has
-        succeeded or failed, and return the answer.
-
-        `command` gets a new id, and returns the command as an event with that id.
-        """
+        """Submit the event that `command` builds from a new id, and wait for the answer."""
         number = self._next_command
         self._next_command += 1
         answer: asyncio.Future[effects.Answer] = self._loop.create_future()
@@ -279,34 +248,24 @@ class Driver:
 # The command runs only while the scheduler may run, and for at most COMMAND_TIMEOUT. Then its
 # process group is killed. While the scheduler may run, any exit code but 0 postpones the snapshot.
 
-COMMAND_TIMEOUT = 60.0  # This is in seconds.
-POLL_SECONDS = 0.1  # This often we check whether the scheduler may still run.
+COMMAND_TIMEOUT = 60.0  # In seconds.
+POLL_SECONDS = 0.1  # How often we check whether the scheduler may still run.
 KILL_LIMIT = 5.0  # We wait this many seconds for a killed command.
 MAX_OUTPUT = 300  # At most this many characters of the command's output are reported.
 
 
 class CommandFailed(Exception):
-    """CommandFailed is raised if REPLICATION_SNAPSHOT_COMMAND cannot be run, takes too long, or
-    exits with another code than 0.
-    """
+    """The command cannot be run, takes too long, or exits with another code than 0."""
 
 
 class SnapshotCommand:
-    """A SnapshotCommand runs the operator's REPLICATION_SNAPSHOT_COMMAND, which makes the scheduler
-    write out its state before the files are recorded as a version.
-    """
-
     def __init__(self, argv: Callable[[], Sequence[str]], wanted: Callable[[], bool]) -> None:
-        """Store two callbacks. `argv` returns the configured command. `wanted` returns whether the
-        scheduler may be running, because otherwise the command has no purpose.
-        """
+        """`wanted` returns whether the scheduler may be running."""
         self._argv = argv
         self._wanted = wanted
 
     async def run(self, term: Term) -> None:
-        """Run REPLICATION_SNAPSHOT_COMMAND, if it is set and the scheduler may be running. The
-        command gets `term` as HADELECT_TERM. Raise CommandFailed if the command fails.
-        """
+        """Run the command if it is set and wanted. Raise CommandFailed if it fails."""
         argv = self._argv()
         if not argv or not self._wanted():
             return
@@ -347,9 +306,7 @@ class SnapshotCommand:
             raise CommandFailed(f"{name} ended with {process.returncode}: {tail or 'no output'}")
 
     async def _wait_for(self, process: asyncio.subprocess.Process) -> None:
-        """Wait until the command exits. Return early if the scheduler has ended, because a planned
-        stop must not wait for the command.
-        """
+        """Wait until the command or the scheduler ends. A planned stop must not wait any longer."""
         while self._wanted():
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout(POLL_SECONDS):
@@ -359,17 +316,13 @@ class SnapshotCommand:
 
 # --- Between two pieces of work: the shadow catches up with the live files ---
 #
-# This is done in short pieces, so that other work on the store waits for at most one piece.
+# The shadow is updated in short pieces, so that other work waits for at most one piece.
 
-SURVEY_SECONDS = 300.0  # This is the time between two scans of the whole shadow.
+SURVEY_SECONDS = 300.0  # The time between two scans of the whole shadow.
 IDLE_SECONDS = 0.5  # After this long without work, a long scan is unlikely to delay other work.
 
 
 class CatchUpTask:
-    """A CatchUpTask brings the second copy of the state (the shadow) up to date with the
-    scheduler's files, between other work.
-    """
-
     def __init__(self, store: Store, worker: Worker, warn: Callable[[str], None]) -> None:
         self._store = store
         self._worker = worker
@@ -377,14 +330,11 @@ class CatchUpTask:
         self._wanted = asyncio.Event()
 
     def wake(self) -> None:
-        """Make the task bring the shadow (the second copy of the state) up to date with the
-        scheduler's files. Call this after any work on the files.
-        """
+        """Call this after any work on the files."""
         self._wanted.set()
 
     async def run(self, *, scans_all: bool) -> None:
-        """Keep the shadow (the second copy of the state, in which the next version is built) up to
-        date, until this task is cancelled.
+        """Keep the shadow up to date with the live files, until this task is cancelled.
 
         With `scans_all`, also search all of the shadow for changes every SURVEY_SECONDS. That is
         not needed if the periodic comparison of all files runs in the background, because it covers
@@ -407,10 +357,7 @@ class CatchUpTask:
         return self._wanted.is_set()
 
     async def _try(self, piece: Callable[[], bool | None]) -> None:
-        """Call `piece`, which does one short part of the work on the shadow, in the store's thread.
-        Repeat that while it returns True, which means that work is left. If it fails, log a
-        warning.
-        """
+        """Repeat `piece` in the store's thread while it returns True. Log a failure."""
         try:
             with store_errors("the second copy of STATE_FILE"):
                 while await self._worker.do(piece):
@@ -443,25 +390,19 @@ FAILURES: tuple[tuple[type[Exception], Failure], ...] = (
 
 @frozen_struct
 class FileTools:
-    """FileTools holds the parts of the daemon that are needed to record, download and install
-    versions, such as the store, the thread that works on it, the downloader and the metrics.
-    """
-
     store: Store
     worker: Worker
     trigger: SnapshotTrigger
     downloads: Downloads
     command: SnapshotCommand
     metrics: Metrics
-    done: Callable[[], None]  # `done` is called after each piece of work.
+    done: Callable[[], None]  # Called after each piece of work.
     warn: Callable[[str], None]
     restart: Callable[[], None]  # Only a new process recovers from ParentReplacedError.
 
 
 class FileWork:
-    """FileWork does the replication daemon's work on files in the background: it compares them, and
-    records, downloads, installs and restores versions. It reports each result or failure as an
-    event.
+    """Does the work on files in the background, and reports each result or failure as an event.
 
     Create it inside a running event loop.
     """
@@ -483,19 +424,14 @@ class FileWork:
         self._running[effect.id] = task
 
     def cancel(self, effect: effects.Cancel) -> None:
-        """Cancel the running download whose id is `effect.id`. Do nothing if it has already
-        ended.
-        """
         if task := self._running.get(effect.id):
             # A task that is cancelled before it has begun would never answer the policy.
             asyncio.get_running_loop().call_soon(task.cancel)
 
     def persist(self, record: Provenance) -> None:
-        """Begin to write the provenance (who last wrote the scheduler's files) to disk, without
-        waiting for the write.
+        """Begin to write the provenance to disk.
 
-        The store's thread does its work in order, so no later work on the files overtakes this
-        write.
+        The store's thread works in order, so no later work on the files overtakes this write.
         """
         tools, loop = self._tools, asyncio.get_running_loop()
 
@@ -550,8 +486,7 @@ class FileWork:
             self._tools.metrics.worked(work, result, seconds)
 
     async def _whole_version(self) -> Version | None:
-        """After the state was deleted, return the last complete version, and make a saved copy of
-        it.
+        """After the state was deleted, save and return the last complete version.
 
         Return None if the held version is complete itself, because it was not recorded in the
         middle of the deletion. Also return None if the store fails.
@@ -696,19 +631,16 @@ class FileWork:
             )
 
     def _show_not_copied(self, texts: tuple[str, ...]) -> None:
-        """Show warnings in `hadelect status` about the files that the last snapshot could not read.
-        An empty `texts` ends the warnings.
+        """Warn in `hadelect status` of the files that the last snapshot could not read.
 
-        A failover would lose these files, whatever the lag says.
+        A failover would lose these files, whatever the lag says. Empty `texts` end the warnings.
         """
         if texts != self._not_copied:
             self._not_copied = texts
             self._submit(Warned(FaultName.FILES_UNREADABLE, texts))
 
     def _warn(self, warnings: tuple[str, ...]) -> None:
-        """Log those of the store's warnings that are new, such as one about a socket or device that
-        is not replicated.
-        """
+        """Log those of the store's warnings that are new."""
         for text in warnings:
             if text not in self._warnings:
                 self._tools.warn(text)

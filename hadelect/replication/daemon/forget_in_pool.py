@@ -20,7 +20,7 @@ from hadelect.replication.network.transfer import PeerError
 async def forget_in_pool(
     exchange: CopyExchange, me: Name, peers: Sequence[Name], name: str, because: str
 ) -> pb.OrderReply:
-    """Return what has happened on each head node. It is ok if none has such a copy any more."""
+    """Return what has happened on each head node. The reply is `ok` if no such copy is left."""
     try:
         copy = await exchange.saved_copy(name)
         if copy is None:

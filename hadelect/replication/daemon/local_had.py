@@ -1,8 +1,7 @@
-"""This file handles the connection with the HAD on the same machine. That is one stream over the
-Unix socket, which HAD opens.
+"""The connection with the local HAD: one stream over the Unix socket, which HAD opens.
 
-1. HAD gets a message at least every second. After three seconds without a message, HAD treats this
-   daemon as dead.
+1. HAD gets a message at least every HEARTBEAT_SECONDS. After `replication_client.SILENT_SECONDS`
+   without a message, HAD treats this daemon as dead.
 2. A new stream replaces the old one, because it means that HAD was restarted.
 3. The last report about the copy is repeated on every new stream. An answer goes only to the stream
    that asked.
@@ -37,14 +36,13 @@ from hadelect.runtime.net.wire import (
     text,
 )
 
-HEARTBEAT_SECONDS = 0.8  # This is the longest time between two messages to HAD.
+HEARTBEAT_SECONDS = 0.8
 LAST_WRITE_SECONDS = 0.3
 MAX_WAITING = 200  # If more messages than this wait to be sent, the stream is ended.
 
 
 class LocalHad:
-    """LocalHad is the replication daemon's end of the connection with the HAD on the same machine.
-    It turns HAD's messages into events, and sends reports and answers back.
+    """Turns HAD's messages into events, and sends reports and answers back.
 
     Create it inside a running event loop.
     """
@@ -76,9 +74,6 @@ class LocalHad:
 
     @property
     def controllee_may_run(self) -> bool:
-        """Return whether the scheduler may be running here: this head node leads, has started the
-        scheduler, and HAD has not yet asked to copy its last writes.
-        """
         return self.update.leads and self.update.started and not self._flushing
 
     # --- Messages to HAD ---
@@ -96,9 +91,7 @@ class LocalHad:
             self._send(pb.ToHad(failed=pb.Failed(id=effect.id, because=because)))
 
     def tell(self, because: str, *, warning: bool) -> None:
-        """Send HAD the text `because` for its log and history, as a warning if `warning` is true.
-        If no HAD is connected, store the text until one connects.
-        """
+        """Send HAD a text for its log and history, or store the text until HAD connects."""
         if self._current is None:
             self._unsent.keep(because, warning=warning)
         self._send(pb.ToHad(said=pb.Said(because=because[:MAX_WORDS], warning=warning)))
@@ -114,12 +107,7 @@ class LocalHad:
     # --- The stream ---
 
     async def follow(self, _requests: Any, context: Any) -> None:
-        """Serve HAD's gRPC call Follow until the stream ends. The new stream replaces an earlier
-        one.
-
-        The call is refused unless it comes over the Unix socket. Its messages arrive as bytes, and
-        are parsed here.
-        """
+        """Serve HAD's gRPC call Follow until the stream ends."""
         if not str(context.peer()).startswith("unix:"):
             await context.abort(grpc.StatusCode.PERMISSION_DENIED, "by the Unix socket only")
         stream = HadStream(context, self._counts)
@@ -143,8 +131,7 @@ class LocalHad:
                 self._on_disconnect()
 
     def _on_disconnect(self) -> None:
-        """Forget what HAD has said, and submit the event HadGone, which drops HAD's unanswered
-        requests.
+        """Forget what HAD has said, and drop its unanswered requests.
 
         The next connection may come from a restarted HAD, which numbers its requests from 1 again.
         """
@@ -152,8 +139,7 @@ class LocalHad:
         self._submit(HadGone())
 
     def _on_message(self, stream: "HadStream", data: bytes) -> None:
-        """Parse one message of HAD, and pass it on to the rest of the daemon. The message may say
-        who leads, list the head nodes, or be a request, such as to prepare a start.
+        """Parse one message of HAD, and pass it on to the rest of the daemon.
 
         Raise ProtocolError if the message is malformed, or is meant for another pool, member or
         protocol version.
@@ -185,8 +171,7 @@ class LocalHad:
 
 
 def event_of(message: pb.FromHad) -> Event | None:
-    """Convert a message of HAD into the event LeaderUpdate, Prepare, Flush or Unwanted. Return None
-    for any other kind of message.
+    """Return the message as an event, or None if the message is not for the policy.
 
     Raise ProtocolError if a field is invalid.
     """
@@ -214,9 +199,7 @@ def event_of(message: pb.FromHad) -> Event | None:
 
 
 def take_leader_update(told: pb.Told) -> LeaderUpdate:
-    """Convert HAD's protobuf message about who leads into a LeaderUpdate. Raise ProtocolError if a
-    field is invalid.
-    """
+    """Raise ProtocolError if a field is invalid."""
     return LeaderUpdate(
         Name(text(told.leader, "leader")) if told.leader else None,
         Term(bounded(told.term, "term", MAX_NUMBER)),
@@ -233,9 +216,7 @@ def take_leader_update(told: pb.Told) -> LeaderUpdate:
 
 
 class HadStream:
-    """A HadStream is one open gRPC stream to the local HAD. It queues outgoing messages, and sends
-    the daemon's counters as a heartbeat.
-    """
+    """One open stream to HAD. It queues messages, and sends the counters as a heartbeat."""
 
     def __init__(self, stream: Any, counts: Callable[[], pb.Counts]) -> None:
         self._stream = stream
@@ -246,9 +227,7 @@ class HadStream:
         self._ended = asyncio.Event()
 
     def report(self, replica: Replica) -> None:
-        """Queue a report about the local copy for HAD. It replaces an earlier report that has not
-        been sent yet.
-        """
+        """Queue a report. It replaces an earlier report that has not been sent yet."""
         self._replica = replica
         self._wanted.set()
 
@@ -262,8 +241,9 @@ class HadStream:
         self._ended.set()
 
     async def run(self, take: Callable[[bytes], None]) -> None:
-        """Pass each incoming message to `take`, and send the queued messages, until either side
-        ends the stream. A ProtocolError of `take` is passed on.
+        """Pass incoming messages to `take`, and send queued ones, until the stream ends.
+
+        A ProtocolError of `take` is passed on.
         """
         loop = asyncio.get_running_loop()
         ended = loop.create_task(self._ended.wait())

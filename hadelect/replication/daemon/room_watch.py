@@ -1,5 +1,4 @@
-"""This file checks the free room on the disks every few seconds, even while the state does not
-change.
+"""Checks the free room on the disks regularly, even while the state does not change.
 
 Any program may fill a disk at any time, and an administrator may delete the store's directory to
 make room.
@@ -23,7 +22,7 @@ class RoomDeps:
     store: Store
     worker: Worker
     submit: Callable[[Event], None]
-    warn: Callable[[str], None]  # `warn` writes to the log.
+    warn: Callable[[str], None]
     changed: Callable[[], None]  # Something was deleted, or the second copy may be made again.
     restart: Callable[[], None]
 
@@ -36,7 +35,7 @@ class RoomWatch:
         self._has_told_of_versions = False
 
     async def run(self) -> None:
-        """Check the free room every few seconds, free some if it is short, and report warnings.
+        """Check the free room, free some if it is short, and report warnings.
 
         Return only if the daemon must restart, because somebody has deleted a part of the store.
         """

@@ -1,5 +1,4 @@
-"""This file watches for set-ups in which replication cannot work. It warns of them, and stops the
-store from doing harm.
+"""Warns of set-ups in which replication cannot work, and stops the store from doing harm in them.
 
 Examples are a directory that two head nodes share, and a mount below STATE_FILE. A warning ends
 when its cause is removed. No warning prevents the start of the daemon or of a scheduler. But if the
@@ -36,9 +35,9 @@ from hadelect.runtime.threads import NoThreadError, in_a_daemon_thread
 from hadelect.schedulers.state_faults import crowded_state, scheduler_faults
 from hadelect.schedulers.table import program_of
 
-CHECK_SECONDS = 10.0  # This is the time between two checks of paths and accounts.
-SCHEDULER_SECONDS = 9.0  # This is the time between two checks of the scheduler's configuration.
-PROGRAM_SECONDS = 60.0  # This replaces SCHEDULER_SECONDS if each check has to run a program.
+CHECK_SECONDS = 10.0  # The time between two checks of paths and accounts.
+SCHEDULER_SECONDS = 9.0  # The time between two checks of the scheduler's configuration.
+PROGRAM_SECONDS = 60.0  # Replaces SCHEDULER_SECONDS if each check has to run a program.
 LINK_SECONDS = 3.0  # The shortest time between two searches for links.
 # After a search for links, the pause is this many times as long as the search, up to a limit.
 LINK_PAUSE_FACTOR, LONGEST_LINK_SECONDS = 500, 600.0
@@ -46,9 +45,8 @@ LINK_PAUSE_FACTOR, LONGEST_LINK_SECONDS = 500, 600.0
 
 @frozen_struct
 class SetupDeps:
-    config: Callable[[], Config]  # `config` returns the configuration in force.
-    # `read_scheduler` reads the scheduler's settings from the files again, and may raise
-    # ConfigError.
+    config: Callable[[], Config]  # Returns the configuration in force.
+    # Reads the scheduler's settings from the files again, and may raise ConfigError.
     read_scheduler: Callable[[], ControlleeSpec]
     peers: Callable[[], tuple[Name, ...]]
     leads: Callable[[], bool]
@@ -57,12 +55,7 @@ class SetupDeps:
 
 
 class SetupWatch:
-    """A SetupWatch checks regularly for faults of the set-up that break replication, and warns of
-    them. Examples are a mount below STATE_FILE, and a scheduler that is configured to keep its
-    state elsewhere.
-
-    Create it inside a running event loop.
-    """
+    """Create it inside a running event loop."""
 
     def __init__(self, deps: SetupDeps) -> None:
         config = deps.config()
@@ -72,27 +65,23 @@ class SetupWatch:
         self._comparison = FileComparison(Name(config.me.name), self._roots)
         self._members = SharingMembers(config.state_dir, deps.warn)
         self._sharing: tuple[Name, ...] = ()
-        # `_uncompared` has the peers that could not be tested for shared files, and says for each
-        # whether that has been logged.
+        # The peers that could not be tested for shared files, and whether that has been logged.
         self._uncompared: dict[Name, bool] = {}
         self._warned: dict[str, tuple[str, ...]] = {}
         self._paths_due, self._scheduler_due = asyncio.Event(), asyncio.Event()
         self._peer_accounts: dict[Name, tuple[Account, ...]] = {}
-        self.accounts: tuple[Account, ...] = ()  # `accounts` has our own accounts, for the peers.
+        self.accounts: tuple[Account, ...] = ()  # Our own accounts, for the peers.
 
     def start(self) -> None:
-        """Read from disk which head nodes are known to have the same STATE_FILE on a shared disk,
-        and report them in a SharesFiles event. Call this before any peer connects.
+        """Read from disk which head nodes share our files, and tell the policy.
 
-        Raise NewerError if a later release has written that list.
+        Call this before any peer connects. Raise NewerError if a later release wrote that list.
         """
         self._members.read()
         self._tell_sharing()
 
     def check_again(self) -> None:
-        """Make the checks of the paths, the accounts and the scheduler's configuration run again at
-        once. Call this after the configuration or the list of head nodes has changed.
-        """
+        """Repeat the checks at once, after the configuration or the head nodes have changed."""
         self._tell_sharing()
         self._paths_due.set()
         self._scheduler_due.set()
@@ -104,11 +93,9 @@ class SetupWatch:
     # --- For the store, in its thread ---
 
     def obstacle(self, replaces: bool) -> str:
-        """Return why a faulty set-up, such as a mount below STATE_FILE, makes it unsafe for the
-        store to write now. Return "" if the store may write.
+        """Return why a faulty set-up makes it unsafe for the store to write now, or "".
 
-        `replaces` means that the store is about to replace the scheduler's files, rather than take
-        a version of them.
+        `replaces` means that the store is about to replace the live files, not to take a version.
         """
         found: Iterable[str] = state_faults.mounts_in_shadows(self._roots)
         if replaces:
@@ -129,8 +116,7 @@ class SetupWatch:
             self._paths_due.set()
 
     async def _log_uncompared(self) -> None:
-        """Log a warning if STATE_FILE may be on a file server, and it could not be tested whether a
-        peer uses the same files.
+        """Log a warning if STATE_FILE may be on a file server, and a peer could not be tested.
 
         The warning does not appear in `hadelect status`, because a directory on a file server may
         well belong to this head node alone.
@@ -168,9 +154,6 @@ class SetupWatch:
             self._paths_due.set()
 
     async def run(self) -> None:
-        """Repeat the checks of the paths, the accounts and the scheduler's configuration, until
-        this task is cancelled.
-        """
         is_costly = program_of(self._deps.config().controllee).asks_a_tool
         seconds = PROGRAM_SECONDS if is_costly else SCHEDULER_SECONDS
         await asyncio.gather(
@@ -212,11 +195,9 @@ class SetupWatch:
         await self._log_uncompared()
 
     async def _check_scheduler(self) -> None:
-        """Check that the scheduler is configured to keep its state in STATE_FILE, and that no other
-        programs keep their files there. Update the warnings.
+        """Check that the scheduler keeps its state in STATE_FILE, and that no other program does.
 
-        The configuration files are read again, because HAD may have reloaded them without this
-        daemon.
+        The configuration is read again, because HAD may have reloaded it without this daemon.
         """
 
         def check() -> tuple[tuple[str, ...], tuple[str, ...]]:

@@ -1,6 +1,4 @@
-"""This file implements the gRPC service State, which serves the `hadelect state` commands. It
-accepts calls only over the Unix socket.
-"""
+"""The gRPC service State, which serves the `hadelect state` commands, on the Unix socket only."""
 
 import asyncio
 import contextlib
@@ -46,15 +44,13 @@ from hadelect.runtime.net.wire import put_replica, put_version
 @frozen_struct
 class PeerView:
     name: Name
-    trouble: str  # `trouble` says why the peer is not connected. It is "" if the peer is connected.
+    trouble: str  # Why the peer is not connected, or "" if it is connected.
     advert: Advert | None
 
 
 @frozen_struct
 class StateSources:
-    """StateSources holds the parts of the daemon that the `hadelect state` commands use, such as
-    the store, the connection to HAD, the report about the local copy, and the status of the peers.
-    """
+    """The parts of the daemon that the `hadelect state` commands use."""
 
     pool: str
     me: Name
@@ -73,8 +69,7 @@ class StateSources:
 
 
 class StateView:
-    """A StateView caches the list of versions and saved copies, and builds the reply to `hadelect
-    state list` from it.
+    """Caches the versions and saved copies, and builds the reply to `hadelect state list`.
 
     Create it inside a running event loop.
     """
@@ -99,7 +94,6 @@ class StateView:
             self._reading = asyncio.get_running_loop().create_task(self._read_store())
 
     def close(self) -> None:
-        """Cancel the background reading of the store, and ignore all later requests to refresh."""
         self._closed = True
         if self._reading is not None:
             self._reading.cancel()
@@ -130,11 +124,10 @@ class StateView:
         self.touch()
 
     def raise_alarms(self) -> None:
-        """Update the warnings for operators: one for each saved copy with an alarm, and one if the
-        directory above STATE_FILE is not the expected one, as when a disk is not mounted.
+        """Update the warnings about saved copies with an alarm, and about an unexpected disk.
 
-        The warnings are reported only if they have changed. Call this every second, because their
-        advice depends on who leads and on which head nodes are reachable.
+        Call this every second, because their advice depends on who leads and on which head nodes
+        are reachable.
         """
         sources = self._sources
         alarms = {copy.name: self._warning_of(copy) for copy in self.asides if copy.alarms}
@@ -149,8 +142,7 @@ class StateView:
                 sources.alarm(one)
 
     def _warning_of(self, copy: SavedCopy) -> str:
-        """Return the warning about a saved copy that has an alarm, with advice on whether to
-        restore or delete it.
+        """Return the warning about a saved copy that has an alarm, with advice.
 
         A saved copy of a version is the same on all head nodes. Other saved copies are not, so for
         them the advised restore command says which head node has the copy.
@@ -181,8 +173,7 @@ class StateView:
         return copy.taken_at <= min(since)
 
     def newer_state_out_of_reach(self) -> str:
-        """Return a sentence that says which unreachable head nodes may have a newer state than this
-        one. Return "" if there is no such risk.
+        """Return a sentence about unreachable head nodes that may have a newer state, or "".
 
         A restore on this head node would override that newer state.
         """
@@ -196,9 +187,7 @@ class StateView:
         return f"{away} is out of reach, and may have a newer state than {here}"
 
     def touch(self) -> None:
-        """Wake all callers that wait in `change`, because what `hadelect state list` would show has
-        changed.
-        """
+        """Wake all callers that wait in `change`."""
         changed, self._changed = self._changed, asyncio.Event()
         changed.set()
 
@@ -253,7 +242,6 @@ def directory_warning(roots: Sequence[Path]) -> str:
 
 
 def put_kept(version: KeptVersion) -> pb.KeptVersion:
-    """Convert the description of a stored version into its protobuf message."""
     return pb.KeptVersion(
         version=put_version(version.lineage.version),
         taken_at=utc_text(version.taken_at),
@@ -264,7 +252,6 @@ def put_kept(version: KeptVersion) -> pb.KeptVersion:
 
 
 def put_aside(one: SavedCopy) -> pb.KeptAside:
-    """Convert the description of a saved copy into its protobuf message."""
     return pb.KeptAside(
         name=one.name,
         path=str(one.path),
@@ -293,7 +280,7 @@ def put_peer(view: PeerView) -> pb.PeerState:
 # Anyone who may write to the socket may give commands. Each is logged with author and reason.
 
 FOLLOW_SECONDS = 1.0  # A follower gets a reply after this time without a change.
-REST_SECONDS = 0.2  # This is the shortest time between two replies to a follower.
+REST_SECONDS = 0.2  # The shortest time between two replies to a follower.
 # A restore waits this long for HAD's news that the scheduler has ended, and checks this often.
 TOLD_SECONDS, TOLD_POLL_SECONDS = 5.0, 0.01
 PAGE_BYTES = 256 * 1024
@@ -409,8 +396,7 @@ class StateService(StateServicer):
                     await asyncio.sleep(TOLD_POLL_SECONDS)
 
     def adopt_if_ordered(self) -> None:
-        """Begin to adopt the files on this head node as the pool's state, if `hadelect activate`
-        has left an order on disk to do so.
+        """Begin to adopt the live files, if `hadelect activate` has left that order on disk.
 
         Call this once, when the daemon has just begun to handle events.
         """
@@ -509,9 +495,7 @@ class StateService(StateServicer):
         self._view.refresh()
 
     async def _version(self, text: str) -> Version:
-        """Return the stored version that `text` names as TERM.SEQUENCE. Raise StoreError if this
-        head node has no such version.
-        """
+        """Return the stored version that `text` names as TERM.SEQUENCE, or raise StoreError."""
         place = VERSION_NAME.fullmatch(text)
         versions = await self._worker.do(self._store.versions)
         for kept in versions:
@@ -523,9 +507,7 @@ class StateService(StateServicer):
 
 
 def reason(text: str, operator: str) -> str:
-    """Return the reason for an operator's command, followed by the operator's name. Both are
-    shortened and made safe to print.
-    """
+    """Return a command's reason and the operator's name, shortened and safe to print."""
     why = printable(text[:1000].strip()) or "no reason given"
     return f"{why} ({printable(operator[:100]) or 'somebody'})"
 

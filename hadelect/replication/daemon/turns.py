@@ -1,4 +1,4 @@
-"""This file makes sure that the replication daemon and its stand-in do not run at the same time.
+"""Makes sure that the replication daemon and its stand-in do not run at the same time.
 
 The stand-in is a temporary replication daemon that HAD starts to copy the scheduler's last writes
 (runtime/stand_in.py). Both need the same port, socket and store. Whichever came second would find
@@ -25,17 +25,10 @@ LOOK_SECONDS = 0.05
 
 
 class Turn:
-    """A Turn is a file lock that keeps two replication daemons on one machine from starting at the
-    same time: the normal one, and the temporary one that HAD starts to copy the scheduler's last
-    writes.
-
-    If the lock file cannot be created, no lock is taken and no error is raised.
-    """
+    """The lock. If its file cannot be created, no lock is taken and no error is raised."""
 
     def __init__(self, state_dir: Path, waits: Callable[[], None]) -> None:
-        """Take the lock, and block until it is free. If another process has the lock, call `waits`
-        before blocking.
-        """
+        """Take the lock. If another process has it, call `waits`, and block until it is free."""
         self._fd: int | None = None
         with contextlib.suppress(OSError):
             self._fd = os.open(state_dir / TURN, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -50,17 +43,13 @@ class Turn:
 
 
 def tie_to(had_pid: str) -> bool:
-    """Make the kernel kill this process when its parent, the HAD with this pid, exits. Return False
-    if that HAD has already exited.
-    """
+    """Make the kernel kill us when our parent HAD exits. Return False if it has already exited."""
     die_with_parent()
     return str(os.getppid()) == had_pid
 
 
 def is_released(store_lock: Path, within_seconds: float) -> bool:
-    """Wait up to `within_seconds` until no replication daemon has the store open. Return False if
-    one still has it open.
-    """
+    """Wait until no replication daemon has the store open. Return False if the time runs out."""
     deadline = time.monotonic() + within_seconds
     with contextlib.suppress(OSError), store_lock.open("rb") as file:
         while not _try_lock(file.fileno()):

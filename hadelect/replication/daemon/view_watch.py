@@ -1,5 +1,4 @@
-"""This file watches for writes of the scheduler that replication would miss, because they go to a
-detached file.
+"""Watches for writes of the scheduler to detached files, which replication would miss.
 
 A file is detached if the scheduler still uses it, although another file is at its path in
 STATE_FILE now. For example, `sed -i` detaches a file that the scheduler has open.
@@ -45,41 +44,33 @@ from hadelect.schedulers.owners import real_uid, users_of_state
 
 @frozen_struct
 class Timing:
-    """Timing holds the times, in seconds, for the search for files whose writes are not replicated.
-    Examples are the time between two searches (`look`), and how long such a file may exist before a
-    warning (`warn`).
+    """Times in seconds. With the defaults, each detached file is reported within 10 s."""
 
-    With the defaults, each such file is reported within 10 s.
-    """
-
-    look: float = 1.0  # `look` is the time between two searches while this head node leads.
-    # A file that is detached for less than `confirm` is treated as a normal step of the scheduler.
+    look: float = 1.0  # The time between two searches while this head node leads.
+    # A file that is detached for less than this time is treated as a normal step of the scheduler.
     confirm: float = 0.2
-    warn: float = 8.0  # A file that is detached for `warn` becomes a warning.
-    # A file that the scheduler has closed stays open here for `keep`, because the scheduler may be
-    # ending.
+    warn: float = 8.0  # A file that is detached for this long becomes a warning.
+    # A file that the scheduler has closed stays open here for this long, because the scheduler may
+    # be ending.
     keep: float = 2.0
-    mounts: float = 7.0  # `mounts` is the time between two searches for bind mounts that find none.
-    retry: float = 30.0  # `retry` is the time between two attempts to save a copy.
+    mounts: float = 7.0  # The time between two searches for bind mounts that find none.
+    retry: float = 30.0  # The time between two attempts to save a copy.
 
 
 @frozen_struct
 class ViewDeps:
-    config: Callable[[], Config]  # `config` returns the configuration in force.
+    config: Callable[[], Config]  # Returns the configuration in force.
     local: LocalHad
     store: Store
     worker: Worker
     submit: Callable[[Event], None]
     warn: Callable[[str], None]
-    saved: Callable[[], None]  # `saved` is called after a saved copy was made.
+    saved: Callable[[], None]  # Called after a saved copy was made.
 
 
 @dataclass(slots=True)
 class Sighting:
-    """A Sighting records when a detached file was first and last seen, on the monotonic clock.
-
-    A file is detached if the scheduler still uses it, although another file is at its path now.
-    """
+    """When a detached file was first and last seen, on the monotonic clock."""
 
     file: Detached
     first: float
@@ -91,12 +82,7 @@ class Sighting:
 
 
 class ViewWatch:
-    """A ViewWatch finds files that the scheduler still writes to although they were replaced in
-    STATE_FILE, for example by `sed -i`. These writes are not replicated, so it warns of them and
-    makes a saved copy.
-
-    Create it inside a running event loop.
-    """
+    """Create it inside a running event loop."""
 
     def __init__(self, deps: ViewDeps) -> None:
         spec = deps.config().replication
@@ -108,21 +94,17 @@ class ViewWatch:
         self._due = asyncio.Event()
         self._search: DetachedFiles | None = None
         self._sightings: dict[Inode, Sighting] = {}
-        # `_unsaved` has the files that could not be saved yet. Only the store's thread changes it.
+        # The files that could not be saved yet. Only the store's thread changes the list.
         self._unsaved: list[Detached] = []
         self._retry_at = math.inf
-        # `_mounts` has the faults that the last search found, by mount point.
+        # The faults that the last search found, by mount point.
         self._mounts: dict[Path, str] = {}
         self._mounts_at = -math.inf
         self._warned: dict[str, Warned] = {}
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def run(self) -> None:
-        """Search regularly for detached files, and for bind mounts that would hide the scheduler's
-        writes from replication, until this task is cancelled.
-
-        A file is detached if the scheduler still uses it, although another file is at its path now.
-        """
+        """Search regularly for detached files and bind mounts, until this task is cancelled."""
         while True:
             self._due.clear()
             with contextlib.suppress(NoThreadError):
@@ -141,23 +123,18 @@ class ViewWatch:
     # --- What HAD says, and the end of this daemon ---
 
     def on_had_event(self) -> None:
-        """React to a message of HAD, which may mean that the scheduler has started or ended. Call
-        this before the message is handled in any other way.
+        """React to a message of HAD, which may mean that the scheduler has started or ended.
 
-        If the scheduler has ended, make a saved copy of what it wrote to files that had been
-        replaced in STATE_FILE while it used them. If this head node leads, search for such files at
-        once.
+        Call this before the message is handled in any other way.
         """
         self._end_run_if_over()
         if self._deps.local.update.leads:
             self._due.set()
 
     def before_stop(self, then: Callable[[], None]) -> None:
-        """Find and open the files that the scheduler still writes to although other files have
-        taken their paths, and then call `then`.
+        """Find and open the detached files, and then call `then`.
 
-        Call this before the scheduler is stopped, because such a file may vanish when the scheduler
-        closes it.
+        Call this before the scheduler is stopped, because such a file may vanish when it is closed.
         """
 
         async def hold() -> None:
@@ -173,10 +150,8 @@ class ViewWatch:
         task.add_done_callback(self._tasks.discard)
 
     async def close(self) -> None:
-        """Make a saved copy of what the scheduler has written to detached files, because this
-        daemon is stopping.
+        """Make a saved copy of what the scheduler has written to detached files.
 
-        A file is detached if the scheduler still uses it, although another file is at its path now.
         The scheduler may end before the next daemon has found these files again.
         """
         for task in self._tasks:
@@ -187,8 +162,7 @@ class ViewWatch:
     # --- Detached files ---
 
     async def look(self) -> None:
-        """Search the scheduler's processes once for files that they still use although other files
-        have taken their paths in STATE_FILE. Update the warning about such files.
+        """Search once for detached files, and update the warning.
 
         Raise NoThreadError if no thread can be started for the search.
         """
@@ -223,9 +197,8 @@ class ViewWatch:
         )
 
     def _drop(self, closed: list[Sighting]) -> None:
-        """Forget the detached files that the running scheduler has `closed`.
+        """Forget the detached files that the running scheduler has closed.
 
-        A file is detached if the scheduler still uses it, although another file is at its path now.
         If the scheduler used one of them long enough for a warning (`timing.warn`), save its writes
         first. After a shorter use, as in a rotation of logs, nothing is saved.
         """
@@ -247,12 +220,9 @@ class ViewWatch:
     # --- The saved copy ---
 
     def obstacle(self, replaces: bool) -> str:
-        """Return a message if the store must not overwrite the shadow now, because the scheduler
-        has written to it (as through a bind mount) and these writes are not saved. Otherwise return
-        "".
+        """Return why the store must not overwrite the shadow now, or "" if it may.
 
-        `replaces` is True if the store wants to replace the scheduler's files, and False if it
-        wants to record a version of them. This is called in the store's thread.
+        `replaces` is as in `SetupWatch.obstacle`. This is called in the store's thread.
         """
         if any(file.is_second_copy for file in self._unsaved):
             return "the second copy of STATE_FILE has writes of the scheduler that are not saved"
@@ -262,10 +232,8 @@ class ViewWatch:
         return ""
 
     def _save(self, files: list[Detached]) -> bool:
-        """Begin to make a saved copy of these detached files, and of those that could not be saved
-        before. Return whether there is anything to save.
+        """Begin to save `files` and those that failed before. Return whether there are any.
 
-        A file is detached if the scheduler still uses it, although another file is at its path now.
         The copy is made in the store's thread, so no later work on the store overtakes it.
         """
         self._retry_at, deps = math.inf, self._deps
@@ -304,8 +272,7 @@ class ViewWatch:
     # --- Bind mounts ---
 
     async def _check_mounts(self) -> None:
-        """Search all mount namespaces for bind mounts of the state, if a search is due, and update
-        the warning.
+        """Search all mount namespaces for bind mounts of the state, and update the warning.
 
         Such a mount goes on showing the old files after a version is installed. It is reported only
         if two searches in a row find it, because a hook or a container may be about to remove it.
@@ -355,10 +322,8 @@ def _find(
 
 
 def _save_copy(store: Store, roots: Sequence[Path], files: list[Detached], scheduler: str) -> str:
-    """Make a saved copy of the state as the scheduler saw it. It includes the `files` that the
-    scheduler wrote to although other files had taken their paths.
+    """Make a saved copy of the state as the scheduler saw it, with the detached `files`.
 
-    `roots` are the paths in STATE_FILE, and `scheduler` is the scheduler's name for messages.
     Return a message for the log, or "" if nothing had to be saved. Raise StoreError if the copy
     cannot be written.
     """
