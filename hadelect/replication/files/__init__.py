@@ -1,1 +1,1 @@
-"""This package accesses files safely, hashes their blocks, and indexes the versions."""
+"""Accesses files safely, hashes their blocks, and indexes the versions."""

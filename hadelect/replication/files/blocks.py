@@ -1,8 +1,4 @@
-"""This file hashes, stores, reads and caches the content of files, in blocks of 64 KiB.
-
-The live files are the files that the scheduler uses. The shadow copy is the complete second copy
-beside them (store/shadow.py). A pack is a file with blocks that only older versions need.
-"""
+"""Hashes, stores, reads and caches the content of files, block by block."""
 
 import errno
 import os
@@ -52,10 +48,10 @@ from hadelect.replication.files.manifest import (
 # A checksum is a 128-bit XXH3, keyed with a secret of this store. Checksums are trusted only for
 # blocks that this store has read itself. Blocks from another machine are checked by their digests.
 
-PIECE = 4 << 20  # One thread hashes so many bytes of a file at a time.
-STEP = 4 * BLOCK  # One read has so many bytes, which fit into the processor's cache.
+PIECE = 4 << 20  # The bytes of a file that one thread hashes at a time.
+STEP = 4 * BLOCK  # The bytes of one read. They fit into the processor's cache.
 
-# An OnNewBlock gets the digest and the content of a block. The content is valid only in the call.
+# Gets the digest and the content of a block. The content is valid only during the call.
 OnNewBlock = Callable[[bytes, memoryview], None]
 
 _readers = ThreadPoolExecutor(2, thread_name_prefix="reader")
@@ -64,45 +60,37 @@ _thread_local = threading.local()
 
 @frozen_struct
 class Piece:
-    """A Piece has the hashes of consecutive 64 KiB blocks of a file, for up to 4 MiB of content.
+    """The hashes of consecutive blocks of a file, for up to PIECE bytes."""
 
-    Each block has a BLAKE3 digest, and a quicker checksum that shows later whether it has changed.
-    """
-
-    length: int  # `length` counts the bytes read. It is less than requested if the file ends there.
+    length: int  # The bytes that were read: fewer than requested if the file ends there.
     digests: bytes
     sums: bytes
 
 
 @frozen_struct
 class KnownBlocks:
-    """KnownBlocks gives pieces() the hashes from an earlier reading of a file, to save time.
+    """The hashes from an earlier reading of a file, which pieces() reuses for unchanged blocks.
 
-    pieces() computes a quick checksum of each block. If that is unchanged, it reuses the old BLAKE3
-    digest, which is slower to compute. The optional `fresh` and `copy` receive content while it is
-    read, so that the caller need not read the file twice.
+    `fresh` and `copy` receive content while it is read, so that the file need not be read twice.
     """
 
     seed: int
-    # `since` returns the known digests and checksums from the given block on.
+    # Returns the known digests and checksums from the given block on.
     since: Callable[[int], tuple[bytes, bytes]]
-    # `fresh` is called for each changed block, but only if at most PIECE bytes are read.
+    # Called for each changed block, but only if at most PIECE bytes are read.
     fresh: OnNewBlock | None = None
-    copy: "Copy | None" = None  # `copy` receives all bytes that are read.
+    copy: "Copy | None" = None  # Receives all bytes that are read.
 
 
 class Copy:
-    """A Copy is an open file that receives the content of another file while that one is hashed."""
+    """An open file that receives the content of another file while that file is hashed."""
 
     def __init__(self, fd: int) -> None:
         self.fd = fd
-        self.is_complete = True  # `is_complete` means that no write has failed so far.
+        self.is_complete = True  # No write has failed so far.
 
     def write(self, data: memoryview, at: int) -> None:
-        """Write `data` to this copy of a file, at the offset `at`. Any thread may call this method.
-
-        A write error is not raised, but sets `is_complete` to False.
-        """
+        """Write `data`, and record an error instead of raising it. Any thread may call this."""
         try:
             disk.fill(self.fd, data, at)
         except OSError:
@@ -113,11 +101,7 @@ NOTHING_KNOWN = KnownBlocks(0, lambda _: (b"", b""))
 
 
 def pieces(fd: int, size: int, known: KnownBlocks, first: int = 0) -> Iterator[Piece]:
-    """Hash the 64 KiB blocks of an open file, and yield the hashes for 4 MiB of content at a time.
-
-    The hashing begins at block `first`, and stops at byte `size` or at the file's end. `known` has
-    the hashes from an earlier reading, which are reused for unchanged blocks.
-    """
+    """Hash an open file from block `first` up to byte `size`, or up to the file's end."""
     start = first * BLOCK
     if size - start <= PIECE:
         if size > start:
@@ -161,20 +145,14 @@ def _hole(seed: int) -> Piece:
 
 @frozen_struct
 class ExpectedBlocks:
-    """ExpectedBlocks verifies consecutive blocks of a file against the hashes they must have.
-
-    Each block has a BLAKE3 digest, and may have a checksum, which is quicker to verify.
-    """
+    """The hashes that consecutive blocks of a file must have."""
 
     digests: bytes
-    sums: bytes  # `sums` has zeros, or is too short, where the checksums are not known.
+    sums: bytes  # Has zeros, or is too short, where the checksums are not known.
     seed: int
 
     def matches(self, data: bytes | memoryview) -> bool:
-        """Return whether `data` is the expected content of these blocks.
-
-        A block whose cheap checksum matches is accepted without computing its digest.
-        """
+        """Return whether each block of `data` has the expected checksum, or else the digest."""
         view, count = memoryview(data), blocks_of(len(data))
         if len(self.digests) != count * DIGEST:
             return False
@@ -242,30 +220,27 @@ def _read_fully(fd: int, buffer: memoryview, at: int) -> int:
 # 2. Blocks that no stored version needs are freed by a cleanup. A cleanup is due when the packs
 #    have grown by more than MAX_WASTE bytes, and by more than their size after the last cleanup.
 
-MAX_WASTE = 16 << 20  # This is in bytes.
+MAX_WASTE = 16 << 20
 DISK_PAGE = 4096  # A block and its file take at least so many bytes on a disk.
 
-# Waste has the unneeded ranges (offset, length) of each pack. An empty list means the whole pack.
+# The unneeded ranges (offset, length) of each pack. An empty list means the whole pack.
 Waste = dict[int, list[tuple[int, int]]]
 
 
 class Packs:
-    """Packs manages the pack files, which store the blocks that only older versions need.
-
-    Each pack is named by the number of the version that replaced its blocks.
-    """
+    """The pack files. Each is named by the number of the version that replaced its blocks."""
 
     def __init__(self, directory: Path, catalog: Catalog) -> None:
         directory.mkdir(exist_ok=True, mode=0o700)
         self.directory = os.open(directory, disk.DIRECTORY)
         self.db = catalog.db
-        self._cleaned_bytes = 0  # The packs had so many bytes after the last cleanup.
-        self._added_bytes = self._total_bytes()  # So many bytes were added since the last cleanup.
+        self._cleaned_bytes = 0  # The size of the packs after the last cleanup.
+        self._added_bytes = self._total_bytes()  # Since the last cleanup.
         self._first = 0
-        # The versions before `restorable_from` have lost blocks, because room was short or somebody
+        # The versions before this number have lost blocks, because room was short or somebody
         # deleted a pack.
         self.restorable_from = self._last_missing()
-        # `_writing` has the number, the descriptor and the length of the pack that is open.
+        # The number, the descriptor and the length of the open pack.
         self._writing: tuple[int, int, int] | None = None
 
     def close(self) -> None:
@@ -273,11 +248,7 @@ class Packs:
         os.close(self.directory)
 
     def _last_missing(self) -> int:
-        """Return the highest number of a pack file that is in the catalog but not on disk, or 0.
-
-        A pack file stores the blocks of older versions. So the versions before this number cannot
-        be restored.
-        """
+        """Return the highest number of a pack that is in the catalog but not on disk, or 0."""
         there = set(self._numbers())
         named = self.db.execute("SELECT DISTINCT pack FROM packed")
         return max((pack for (pack,) in named if pack not in there), default=0)
@@ -292,19 +263,16 @@ class Packs:
             self._writing = None
 
     def has(self, digest: bytes, since: int) -> bool:
-        """Return whether the overwritten block with this hash is stored for version number `since`.
+        """Return whether a pack that serves version `since` has this block.
 
-        The block does not count if it is stored only for older versions, because it is deleted with
-        them.
+        A pack that serves only older versions is not enough, because it is deleted with them.
         """
-        # Pack n has the blocks that version n has replaced, and serves the versions before n.
         query = "SELECT 1 FROM packed WHERE digest = ? AND pack > ?"
         return self.db.execute(query, (digest, since)).fetchone() is not None
 
     def add(self, number: int, digest: bytes, data: bytes) -> None:
-        """Append an old block to the pack file `number`, and record the block in the catalog.
+        """Append an old block to the pack `number`, and record the block in the catalog.
 
-        That file stores the blocks that version `number` replaces and older versions still need.
         Call this within a transaction. The block is durable only after sync().
         """
         if self._writing is None or self._writing[0] != number:
@@ -317,10 +285,7 @@ class Packs:
         self._added_bytes += len(data) + DISK_PAGE
 
     def _open_pack(self, number: int) -> tuple[int, int, int]:
-        """Open or create the file for the old blocks that version `number` overwrites.
-
-        Return `number`, the file's descriptor, and the offset at which to append.
-        """
+        """Open or create a pack. Return its number, its descriptor, and the offset to append at."""
         # The file may exist already, because a version may be written to each side in turn.
         query = "SELECT max(at + length) FROM packed WHERE pack = ?"
         end = self.db.execute(query, (number,)).fetchone()[0]
@@ -339,10 +304,7 @@ class Packs:
             self._close_pack()
 
     def read(self, digest: bytes) -> bytes | None:
-        """Return the block of an older version that has this digest, from the pack files.
-
-        Return None if no pack file has an intact copy of the block.
-        """
+        """Return the block with this digest, or None if no pack has an intact copy."""
         query = "SELECT pack, at, length FROM packed WHERE digest = ?"
         for number, at, length in self.db.execute(query, (digest,)).fetchall():
             try:
@@ -364,19 +326,12 @@ class Packs:
         return int(self.db.execute(query).fetchone()[0])
 
     def needs_cleanup(self) -> bool:
-        """Return whether it is time to free the stored old blocks that no version needs any more.
-
-        It is time when the pack files have grown by more than 16 MiB since the last cleanup, and
-        also by more than the size that they had then.
-        """
         return self._added_bytes > max(MAX_WASTE, self._cleaned_bytes)
 
     def drop_unneeded(self, needed: Iterable[bytes]) -> Waste:
-        """Drop the blocks of older versions from the catalog, unless their hashes are `needed`.
+        """Drop the packed blocks from the catalog, unless their digests are `needed`.
 
-        Return the byte ranges (offset, length) that are unused now, for each file with such blocks.
-        An empty list means the whole file. Call this within a transaction, and then pass the result
-        to free(), which releases the disk space.
+        Call this within a transaction, and then pass the result to free().
         """
         self.db.execute("CREATE TEMP TABLE needed(digest PRIMARY KEY) WITHOUT ROWID")
         self.db.executemany("INSERT OR IGNORE INTO needed VALUES (?)", ((one,) for one in needed))
@@ -412,7 +367,7 @@ class Packs:
                 os.close(fd)
 
     def drop_before(self, number: int) -> None:
-        """Delete the files with old blocks (packs) that only the versions before `number` need."""
+        """Delete the packs that only the versions before `number` need."""
         if number == self._first:
             return
         self._first = number
@@ -421,7 +376,7 @@ class Packs:
                 self.drop(pack)
 
     def bytes_before(self, number: int) -> int:
-        """Return the disk space of the old blocks that only the versions before `number` need."""
+        """Return the disk space of the packs that only the versions before `number` need."""
         packs = [b"%d" % pack for pack in self._numbers() if pack <= number]
         return sum(os.stat(pack, dir_fd=self.directory).st_blocks * 512 for pack in packs)
 
@@ -450,7 +405,7 @@ def _add_hole(holes: list[tuple[int, int]], at: int, length: int) -> None:
 
 
 class OpenFile:
-    """An OpenFile reads files and leaves the last one open, as the next read is likely in it."""
+    """Reads files and leaves the last one open, because the next read is likely in that file."""
 
     def __init__(self) -> None:
         self._of: tuple[Tree, bytes] | None = None
@@ -462,10 +417,7 @@ class OpenFile:
             self._of = None
 
     def open(self, tree: Tree, path: bytes) -> int | None:
-        """Return a descriptor for reading the file at `path`. This object closes the descriptor.
-
-        Return None if the path cannot be opened, or is not a regular file.
-        """
+        """Return a descriptor that this object owns, or None if no regular file can be opened."""
         if self._of != (tree, path):
             self.close()
             try:
@@ -479,10 +431,7 @@ class OpenFile:
         return self._fd
 
     def read(self, tree: Tree, path: bytes, at: int, length: int) -> bytes:
-        """Return up to `length` bytes of the file at `path`, from the offset `at`.
-
-        Return no bytes if the path cannot be opened, or is not a regular file.
-        """
+        """Return up to `length` bytes, or no bytes if no regular file can be opened at `path`."""
         if self.open(tree, path) is None:
             return b""
         data = b""
@@ -495,10 +444,7 @@ class OpenFile:
 
 
 class Reader:
-    """A Reader reads the blocks of a stored version, wherever this disk has them.
-
-    It tries the shadow copy, the live files, and the pack files with the blocks of older versions.
-    """
+    """Reads the blocks of a stored version from the shadow copy, the live files or the packs."""
 
     def __init__(self, catalog: Catalog, roots: list[Root], packs: Packs) -> None:
         self.catalog = catalog
@@ -519,17 +465,13 @@ class Reader:
             file.close()
 
     def trees(self, root: int) -> tuple[Tree, Tree]:
-        """Return the shadow copy and the live files of STATE_FILE's path number `root`.
-
-        The shadow copy comes first, because no other process writes to it.
-        """
+        """Return the shadow copy first, because no other process writes to it."""
         return self.roots[root].shadow, self.roots[root].live
 
     def live(self, ref: BlockRef, size: int) -> bytes:
-        """Return the blocks that `ref` names from the live file, without checking their digests.
+        """Return unverified blocks of the live file, which should have `size` bytes.
 
-        `size` is the file's expected size in bytes. The result is shorter than expected, or empty,
-        if the file has shrunk or cannot be opened.
+        The result is short or empty if the file has shrunk or cannot be opened.
         """
         tree = self.roots[ref.root].live
         return self._files[1].read(tree, ref.path, ref.index * BLOCK, length_of(ref, size))
@@ -543,11 +485,10 @@ class Reader:
         return True
 
     def read_and_clone(self, ref: BlockRef, size: int, into: int) -> tuple[bytes, bool]:
-        """Read blocks of the live file, and try to reflink them into the open file `into`.
+        """Read blocks like live(), and try to reflink them into the open file `into`.
 
-        `size` is the live file's expected size in bytes. Return the data, whose digests are not
-        checked, and whether the reflink was made. A reflink needs a full 1 MiB of blocks, a file
-        system that supports it, and a file that nobody writes to meanwhile.
+        Return the unverified data, and whether the reflink was made. A reflink needs RUN full
+        blocks, a file system that supports it, and a file that nobody writes to meanwhile.
         """
         fd = self._files[1].open(self.roots[ref.root].live, ref.path)
         if fd is None or ref.count < RUN or (ref.index + RUN) * BLOCK > size:
@@ -587,11 +528,7 @@ class Reader:
         return b"".join(block for block in found if block is not None)
 
     def wanted(self, row: Row | None, number: int, ref: BlockRef) -> ExpectedBlocks | None:
-        """Return the hashes that the blocks named by `ref` must have in version `number`.
-
-        `row` is the catalog's record of their file in that version. Return None if `row` is None or
-        no regular file, or if the file has no such blocks.
-        """
+        """Return the hashes of these blocks in version `number`, or None if `row` lacks them."""
         if row is None or row.kind != Kind.FILE or not 0 < ref.count <= RUN:
             return None
         if ref.index < 0 or ref.index + ref.count > blocks_of(row.size):
@@ -606,11 +543,7 @@ def _split(digests: bytes) -> Iterator[bytes]:
 
 
 def _keep_matching(found: list[bytes | None], data: bytes, wanted: bytes) -> None:
-    """Split `data` into blocks, and store each block that has the right digest in `found`.
-
-    `wanted` has the concatenated digests. `found` has one item for each digest, and only the items
-    that are still None are set.
-    """
+    """Fill each gap in `found` for which `data` has a block with the `wanted` digest."""
     for at, digest in enumerate(_split(wanted)):
         block = data[at * BLOCK : (at + 1) * BLOCK]
         if found[at] is None and block and digest_of(block) == digest:
@@ -630,16 +563,11 @@ MAX_OPEN_FILES = 64
 
 
 class BlockCache:
-    """A BlockCache stores the changed blocks that a snapshot has read, until they are copied.
-
-    So the snapshot succeeds even if the scheduler overwrites them meanwhile. A block is found by
-    its hash. The last MiB is in memory, and the rest is in a temporary file.
-    """
+    """The changed blocks that a snapshot has read, by their digests."""
 
     def __init__(self, directory: Path) -> None:
-        """Create an empty cache, whose temporary file will be in `directory`."""
-        self._directory = directory
-        # `_at` has the start and the end of each block in the cache, by the block's digest.
+        self._directory = directory  # For the temporary file.
+        # The start and the end of each block in the cache.
         self._at: dict[bytes, tuple[int, int]] = {}
         self._tail = bytearray()
         self._written = 0
@@ -675,10 +603,7 @@ class BlockCache:
         self._at[digest] = end, end + len(block)
 
     def _write(self) -> bool:
-        """Move the cached blocks from memory to the cache's temporary file.
-
-        Return False if that fails, or if the disk is nearly full. The blocks then stay in memory.
-        """
+        """Move the blocks from memory to the temporary file. Return False if they had to stay."""
         try:
             if self._fd < 0:
                 with TemporaryFile(dir=self._directory) as file:
@@ -714,35 +639,26 @@ class BlockCache:
 # 2. A copy is begun only if there is room for it and for all stored versions. If a write fails
 #    anyway, the file is copied later.
 
-EARLY_COPY_BYTES = PIECE  # Files of up to so many bytes go into the BlockCache instead.
-MAX_EARLY_COPIES = 32  # The number is limited because each copy is an open file.
+EARLY_COPY_BYTES = PIECE  # Files up to this size go into the BlockCache instead.
+MAX_EARLY_COPIES = 32  # Each copy is an open file.
 
 
 class EarlyCopies:
-    """EarlyCopies has the copies of large new files that a snapshot makes while it hashes them.
-
-    So these files need not be read a second time to copy them.
-    """
-
     def __init__(self, roots: list[Root]) -> None:
         self._roots = roots
         self._copies: dict[EntryPath, Copy] = {}
         self._needed = 0
 
     def reset(self, needed: int) -> None:
-        """Discard all copies of large new files, before a snapshot begins to read the live files.
-
-        From now on, such a copy is made only if at least `needed` bytes of the disk stay free.
-        """
+        """Discard all copies. Further copies must leave `needed` bytes of the disk free."""
         self.close()
         self._needed = needed
 
     def begin(self, entry: EntryPath, source: int, size: int) -> Copy | None:
-        """Return an empty temporary file, into which a large new file is copied while it is hashed.
+        """Return an empty, nameless file for the copy of `entry`, which is open as `source`.
 
-        `entry` is the new file's path in the state, and `source` is its descriptor. Return None if
-        the file should be copied later instead, for example because it is small, because room is
-        short, or because the file system has reflinks.
+        Return None if the file should be copied later instead, for example because it is small,
+        because room is short, or because the file system has reflinks.
         """
         root, path = self._roots[entry[0]], entry[1]
         if (
@@ -774,11 +690,7 @@ class EarlyCopies:
             self.drop(entry)
 
     def put(self, row: Row, place: Place) -> bool:
-        """Give the name `place` to a snapshot's temporary copy of the large new file `row`.
-
-        So the file need not be copied again. Return False if there is no such copy, or if it cannot
-        be linked there.
-        """
+        """Link the copy of `row` at `place`. Return False if there is none, or the link fails."""
         copy = self._copies.get((row.root, row.path))
         if copy is None:
             return False

@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from hadelect.replication.files.manifest import bucket_digest
 
-MOST_CHANGES = 256  # A bucket with more changes is read again, so that they need no memory.
+MOST_CHANGES = 256  # A bucket with more changes is read again, so its changes need no memory.
 
 Changes = list[tuple[bytes, bool]]  # An entry's digest, and whether it was added or removed.
 
@@ -24,7 +24,7 @@ class Buckets:
     ) -> bytes:
         """Return the digest after `changes` to a bucket whose digest was `before`.
 
-        `read` supplies the sorted entries if another content is known, as after a rollback.
+        `read` supplies the sorted entries if the remembered ones do not fit, as after a rollback.
         """
         digest, entries = self._known.pop(bucket, (b"", []))
         if digest == before and len(changes) < MOST_CHANGES:

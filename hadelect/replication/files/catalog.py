@@ -1,10 +1,10 @@
-"""The catalog is the SQLite database that lists the files of each version on this head node.
+"""The catalog: the SQLite database that lists the files of each version on this head node.
 
 Versions have ascending local numbers. A row describes an entry, which is a file, directory or link,
-or a chunk, which has the hashes of 1024 blocks of a file. A row is valid from version `born` up to,
-not including, version `died`. So a new version touches only the rows that changed.
+or a chunk, which has the hashes of CHUNK blocks of a file. A row is valid from version `born` up
+to, not including, version `died`. So a new version touches only the rows that changed.
 
-Each 64 KiB block has two hashes. Its digest (BLAKE3) identifies the content on all head nodes. Its
+Each block has two hashes. Its digest (BLAKE3) identifies the content on all head nodes. Its
 checksum, or sum, is quicker to compute, and only shows locally that the block has not changed.
 
 The catalog also says which version the live files and the shadow copy have, and which entries of
@@ -49,10 +49,10 @@ from hadelect.replication.files.manifest import (
 )
 from hadelect.replication.files.small_files import SmallFiles
 
-ALIVE = 1 << 62  # A row that is still valid has this value in `died`.
+ALIVE = 1 << 62  # The value of `died` in a row that is still valid.
 DEAD = f"died < {ALIVE}"  # SQLite uses the partial indexes only for exactly this condition.
-NOTHING = 0  # NOTHING is the number of an imaginary version that has no entry at all.
-# FORMAT covers the catalog, its packs and the digests in it (manifest.py). A change of any of them
+NOTHING = 0  # The number of an imaginary version that has no entries.
+# Covers the catalog, its packs and the digests in it (manifest.py). A change of any of them
 # needs the next number, a migration from the last format in `_open`, a sample in tests/formats and
 # a line in docs/reference/compatibility.md. The column `state.format` must never move, because
 # every release looks there.
@@ -88,12 +88,8 @@ CREATE TABLE doubtful(root INTEGER, path BLOB, PRIMARY KEY (root, path));
 """
 
 
-class Row(NamedTuple):  # It is a tuple because there are very many rows.
-    """A Row is the catalog's record of one file, directory or link: its path, mode, owner and hash.
-
-    It also has the size and time of a file, and the target of a link. One row serves all versions
-    in which these are the same, from version number `born` up to, not including, `died`.
-    """
+class Row(NamedTuple):  # A tuple, because there are very many rows.
+    """The record of one file, directory or link, for all versions in which it is the same."""
 
     id: int
     root: int
@@ -106,11 +102,11 @@ class Row(NamedTuple):  # It is a tuple because there are very many rows.
     mtime_ns: int
     target: bytes
     digest: bytes
-    # `file` is the key of the file's chunks. It stays the same while a file exists at this path.
+    # The key of the file's chunks. It stays the same while a file exists at this path.
     file: int
     born: int
     died: int
-    # `sign0` and `sign1` are the file's stat() signatures on the two sides, or None if not known.
+    # The entry's signatures on the two sides, or None if not known.
     sign0: bytes | None
     sign1: bytes | None
 
@@ -123,13 +119,7 @@ COLUMNS = ", ".join(f"e.{name}" for name in Row._fields)
 
 @frozen_struct
 class VersionRow:
-    """A VersionRow is the catalog's record of one version.
-
-    `id` is the number by which this catalog counts its versions. Other head nodes have other
-    numbers for the same version.
-    """
-
-    id: int
+    id: int  # The version's number in this catalog. Other head nodes have other numbers.
     lineage: Lineage
     taken_at: float
     entries: int
@@ -137,8 +127,6 @@ class VersionRow:
 
 
 class Catalog:
-    """A Catalog is a connection to the database that lists the versions and their entries."""
-
     def __init__(self, path: Path, roots: list[str]) -> None:
         """Open or create the database at `path`, for a STATE_FILE that lists `roots`.
 
@@ -170,7 +158,7 @@ class Catalog:
             self._check_format()
         for pragma in ("journal_mode=WAL", "synchronous=FULL", "temp_store=FILE"):
             self.db.execute(f"PRAGMA {pragma}")
-        self.db.execute("PRAGMA cache_size=-16000")  # This is 16 MB.
+        self.db.execute("PRAGMA cache_size=-16000")  # 16 MB
         if not exists:
             with self.transaction():
                 for statement in _SCHEMA.split(";"):
@@ -251,10 +239,7 @@ class Catalog:
 
     @contextmanager
     def reading(self) -> Iterator[None]:
-        """Run the `with` block in one savepoint, so that its queries do not each take a lock.
-
-        Use this for many queries in a row, and for changes of temporary tables.
-        """
+        """Run the `with` block in one savepoint, so that its queries do not each take a lock."""
         self.db.execute("SAVEPOINT reading")
         try:
             yield
@@ -296,21 +281,17 @@ class Catalog:
         return int(self.get("live"))
 
     def version_of(self, side: int) -> int:
-        """Return the id (VersionRow.id) of the version whose files are on disk on this side.
-
-        `side` is 0 or 1. One side is the live files, and the other is the shadow copy. Return
-        NOTHING, which is 0, if that side has no known version.
-        """
+        """Return the number of the version that this side has on disk, or NOTHING if unknown."""
         return int(self.get(f"side{side}"))
 
     @property
     def live_number(self) -> int:
-        """Return the id (VersionRow.id) of the held version, or NOTHING if no version is held."""
+        """Return the number of the held version, or NOTHING."""
         return self.version_of(self.live)
 
     @property
     def shadow_number(self) -> int:
-        """Return the id (VersionRow.id) of the shadow copy's version, or NOTHING if it has none."""
+        """Return the number of the shadow copy's version, or NOTHING."""
         return self.version_of(1 - self.live)
 
     def erase(self, number: int) -> None:
@@ -340,28 +321,23 @@ class Catalog:
         self.put(f"side{side}", NOTHING)
 
     def has_doubtful(self) -> bool:
-        """Return whether any entry of the shadow copy must be hashed before it can be trusted.
-
-        That is the case after an interrupted update of the shadow copy, or after damage on disk.
-        """
+        """Return whether the shadow copy has doubtful entries, as after an interrupted update."""
         return self.db.execute("SELECT 1 FROM doubtful LIMIT 1").fetchone() is not None
 
     def mark_complete(self, number: int, sides: tuple[int, ...]) -> None:
-        """Record that version `number` is whole on disk, so that find() and versions() return it.
+        """Record that `sides` have all of version `number`. Call this within a transaction.
 
-        `sides` says which sides have the version now: (0,), (1,) or (0, 1). One of them is the live
-        files, and the other is the shadow copy. Call this within a transaction.
+        Only then do find() and versions() return the version.
         """
         self.db.execute("UPDATE versions SET complete = 1 WHERE id = ?", (number,))
         for side in sides:
             self.put(f"side{side}", number)
 
     def finish(self, number: int, sides: tuple[int, ...]) -> None:
-        """Record that an update of the shadow copy to version `number` is complete and on disk.
+        """Record that an update of the shadow copy is complete and on disk.
 
-        No file of the shadow copy counts as possibly damaged afterwards. `sides` has the number, 0
-        or 1, of the shadow copy, or both numbers if the live files have this version too. Call this
-        within a transaction.
+        `sides` includes the live side if the live files have this version too. Call this within a
+        transaction.
         """
         self.mark_complete(number, sides)
         self.db.execute("DELETE FROM doubtful")
@@ -388,11 +364,7 @@ class Catalog:
     # --- Versions ---
 
     def new(self) -> int:
-        """Add the record of a version that is about to be built, and return its id.
-
-        find() and versions() do not return the version until mark_complete() is called. Call this
-        within a transaction.
-        """
+        """Add an incomplete version, and return its number. Call this within a transaction."""
         cursor = self.db.execute(
             "INSERT INTO versions(complete, buckets) VALUES (0, ?)", (self.head_buckets(),)
         )
@@ -413,7 +385,6 @@ class Catalog:
         return entries, size
 
     def set_lineage(self, number: int, lineage: Lineage, entries: int, size: int) -> None:
-        """Record the lineage, the number of entries and the size of version `number`."""
         version, last, origin = lineage.version, lineage.last_break, lineage.origin
         self.db.execute(
             "UPDATE versions SET term = ?, sequence = ?, digest = ?, ends = ?, store = ?, "
@@ -441,10 +412,7 @@ class Catalog:
         return next(iter(self._versions("id = ?", number)), None)
 
     def find(self, version: Version | None) -> VersionRow | None:
-        """Return the record of the stored version with the same term, sequence and digest.
-
-        Return None if `version` is None, is not in the catalog, or is still being built.
-        """
+        """Return the record of this version, or None if it is unknown or is still being built."""
         if version is None:
             return None
         alike = self._versions("digest = ?", version.digest)
@@ -489,20 +457,16 @@ def _version_row(row: tuple[Any, ...]) -> VersionRow:
 # All queries read in pages, so that rows may be written meanwhile and memory is bounded.
 
 PAGE = 1000
-CHUNK = 1024  # One row has so many blocks, which are 64 MiB of a file and 32 KiB of digests.
+CHUNK = 1024  # The blocks of a file whose hashes are in one row.
 
 
 class Rows:
-    """Rows looks up the entries and the block digests of versions in the catalog."""
+    """Looks up the entries and the block digests of versions in the catalog."""
 
     def __init__(self, catalog: Catalog) -> None:
         self.db: sqlite3.Connection = catalog.db
 
     def at(self, number: int, root: int, path: bytes) -> Row | None:
-        """Return the file, directory or link at `path` in version `number`, or else None.
-
-        `root` is the index of a path in STATE_FILE, and `path` is relative to that path.
-        """
         found = self.db.execute(
             f"SELECT {COLUMNS} FROM entries e WHERE root = ? AND path = ? AND died > ? "
             "AND born <= ? ORDER BY died LIMIT 1",
@@ -511,23 +475,19 @@ class Rows:
         return Row(*found) if found else None
 
     def of(self, number: int) -> Iterator[Row]:
-        """Yield all files, directories and links of version `number`.
-
-        They are sorted by the index of their path in STATE_FILE (`root`), and then by their own
-        path.
-        """
+        """Yield all entries of version `number`, sorted by root and path."""
         yield from self._load(
             "SELECT id FROM entries WHERE born <= ? AND died > ? ORDER BY root, path",
             (number, number),
         )
 
     def large_files(self, number: int, least: int) -> Iterator[Row]:
-        """Yield the files of version `number` that have at least so many bytes."""
+        """Yield the files of version `number` that have at least `least` bytes."""
         query = "SELECT id FROM entries WHERE size >= ?2 AND +born <= ?1 AND died > ?1"
         yield from self._load(query, (number, least))
 
     def largest(self, number: int, root: int, since: int) -> Row | None:
-        """Return the largest entry of version `number` that is from version `since` or later."""
+        """Return the largest entry of version `number` that was born in `since` or later."""
         path, _ = self.db.execute(
             "SELECT path, max(size) FROM entries "
             "WHERE +root = ?1 AND born BETWEEN ?2 AND ?3 AND died > ?3",
@@ -538,8 +498,7 @@ class Rows:
     def to_make(self, number: int, have: int) -> Iterator[Row]:
         """Yield the entries to write in order to turn the older version `have` into `number`.
 
-        These are the new and the changed entries, and those that are marked as possibly damaged in
-        the shadow copy. They are sorted by root and path.
+        These are the new, the changed and the doubtful entries, sorted by root and path.
         """
         yield from self._load(
             "SELECT id, root, path FROM entries WHERE born > ?1 AND born <= ?2 AND died > ?2 "
@@ -550,10 +509,7 @@ class Rows:
         )
 
     def files_from(self, number: int, root: int, path: bytes) -> Iterator[Row]:
-        """Yield the regular files of version `number`, sorted, beginning at `root` and `path`.
-
-        `root` is the index of a path in STATE_FILE, and `path` is relative to that path.
-        """
+        """Yield the regular files of version `number`, sorted, beginning at `root` and `path`."""
         sign = ">="
         while True:
             page = self.db.execute(
@@ -593,8 +549,7 @@ class Rows:
     def below(self, number: int, root: int, parent: bytes | None) -> Iterator[Row]:
         """Yield the direct children of the directory `parent` in version `number`, sorted by path.
 
-        `root` is the index of a path in STATE_FILE, and `parent` is relative to that path. If
-        `parent` is None, yield the entry of that path itself.
+        If `parent` is None, yield the entry of the root itself.
         """
         path = b""
         bound = ">="
@@ -625,11 +580,7 @@ class Rows:
         yield from self._load(query, values)
 
     def doubtful(self) -> Iterator[tuple[int, bytes]]:
-        """Yield each entry of the shadow copy that must be hashed before it can be trusted.
-
-        An item is the index of a path in STATE_FILE, and the entry's path below it. The items come
-        in descending order.
-        """
+        """Yield the root and the path of each doubtful entry, in descending order."""
         after = (1 << 30, b"")
         while page := self.db.execute(
             "SELECT root, path FROM doubtful WHERE (root, path) < (?, ?) "
@@ -640,11 +591,7 @@ class Rows:
             yield from page
 
     def digests(self, file: int, number: int) -> Iterator[tuple[int, bytes]]:
-        """Yield the hashes of all blocks of a file in version `number`, up to 1024 at a time.
-
-        Each item has the index of its first block, and the concatenated hashes. `file` is the
-        number under which the catalog stores the file's hashes (Row.file).
-        """
+        """Yield the index of the first block and the digests, for each chunk of a file."""
         chunk = -1
         while True:
             found = self.db.execute(
@@ -662,8 +609,8 @@ class Rows:
     def changed_chunks(self, old: Row, base: int, new: Row, number: int) -> Iterable[int]:
         """Return the indexes of the chunks of a file that may differ between two versions.
 
-        A chunk is 1024 blocks. `old` is the file in version `base`, and `new` is the file in
-        version `number`. The database's index alone gives the answer, so no digests are read.
+        `old` is the file in version `base`, and `new` is the file in version `number`. The
+        database's index alone gives the answer, so no digests are read.
         """
         count = -(-blocks_of(new.size) // CHUNK)
         if count < 2 or old.file != new.file or base > number:
@@ -691,21 +638,11 @@ class Rows:
                     yield old[first * DIGEST : (first + 1) * DIGEST]
 
     def chunk(self, file: int, number: int, chunk: int) -> bytes:
-        """Return the concatenated hashes of up to 1024 blocks of a file in version `number`.
-
-        The blocks begin at block `chunk` * 1024. The result is empty if the file is not that long.
-        `file` is the number under which the catalog stores the file's hashes (Row.file).
-        """
+        """Return the concatenated digests of a chunk, or no bytes if the file is not that long."""
         return self.digests_and_sums(file, number, chunk)[0]
 
     def digests_and_sums(self, file: int, number: int, chunk: int) -> tuple[bytes, bytes]:
-        """Return the hashes of up to 1024 blocks of a file in version `number`.
-
-        The first result has the BLAKE3 digests, and the second the quicker checksums of the same
-        blocks. The blocks begin at block `chunk` * 1024, and both results are empty if the file is
-        not that long. `file` is the number under which the catalog stores the file's hashes
-        (Row.file).
-        """
+        """Return the digests and checksums of a chunk. Both are empty beyond the file's end."""
         digests, sums = self.db.execute(
             "SELECT digests, sums FROM chunks "
             "WHERE file = ? AND chunk = ? AND born <= ? AND died > ? LIMIT 1",
@@ -714,12 +651,7 @@ class Rows:
         return digests, sums
 
     def expected(self, file: int, number: int, first: int, count: int) -> tuple[bytes, bytes]:
-        """Return the hashes of `count` blocks of a file in version `number`, from block `first` on.
-
-        The first result has the BLAKE3 digests, and the second the quicker checksums of the same
-        blocks. `count` is at most 1024. `file` is the number under which the catalog stores the
-        file's hashes (Row.file).
-        """
+        """Return the digests and checksums of `count` blocks. `count` is at most CHUNK."""
         chunk, at = divmod(first, CHUNK)
         digests, sums = self.digests_and_sums(file, number, chunk)
         if at + count > CHUNK:
@@ -752,8 +684,7 @@ def runs(want: bytes, have: bytes, limit: int) -> Iterator[tuple[int, int]]:
 def _same_beginning(want: bytes, have: bytes) -> int:
     """Return how many blocks at the start of a file need no comparison, because it has only grown.
 
-    `have` and `want` are the concatenated block hashes of the old and the new file. If `want`
-    begins with all hashes of `have` except the last, return the count of these. Otherwise return 0.
+    The last block of `have` is always compared. If an earlier block differs, return 0.
     """
     count = max(0, len(have) // DIGEST - 1)
     return count if want.startswith(have[: count * DIGEST]) else 0
@@ -767,16 +698,13 @@ def _same_beginning(want: bytes, have: bytes) -> int:
 # It is filled from the live files (store/snapshot.py) or from a peer (store/incoming.py). An entry
 # that has not changed gets no new row.
 
-# A Sign is a side and the file's stat() signature on that side. The signature is None if the file
-# changed too recently to trust it. The whole Sign is None if the file was not seen on this disk.
+# A side, and the file's signature on that side. The signature is None if the file changed too
+# recently to trust it. The whole Sign is None if the file comes from a peer.
 Sign = tuple[int, bytes | None] | None
 
 
 class PendingVersion:
-    """A PendingVersion is the next version while its entries are being written to the catalog.
-
-    It begins with the entries of the newest version. The caller begins and ends the transaction.
-    """
+    """The next version, which begins as the head. The caller begins and ends the transaction."""
 
     def __init__(self, catalog: Catalog) -> None:
         self.catalog = catalog
@@ -790,15 +718,10 @@ class PendingVersion:
         self._cached_key: tuple[int, bytes] | None = None
         self._cached_row: Row | None = None
         self._files = 0
-        # `retimed` means that some file has changed only its modification time.
-        self.retimed = False
+        self.retimed = False  # Some file has changed only its modification time.
 
     def at(self, root: int, path: bytes) -> Row | None:
-        """Return the entry at `path` in the version that is being built, or None if there is none.
-
-        `root` is the index of a path in STATE_FILE, and `path` is relative to that path. The last
-        result is cached, because each entry is looked up several times in a row.
-        """
+        """Look up an entry, and cache the result: each entry is looked up several times."""
         if self._cached_key != (root, path):
             self.remember(root, path, self.rows.at(self.number, root, path))
         return self._cached_row
@@ -808,14 +731,9 @@ class PendingVersion:
         self._cached_key, self._cached_row = (root, path), row
 
     def put(self, change: EntryChange, digest: bytes, file: int, sign: Sign) -> bool:
-        """Add or replace a file, directory or link in the version that is being built.
+        """Add or replace an entry. Return whether it is new, or more than its time has changed.
 
-        Return True if it is new, or if more than its modification time has changed.
-
-        `change` has its path and metadata, and `digest` is the hash of its metadata and content.
-        `file` is the number under which its block hashes are stored, or 0 if it is no file. `sign`
-        is a pair of the side (0 or 1) on which the file was read, and its stat() result there.
-        `sign` is None if the file comes from a peer.
+        `digest` is that of the whole entry. `file` is Row.file, or 0 if the entry is no file.
         """
         old = self.at(change.root, change.path)
         if old is not None and old.digest == digest and old.mtime_ns == change.mtime_ns:
@@ -875,17 +793,12 @@ class PendingVersion:
             changes.append((digest, is_added))
 
     def sign(self, row: int, side: int, value: bytes | None) -> None:
-        """Store a file's packed stat() result `value`, so that a later scan can notice a change.
-
-        `row` is the id of the file's record. `side`, 0 or 1, says whether stat() was called in the
-        live files or in the shadow copy. If `value` is None, the next scan takes the file as
-        changed.
-        """
+        """Store the signature of the row with this id. With None, the next scan finds a change."""
         self._cached_key = None
         self.db.execute(f"UPDATE entries SET sign{side} = ? WHERE id = ?", (value, row))
 
     def drop(self, row: Row) -> None:
-        """Remove an entry and its block digests from the version that is being built."""
+        """Remove an entry and its block digests."""
         self._end(row)
         if row.kind == Kind.FILE:
             self.end_chunks(row.file, 0)
@@ -901,12 +814,7 @@ class PendingVersion:
             self.db.execute("UPDATE entries SET died = ? WHERE id = ?", (self.number, row.id))
 
     def end_chunks(self, file: int, first: int, last: int = ALIVE) -> None:
-        """Remove block hashes of a file from the version that is being built.
-
-        Older versions are not affected. The hashes are stored in chunks of 1024, under the number
-        `file` (Row.file). The chunks `first` to `last` are removed, and by default all from `first`
-        on.
-        """
+        """Remove the chunks `first` to `last` of a file. Older versions are not affected."""
         self.db.execute(
             # `died` is in the index, so the rows of older versions are not read.
             "DELETE FROM chunks WHERE file = ? AND chunk BETWEEN ? AND ? AND died = ? AND born = ?",
@@ -918,34 +826,27 @@ class PendingVersion:
         )
 
     def set_chunk(self, file: int, chunk: int, digests: bytes, sums: bytes) -> None:
-        """Store the hashes of up to 1024 blocks of a file, from block `chunk` * 1024 on.
-
-        `digests` has their BLAKE3 digests, and `sums` their quicker checksums. `file` is the number
-        under which the file's hashes are stored (Row.file). If hashes of these blocks are stored
-        already, remove them with end_chunks() first.
-        """
+        """Store a chunk. If the chunk exists already, remove it with end_chunks() first."""
         self.db.execute(
             "INSERT INTO chunks(file, chunk, digests, sums, born) VALUES (?, ?, ?, ?, ?)",
             (file, chunk, digests, sums, self.number),
         )
 
     def set_sums(self, file: int, chunk: int, sums: bytes) -> None:
-        """Replace the quick checksums of up to 1024 blocks of a file, from block `chunk` * 1024 on.
+        """Replace the checksums of a chunk.
 
-        The content of the blocks must be unchanged, because the checksums also apply to older
-        versions with these blocks. `file` is the number under which the file's hashes are stored
-        (Row.file).
+        The content of the blocks must be unchanged, because older versions share the checksums.
         """
         query = "UPDATE chunks SET sums = ? WHERE file = ? AND chunk = ? AND died = ?"
         self.db.execute(query, (sums, file, chunk, ALIVE))
 
     def new_file(self) -> int:
-        """Return an unused key under which the block digests of a new file can be stored."""
+        """Return an unused value for Row.file."""
         self._files += 1
         return self.number << 32 | self._files
 
     def rewind_to(self, base: int) -> None:
-        """Give the version that is being built exactly the entries of the older version `base`."""
+        """Give this version exactly the entries of the older version `base`."""
         head = self._head
         for row in self.rows.only_in(head, base):
             self.drop(row)
@@ -963,7 +864,7 @@ class PendingVersion:
         self._insert(change, row.digest, file, (None, None))
 
     def digest(self) -> str:
-        """Return the digest of all entries of the version that is being built, in hexadecimal."""
+        """Return the digest of this version, in hexadecimal."""
         for bucket, changes in self._touched.items():
             place = slice(bucket * DIGEST, (bucket + 1) * DIGEST)
             before, read = bytes(self.buckets[place]), partial(self._digests_in, bucket)
@@ -1007,7 +908,7 @@ class PendingVersion:
 
 
 class PendingFile:
-    """A PendingFile collects the new block digests of one file for the version that is being made.
+    """Collects the new block digests of one file for the pending version.
 
     Set the blocks in ascending order, and then call end(). All other blocks stay as they were.
     """
@@ -1017,7 +918,7 @@ class PendingFile:
         self.old = pending.at(root, path)
         known = self.old is not None and self.old.kind == Kind.FILE
         self.file = self.old.file if self.old is not None and known else pending.new_file()
-        self.fresh = not known  # `fresh` means that the catalog has no blocks of this file.
+        self.fresh = not known  # The catalog has no blocks of this file.
         self._chunk = -1
         self._had = b"", b""
         self._now = bytearray()
@@ -1026,9 +927,8 @@ class PendingFile:
     def blocks(self, first: int, digests: bytes, sums: bytes = b"") -> None:
         """Set the hashes of the file's blocks, from block number `first` on.
 
-        `digests` has their concatenated BLAKE3 digests. `sums` has their quicker checksums, which
-        are known only if the blocks were read on this head node. Raises Refused if the block before
-        `first` has no digest.
+        `sums` is known only if the blocks were read on this head node. Raises Refused if the block
+        before `first` has no digest.
         """
         sums = sums or unknown_sums(len(digests) // DIGEST)
         while digests:
@@ -1065,11 +965,9 @@ class PendingFile:
         self._had = now
 
     def end(self, change: EntryChange, sign: Sign) -> bool:
-        """Add the file to the version that is being built, and return whether the file has changed.
+        """Add the file to the pending version, and return the result of PendingVersion.put().
 
-        A new modification time alone is no change. `change` has the file's metadata. `sign` is a
-        pair of the side (0 or 1) on which the file was read, and its stat() result there. `sign` is
-        None if the file comes from a peer. Raises Refused if the hash of a block is missing.
+        Raises Refused if the digest of a block is missing.
         """
         count = blocks_of(change.size)
         if count:
@@ -1098,7 +996,7 @@ class PendingFile:
 
 
 def change_of(row: Row) -> EntryChange:
-    """Return the row as an EntryChange that has the entry's metadata, but no block digests."""
+    """Return the entry's metadata, without block digests."""
     return EntryChange(
         row.root,
         row.path,
@@ -1113,5 +1011,4 @@ def change_of(row: Row) -> EntryChange:
 
 
 def unknown_sums(count: int) -> bytes:
-    """Return zeros that stand for the unknown checksums of `count` blocks."""
     return bytes(count * SUM)

@@ -1,4 +1,4 @@
-"""This file wraps the system calls with which the store changes files, such as write and rename.
+"""Wraps the system calls with which the store changes files, such as write and rename.
 
 It also has the thread for disk work (Worker), and StoreError with its subclasses.
 
@@ -25,13 +25,13 @@ from typing import Any, TypeVar
 
 _RENAME_NOREPLACE = 1
 _RENAME_EXCHANGE = 2
-_CLONE_RANGE = 0x4020940D  # This is the ioctl FICLONERANGE.
+_CLONE_RANGE = 0x4020940D  # The ioctl FICLONERANGE.
 _NO_CLONES = {errno.EOPNOTSUPP, errno.ENOTTY, errno.EXDEV, errno.EINVAL, errno.ENOSYS, errno.EPERM}
 _NOT_OUR_OWNER = {errno.EPERM, errno.EINVAL}  # EINVAL means that our user namespace has no such id.
 _LABEL = "security.selinux"
-_PUNCH_HOLE = 3  # These are the flags FALLOC_FL_PUNCH_HOLE and FALLOC_FL_KEEP_SIZE.
-ZEROS = bytes(1 << 20)  # ZEROS is as long as the longest write.
-_WRITE_OUT = 2  # This is SYNC_FILE_RANGE_WRITE, which begins to write and does not wait.
+_PUNCH_HOLE = 3  # FALLOC_FL_PUNCH_HOLE and FALLOC_FL_KEEP_SIZE.
+ZEROS = bytes(1 << 20)  # As long as the longest write.
+_WRITE_OUT = 2  # SYNC_FILE_RANGE_WRITE, which begins to write and does not wait.
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -44,7 +44,7 @@ def _nothing(step: str) -> None:
     pass
 
 
-before: Callable[[str], None] = _nothing  # Only tests replace `before`.
+before: Callable[[str], None] = _nothing  # Only tests replace this.
 
 
 def step(name: str) -> None:
@@ -201,10 +201,7 @@ def set_link_owner(directory: int, name: bytes, uid: int, gid: int) -> None:
 
 
 def add_permissions(directory: int, name: bytes, bits: int) -> None:
-    """Add these permission bits to the mode of a file or directory.
-
-    Do nothing if the entry is a symbolic link, or if this process may not change its mode.
-    """
+    """Add bits to an entry's mode, unless it is a symbolic link or we may not change its mode."""
     step("chmod")
     fd = os.open(name, os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC, dir_fd=directory)
     try:
@@ -218,10 +215,7 @@ def add_permissions(directory: int, name: bytes, bits: int) -> None:
 
 
 def copy_label(source: int | bytes, target: int) -> None:
-    """Copy the SELinux label of `source`, which is an open file or a path, to `target`.
-
-    Do nothing if `source` has no label, or if this process may not set the label.
-    """
+    """Copy the SELinux label of an open file or a path, if it has one and we may set it."""
     with contextlib.suppress(OSError):
         label = os.getxattr(source, _LABEL, follow_symlinks=isinstance(source, int))
         os.setxattr(target, _LABEL, label)
@@ -254,10 +248,7 @@ def sync_all(fd: int) -> None:
 
 
 def remove_tree(directory: int, name: bytes) -> None:
-    """Remove a file, or a directory with all that is in it, without following symbolic links.
-
-    Do nothing if the name does not exist.
-    """
+    """Remove a file, or a directory with all that is in it. A missing name is no error."""
     try:
         found = os.stat(name, dir_fd=directory, follow_symlinks=False)
     except FileNotFoundError:
@@ -275,7 +266,7 @@ def _empty_directory(directory: int, name: bytes) -> None:
     This uses no recursion and only two descriptors, because directories may be nested to any depth.
     """
     fd = _open_to_empty(directory, name)
-    # `above` has each directory above the open one, with its subdirectories that are left.
+    # Each directory above the open one, with its subdirectories that are left.
     above: list[tuple[os.stat_result, list[bytes]]] = []
     try:
         left = _unlink_files(fd)
@@ -316,7 +307,6 @@ def _unlink_files(directory: int) -> list[bytes]:
 
 
 def has_access(directory: int, name: bytes, wanted: int) -> bool:
-    """Return whether this process has the access `wanted` (such as os.R_OK) to a file."""
     return os.access(name, wanted, dir_fd=directory, effective_ids=True)
 
 
@@ -341,16 +331,13 @@ T = TypeVar("T")
 
 
 class Worker:
-    """A Worker runs blocking functions one after the other in a thread of its own."""
+    """Runs blocking functions in a thread of its own, in the order in which they were queued."""
 
     def __init__(self, name: str = "store") -> None:
         self._thread = ThreadPoolExecutor(max_workers=1, thread_name_prefix=name)
 
     def begin(self, work: Callable[[], None]) -> None:
-        """Queue `work` for the thread, and return without waiting. `work` must not raise.
-
-        `work` runs before all work that is queued later.
-        """
+        """Queue `work`, and return without waiting. `work` must not raise."""
         self._thread.submit(work)
 
     async def do(self, work: Callable[[], T]) -> T:
@@ -377,47 +364,38 @@ class Worker:
 
 
 class StoreError(Exception):
-    """A StoreError says that the state's files or the store of versions cannot be used.
+    """The state's files or the store of versions cannot be used.
 
     Its message is one line with the path and the remedy.
     """
 
 
 class UnstableError(StoreError):
-    """This error says that the files kept changing, so no snapshot was taken. Try again later."""
+    """The files kept changing, so no snapshot was taken. Try again later."""
 
 
 class EmptyStateError(StoreError):
-    """This error says that the state's files are missing or empty, although they should exist."""
+    """The state's files are missing or empty, although they should exist."""
 
 
 class LockedError(StoreError):
-    """This error says that the state's files cannot be replaced, because a scheduler runs on them.
-
-    A lock on the file state.lock shows that.
-    """
+    """The state's files cannot be replaced, because a running scheduler has locked state.lock."""
 
 
 class GoneError(StoreError):
-    """This error says that the store does not have the requested version, or no longer has it."""
+    """The store does not have the requested version, or no longer has it."""
 
 
 class NoRoomToSaveError(StoreError):
-    """This error says that no saved copy of the files can be made, so they are not replaced."""
+    """No saved copy of the files can be made, so they are not replaced."""
 
 
 class ParentReplacedError(StoreError):
-    """This error says that a directory which the store has open was deleted or replaced.
-
-    For example, another file system was mounted over the directory.
-    """
+    """A directory that the store has open was deleted or replaced, for example by a mount."""
 
 
 class NewerError(StoreError):
-    """This error says that a newer release wrote a file in a format that this release cannot read.
-
-    The file is left unchanged.
-    """
+    """A newer release wrote a file in a format that we cannot read. The file is left unchanged."""
 
     def __init__(self, path: Path, found: int) -> None:
         super().__init__(
@@ -459,8 +437,7 @@ def printable(path: str | bytes | Path) -> str:
 def store_error(what: str | Path, error: OSError) -> StoreError:
     """Return a StoreError that describes the OSError and gives the remedy.
 
-    The message names the file of the OSError. If that is not an absolute path, the message begins
-    with `what`.
+    Unless the OSError names an absolute path, the message begins with `what`, such as "STATE_FILE".
     """
     remedy = REMEDIES.get(error.errno or 0, "see that nobody else writes there; it is tried again")
     has_path = isinstance(error.filename, str | bytes | Path)
@@ -472,11 +449,7 @@ def store_error(what: str | Path, error: OSError) -> StoreError:
 
 @contextmanager
 def store_errors(what: object) -> Iterator[None]:
-    """Turn each OSError and SQLite error in the `with` block into a StoreError with a remedy.
-
-    `what` says what the block works on, such as "STATE_FILE". The message begins with it if the
-    OSError names no absolute path.
-    """
+    """Turn each OSError and SQLite error in the `with` block into a StoreError with a remedy."""
     try:
         yield
     except OSError as error:

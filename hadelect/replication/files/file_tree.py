@@ -1,10 +1,4 @@
-"""This file opens the files of the state without following symbolic links, and finds changes.
-
-- A Root is one path in STATE_FILE. It has two Trees: the live files and the shadow copy.
-- A Tree opens, lists and removes the files below one path.
-- A Scan finds the files of a Tree that differ from a version in the catalog. For that it compares
-  their signatures, which are stat() results packed into bytes.
-"""
+"""Opens the files of the state without following symbolic links, and finds changes."""
 
 import os
 import stat
@@ -27,21 +21,18 @@ RECENT_NS = 20_000_000
 # A change time that is farther in the future is from before the clock was set back.
 AHEAD_NS = 2_000_000_000
 
-_GROUP = 4  # This is ACL_GROUP_OBJ.
+_GROUP = 4  # ACL_GROUP_OBJ
 
 _KINDS = {stat.S_IFREG: Kind.FILE, stat.S_IFDIR: Kind.DIRECTORY, stat.S_IFLNK: Kind.SYMLINK}
 _LAYOUT = struct.Struct("<qQQQIII")
-SIGNATURE = _LAYOUT.size  # A signature has so many bytes.
+SIGNATURE = _LAYOUT.size
 _pack = _LAYOUT.pack
 # Times are cut to 64 bits, because file systems can store times that need more.
 _64_BITS = (1 << 64) - 1
 
 
 def kind_of(found: os.stat_result) -> Kind | None:
-    """Return Kind.FILE, Kind.DIRECTORY or Kind.SYMLINK, according to this stat() result.
-
-    Return None for a socket, a pipe or a device, which are not replicated.
-    """
+    """Return None for a socket, a pipe or a device, which are not replicated."""
     return _KINDS.get(stat.S_IFMT(found.st_mode))
 
 
@@ -59,7 +50,6 @@ def signature(found: os.stat_result) -> bytes:
 
 
 def inode_in(sign: bytes) -> int:
-    """Return the inode number from the packed stat() result that signature() has made."""
     return int(_LAYOUT.unpack(sign)[3])
 
 
@@ -81,11 +71,7 @@ def mode_of(found: os.stat_result, at: int | str) -> int:
 
 
 def recent(found: os.stat_result) -> bool:
-    """Return whether the file changed so recently that another write might not change its times.
-
-    The kernel's clock for files is coarse, so that is true for 20 ms after a change. It is also
-    true if the change time is up to 2 s in the future. Return False for a directory.
-    """
+    """Return whether a file changed so recently that another write might not change its times."""
     if stat.S_ISDIR(found.st_mode):
         return False
     return -AHEAD_NS < time.time_ns() - found.st_ctime_ns < RECENT_NS
@@ -95,13 +81,13 @@ def recent(found: os.stat_result) -> bool:
 #
 # Paths are opened name by name; no symbolic link is followed.
 
-EntryPath = tuple[int, bytes]  # This is the index of a root, and a path below that root.
-MAX_OPEN = 16  # One Tree has at most so many directories open.
+EntryPath = tuple[int, bytes]  # The index of a root, and a path below that root.
+MAX_OPEN = 16  # The open directories of one Tree.
 
 
 @frozen_struct
 class Place:
-    """A Place is a name in an open directory.
+    """A name in an open directory.
 
     Its descriptor is valid only until the Tree that returned it is asked for another path.
     """
@@ -111,7 +97,7 @@ class Place:
 
 
 class Tree:
-    """A Tree gives access to one file tree, without following symbolic links.
+    """Opens, lists and removes the files below one path.
 
     It leaves the directories of the last path open, so that it finds neighbouring files quickly.
     """
@@ -119,18 +105,18 @@ class Tree:
     def __init__(self, directory: int, location: Path, *, is_shadow: bool = False) -> None:
         """Refer to the file tree at `location`, whose parent directory is open as `directory`.
 
-        `is_shadow` means that the file tree is the shadow copy, which only hadelect uses. Then a
-        directory that this process may not enter gets more permissions.
+        Only hadelect uses the shadow copy. So with `is_shadow`, a directory that this process may
+        not enter gets more permissions.
         """
         self.top = Place(directory, os.fsencode(location.name))
-        # `unlocked` has the directories of a shadow copy that we gave more permissions in order to
-        # use them. Shadow.finish() sets their proper modes again.
+        # The directories of a shadow copy that we gave more permissions in order to use them.
+        # Shadow.finish() sets their proper modes again.
         self.unlocked: set[bytes] = set()
         self._location = os.fsencode(location)
         self._is_shadow = is_shadow
-        self._names: list[bytes] = []  # `_names` has the names of the last path, from the top down.
-        self._fds: list[int] = []  # `_fds` has the descriptors of the last few of these names.
-        self._path: bytes | None = None  # `_path` is the path of the last open directory.
+        self._names: list[bytes] = []  # The names of the last path, from the top down.
+        self._fds: list[int] = []  # The descriptors of the last few of these names.
+        self._path: bytes | None = None  # The path of the last open directory.
 
     def forget(self) -> None:
         """Close the cached descriptors of directories, because these may have been renamed."""
@@ -139,8 +125,7 @@ class Tree:
     def _close_deeper_than(self, count: int) -> None:
         """Close the cached descriptors of directories that lie more than `count` levels deep.
 
-        The cache has the directories of the path that was looked up last. If no descriptor remains,
-        the next lookup begins at the top again.
+        If no descriptor remains, the next lookup begins at the top again.
         """
         self._path = None
         while self._fds and len(self._names) > count:
@@ -153,7 +138,6 @@ class Tree:
         return joined(self._location, path) if path else self._location
 
     def path_in_errors(self, path: bytes) -> "PathInErrors":
-        """Return a context manager that puts the full path of this entry into any OSError."""
         return PathInErrors(self, path)
 
     def place(self, path: bytes) -> Place:
@@ -167,11 +151,7 @@ class Tree:
         return Place(self.directory(parent), name)
 
     def place_to_change(self, path: bytes) -> Place:
-        """Return the open parent directory and the last name of `path`, in order to change it.
-
-        If the parent directory is read-only, it is made writable, so that the name can be created
-        or removed. Use this method only on the shadow copy.
-        """
+        """Return place(), and make the parent directory writable. Use only on the shadow copy."""
         place = self.place(path)
         if path and not disk.has_access(place.directory, b".", os.W_OK):
             self.unlocked.add(parent_of(path))
@@ -245,7 +225,7 @@ class Tree:
 
 @frozen_struct
 class PathInErrors:
-    """This context manager puts the full path of one entry into any OSError that passes it.
+    """A context manager that puts the full path of one entry into any OSError that passes it.
 
     It is a class because a generator would be slower: it is entered several times for each file
     that is copied.
@@ -277,7 +257,7 @@ def parent_of(path: bytes) -> bytes:
 
 
 class Root:
-    """A Root is one path in STATE_FILE, with its live files and the shadow copy beside them."""
+    """One path in STATE_FILE, with its live files and the shadow copy beside them."""
 
     def __init__(self, path: Path) -> None:
         """Open the parent directory of `path`. Raises OSError if it cannot be opened."""
@@ -313,20 +293,15 @@ NOT_PERMITTED = "the replication daemon may not read it; change its mode or owne
 
 @frozen_struct
 class Found:
-    """A Found pairs the stat() of an entry on disk with the catalog's row for the same path.
-
-    `stat` is None if the entry is not on disk. `row` is None if the version has no such entry.
-    """
-
     root: int
     path: bytes
-    stat: os.stat_result | None
-    row: Row | None
+    stat: os.stat_result | None  # None if the entry is not on disk.
+    row: Row | None  # None if the version has no such entry.
 
 
 @frozen_struct
 class View:
-    """A View pairs one file tree on disk with the version in the catalog to compare it with."""
+    """One file tree on disk, and the version in the catalog to compare it with."""
 
     rows: Rows
     number: int
@@ -336,8 +311,6 @@ class View:
 
 
 class Scan:
-    """A Scan finds the entries of a file tree that differ from a version, by one stat() of each."""
-
     def __init__(
         self,
         view: View,
@@ -346,32 +319,26 @@ class Scan:
         notified: frozenset[bytes] = frozenset(),
         left_out: frozenset[bytes] = frozenset(),
     ) -> None:
-        """Prepare to compare the files in `view.tree` with the catalog's version `view.number`.
+        """Prepare to yield each entry that is new, is missing, or has another signature.
 
-        The scan yields each path that is new, is missing, or has another stat() than the catalog
-        has recorded. It also yields the files in `notified`, which are known to have been written.
-        If `exact` is true, it yields every file. It does not enter directories with the names
-        in `left_out`.
+        The files in `notified` are known to have been written, and are yielded in any case. With
+        `exact`, every file is yielded. Directories with the names in `left_out` are not entered.
         """
         self.view = view
         self.exact = exact
         self._notified, self._left_out = notified, left_out
         self._compared: set[bytes] = set()  # Notified files that were found in their directory.
-        # `skipped` has the paths that are neither files, directories nor links.
-        self.skipped: list[bytes] = []
-        self.linked: list[bytes] = []  # `linked` has the files with several hard links.
-        # `unreadable` has the paths that cannot be compared, each with the reason. The scan finds
-        # nothing at or below them.
+        self.skipped: list[bytes] = []  # The paths that are neither files, directories nor links.
+        self.linked: list[bytes] = []  # The files with several hard links.
+        # The paths that cannot be compared, each with the reason. The scan finds nothing at or
+        # below them.
         self.unreadable: dict[bytes, str] = {}
 
     def everything(self) -> Iterator[Found]:
         return self._scan(b"", deep=True)
 
     def among(self, paths: Iterable[EntryPath] | None) -> Iterator[Found]:
-        """Yield the entries that differ from the version, at those `paths` that are in this tree.
-
-        If `paths` is None, compare the whole file tree.
-        """
+        """Yield the entries that differ at these `paths`. None means the whole file tree."""
         if paths is None:
             yield from self.everything()
         for root, path in sorted(paths or ()):
@@ -425,10 +392,7 @@ class Scan:
     def _merged(
         self, directory: bytes, names: list[bytes]
     ) -> Iterator[tuple[bytes, bool, Row | None]]:
-        """Merge the `names` on disk with the catalog's rows for this directory, sorted by path.
-
-        Yield each path, whether it is on disk, and its row if it has one.
-        """
+        """Yield each path in a directory, sorted, with whether it is on disk, and with its row."""
         rows = self.view.rows.below(self.view.number, self.view.root, directory)
         row = next(rows, None)
         for name in names:

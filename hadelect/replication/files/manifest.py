@@ -1,4 +1,4 @@
-"""This file defines what a version consists of: entries, their blocks, and their digests.
+"""Defines what a version consists of: entries, their blocks, and their digests.
 
 An entry is a file, a directory or a symbolic link. A root is one of the paths in STATE_FILE. The
 manifest of a version lists the entries that differ from an older version, which is called the base.
@@ -17,34 +17,29 @@ from blake3 import blake3
 
 from hadelect.core.frozen import frozen_struct
 
-BLOCK = 64 * 1024  # A block has so many bytes. The last block of a file may be shorter.
-DIGEST = 32  # A BLAKE3 digest has so many bytes.
-SUM = 16  # The checksum of a block has so many bytes (blocks.py).
+BLOCK = 64 * 1024  # The last block of a file may be shorter.
+DIGEST = 32  # The bytes of a BLAKE3 digest.
+SUM = 16  # The bytes of a block's checksum (blocks.py).
 # The entries of a version are hashed in so many groups, called buckets. After a change, only the
 # bucket of the changed entry is hashed again.
 BUCKETS = 256
-RUN = 16  # One BlockRef names at most so many blocks, which is 1 MiB.
-# One EntryChange lists at most so many blocks. These are 64 KiB of digests for 128 MiB of a file.
-PART = 2048
+RUN = 16  # The most blocks that one BlockRef names.
+PART = 2048  # The most blocks that one EntryChange lists.
 
-MAX_PATH = 4096 - 256  # This is the system's limit in bytes, less room for the root's own path.
+MAX_PATH = 4096 - 256  # The system's limit in bytes, less room for the root's own path.
 MAX_NAME = 255
 MAX_TARGET = 4095
 MAX_SIZE = 1 << 47  # 128 TiB
-MIN_TIME_NS, MAX_TIME_NS = -(1 << 63), (1 << 63) - 1  # These are the years 1677 and 2262.
-# This is the highest uid or gid. To chown, the next value means "unchanged".
-MAX_ID = (1 << 32) - 2
+MIN_TIME_NS, MAX_TIME_NS = -(1 << 63), (1 << 63) - 1  # The years 1677 and 2262.
+MAX_ID = (1 << 32) - 2  # The highest uid or gid. To chown, the next value means "unchanged".
 
 
 class Refused(Exception):
-    """This error says that a peer sent an invalid entry or block. Nothing of it was installed."""
+    """A peer sent an invalid entry or block. Nothing of it was installed."""
 
 
 class Kind(IntEnum):
-    """A Kind says whether an entry is a file, a directory or a link, or was deleted.
-
-    The numbers are sent to peers, so they must not change.
-    """
+    """The numbers are sent to peers, so they must not change."""
 
     FILE = 1
     DIRECTORY = 2
@@ -54,41 +49,35 @@ class Kind(IntEnum):
 
 @frozen_struct
 class EntryChange:
-    """An EntryChange describes a file, directory or link that differs from an older version.
-
-    It has the path, mode, owner, size and time. A deleted path has the kind GONE. For a file,
-    `blocks` has the hashes of changed 64 KiB blocks, beginning with block number `first`.
+    """An entry that differs from the base.
 
     If the changed blocks are too many or are not consecutive, the file gets several EntryChanges in
     a row. They differ only in `first`, which ascends, in `blocks`, and in `more`, which is true in
     all but the last.
     """
 
-    root: int  # `root` is the index of the root in STATE_FILE.
-    # `path` is relative to the root, with / between its names. It is empty for the root itself.
+    root: int  # The index of the root in STATE_FILE.
+    # Relative to the root, with / between its names. Empty for the root itself.
     path: bytes
     kind: Kind
-    mode: int = 0  # `mode` has the permission bits, including setuid, setgid and sticky.
+    mode: int = 0  # The permission bits, including setuid, setgid and sticky.
     uid: int = 0
     gid: int = 0
-    size: int = 0  # `size` is in bytes. Only a file has a size.
+    size: int = 0  # In bytes. Only a file has a size.
     mtime_ns: int = 0  # Only a file has a modification time.
     target: bytes = b""  # Only a symbolic link has a target.
     first: int = 0
-    blocks: bytes = b""  # `blocks` has 32 bytes for each block.
+    blocks: bytes = b""  # The concatenated digests of changed blocks, from block `first` on.
     more: bool = False
 
 
 @frozen_struct
 class BlockRef:
-    """A BlockRef names 1 to 16 consecutive blocks of one file, which are read and sent together.
-
-    Together they have at most 1 MiB.
-    """
+    """Up to RUN consecutive blocks of one file, which are read and sent together."""
 
     root: int
     path: bytes
-    index: int  # `index` is the number of the first block in the file.
+    index: int  # The number of the first block in the file.
     count: int = 1
 
 
@@ -116,10 +105,7 @@ ZERO_DIGEST = digest_of(ZERO_BLOCK)
 
 
 def digests_of(data: bytes | memoryview) -> bytes:
-    """Split `data` into blocks, and return the digests of the blocks, concatenated.
-
-    `data` must begin at a block boundary of its file.
-    """
+    """Return the concatenated digests of the blocks in `data`, which must begin with a block."""
     view = memoryview(data)
     return b"".join(
         [blake3(view[at : at + BLOCK]).digest() for at in range(0, len(view), BLOCK)],
@@ -127,11 +113,6 @@ def digests_of(data: bytes | memoryview) -> bytes:
 
 
 def bucket_of(root: int, path: bytes) -> int:
-    """Return the bucket, 0 to 255, of the entry at `path` below STATE_FILE's path number `root`.
-
-    The entries of a version are hashed in 256 groups, the buckets. So after a change, only the
-    buckets of the changed entries are hashed again.
-    """
     return blake3(b"%d\0%b" % (root, path)).digest(1)[0]
 
 
@@ -151,11 +132,7 @@ def bucket_digest(entries: Iterable[bytes]) -> bytes:
 
 
 def version_digest(buckets: bytes) -> str:
-    """Return the digest of a version in hexadecimal.
-
-    The version's entries are hashed in 256 groups. `buckets` has the concatenated digests of these
-    groups.
-    """
+    """Return a version's digest in hexadecimal, given the concatenated digests of its buckets."""
     return blake3(buckets).hexdigest()
 
 

@@ -1,1 +1,1 @@
-"""The store turns the scheduler's files into versions and back, and saves what it replaces."""
+"""Turns the scheduler's files into versions and back, and saves what it replaces."""

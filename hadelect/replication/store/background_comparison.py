@@ -1,4 +1,4 @@
-"""This file compares all files with the catalog in short steps, between other work.
+"""Compares all files with the catalog in short steps, between other work.
 
 That finds the changes which inotify has missed, and damage on the disk. The comparison changes no
 file. It only reports what differs, and the next snapshot or update of the shadow copy reads these
@@ -32,22 +32,14 @@ from hadelect.replication.store.store_parts import StoreParts
 
 @frozen_struct
 class Compared:
-    """Compared is the result of one step in which files were compared with their versions.
+    """The result of one step of the comparison."""
 
-    It says whether the periodic comparison of all files is done, and whether this step has found a
-    live entry that may have changed.
-    """
-
-    is_done: bool
-    has_found: bool = False  # `has_found` means that a live entry may differ from its version.
+    is_done: bool  # All files have been compared.
+    has_found: bool = False  # This step has found a live entry that may differ from its version.
 
 
 class BackgroundComparison:
-    """A BackgroundComparison compares all live files and the whole shadow copy with the catalog.
-
-    It finds changes that inotify has missed, and damage on the disk. Call advance() repeatedly to
-    do the work in short steps, but not while the shadow copy is being updated.
-    """
+    """One comparison. Call advance() repeatedly, but not while the shadow copy is being updated."""
 
     def __init__(self, parts: StoreParts, *, is_written: bool) -> None:
         """Prepare to compare all live files and the whole shadow copy with the catalog, by stat().
@@ -60,17 +52,13 @@ class BackgroundComparison:
         self._journals = parts.watches.journals
         self.is_written = is_written
         self._live = parts.catalog.live
-        self._numbers = [NOTHING, NOTHING]  # These are the versions of the two sides.
+        self._numbers = [NOTHING, NOTHING]  # The versions of the two sides.
         self._has_found = False
         roots = range(len(parts.roots))
         sides = self._live, 1 - self._live
         self._steps = (None for side in sides for root in roots for _ in self._walk(side, root))
 
     def advance(self, seconds: float) -> Compared:
-        """Go on comparing the files on disk with their versions, for about `seconds`.
-
-        The result says whether all files are done, and whether a live entry may have changed.
-        """
         catalog, until = self._parts.catalog, time.monotonic() + seconds
         self._parts.reader.forget()
         with catalog.reading():
@@ -114,12 +102,7 @@ class BackgroundComparison:
             yield from self._read(side, row)
 
     def _list(self, side: int, entry: EntryPath, waiting: list[bytes]) -> Iterator[None]:
-        """Append the paths of all children of the directory `entry` to the list `waiting`.
-
-        A child counts if it is on disk or in the catalog. `side`, 0 or 1, says whether the live
-        files or the shadow copy are being compared. The generator yields often, so that the caller
-        can pause.
-        """
+        """Append the directory's children, on disk or in the catalog, to `waiting`."""
         root, path = entry
         on_disk = [joined(path, name) for name in self._tree(side, root).names(path)]
         waiting += on_disk
@@ -132,8 +115,7 @@ class BackgroundComparison:
     def _report(self, side: int, entry: EntryPath, *, is_rot: bool = False) -> None:
         """Report that a file differs from the catalog, so that it is read again or repaired later.
 
-        `side`, 0 or 1, says whether the file is in the live files or in the shadow copy. `is_rot`
-        means that the content differs although stat() shows no change.
+        `is_rot` means that the content differs although stat() shows no change.
         """
         # The sides may be exchanged before the report is used, so it is also noted for its side.
         if not self._is_used_by_scheduler(side):
@@ -152,10 +134,7 @@ class BackgroundComparison:
     def _must_read(self, side: int, entry: EntryPath, *, is_same: bool) -> bool:
         """Return whether this file's content must be compared too, and not only its stat().
 
-        `side`, 0 or 1, says whether the file is in the live files or in the shadow copy. `is_same`
-        means that its stat() matches the catalog. Of the files that the running scheduler uses,
-        those that look unchanged or are append-only are read. Any other file is read only if it
-        looks unchanged, and the scheduler has append-only files.
+        `is_same` means that its stat() matches the catalog.
         """
         # The next snapshot reads a changed file anyway, but only the end of an append-only file.
         if self._is_used_by_scheduler(side):

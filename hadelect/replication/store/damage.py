@@ -1,8 +1,4 @@
-"""This file finds out when the live files were changed, and refills files after a power cut.
-
-The live files are the files that the scheduler uses. The held version is the last version that was
-taken of them or installed in them.
-"""
+"""Finds out when the live files were changed, and refills files after a power cut."""
 
 import contextlib
 import os

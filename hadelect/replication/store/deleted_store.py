@@ -1,4 +1,4 @@
-"""This file notices that somebody has deleted the store's directory, or a part of it.
+"""Notices that somebody has deleted the store's directory, or a part of it.
 
 The running daemon still has the catalog open then, and writes it back to disk. So the daemon still
 knows the held version after its restart, and its next version continues that one. Deleted old
@@ -15,11 +15,7 @@ from hadelect.replication.store.store_parts import StoreParts
 
 
 def is_deleted(parts: StoreParts) -> bool:
-    """Return whether somebody has deleted a part of the store while the daemon has it open.
-
-    The parts are the catalog's file, the directory with the blocks of older versions, and the
-    directory of saved copies. Raises OSError.
-    """
+    """Return whether the catalog or the directory of packs or copies is gone. Raises OSError."""
     path = parts.catalog.path
     packs_are_gone = disk.is_replaced(parts.packs.directory, path.with_name("packs"))
     return packs_are_gone or parts.copies.is_replaced() or not path.exists()

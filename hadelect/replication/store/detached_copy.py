@@ -1,4 +1,4 @@
-"""This file builds a saved copy with the writes that the scheduler made to replaced files.
+"""Builds a saved copy with the writes that the scheduler made to replaced files.
 
 Example: somebody runs `mv state state.old; cp -a state.old state`, and the scheduler goes on
 writing to state.old. That directory is called detached (watching/detached_files.py).
@@ -49,9 +49,7 @@ def as_written(
 ) -> Iterator[Source | None]:
     """Give the `with` block the state as the scheduler wrote it, for a saved copy called `name`.
 
-    That is the live files at `roots`, with the `detached` files laid over them. A detached file is
-    one that the scheduler still used after another file had taken its path. Give None if the live
-    files lack nothing that the scheduler wrote. Raises OSError.
+    Give None if the live files lack nothing that the scheduler wrote. Raises OSError.
     """
     with ExitStack() as stack:
         live: Entries = {}
@@ -104,9 +102,8 @@ def _size_and_time(found: os.stat_result) -> tuple[int, int]:
 def _merge(entries: Entries, theirs: Entries, since_ns: int) -> None:
     """Add to `entries` what the scheduler wrote or deleted in a directory that was replaced.
 
-    `entries` lists the files for a saved copy, by path. `theirs` lists the files of the replaced
-    directory. `since_ns` is the time when that directory was last seen in STATE_FILE. A file that
-    is in both lists is taken from `theirs` only if it is newer there.
+    `theirs` lists the files of the replaced directory. `since_ns` is the time when that directory
+    was last seen in STATE_FILE.
     """
     for (root, path), ours in list(entries.items()):
         above = theirs.get((root, parent_of(path)))
@@ -125,10 +122,7 @@ def _merge(entries: Entries, theirs: Entries, since_ns: int) -> None:
 
 
 def _add(entries: Entries, theirs: Entries, key: EntryPath) -> None:
-    """Copy the item with the path `key` from the dict `theirs` to the dict `entries`.
-
-    Also copy its parent directories, if `entries` lacks them.
-    """
+    """Copy one entry from `theirs` to `entries`, with the parent directories that are missing."""
     entries[key] = theirs[key]
     while (key := (key[0], parent_of(key[1]))) in theirs and key not in entries:
         entries[key] = theirs[key]

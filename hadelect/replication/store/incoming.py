@@ -1,6 +1,4 @@
-"""This file receives a version from a peer: first its entries (the manifest), then its blocks.
-
-The version is built in the shadow copy, which is the second copy beside the live files (shadow.py).
+"""Receives a version from a peer into the shadow copy: first its manifest, then its blocks.
 
 1. A manifest is used only if all of it matches the version's digest. A block is used only if it
    matches its digest in the manifest.
@@ -50,7 +48,7 @@ def _slot(digests: bytes, at: int) -> int:
 
 
 class LocalBlocks:
-    """LocalBlocks finds blocks of a new version in the live files, so they need not be fetched.
+    """Finds blocks of a new version in the live files, so that they need not be fetched.
 
     It looks at the same offset of the live file with the same path. For a large new file, it
     searches all live files that have a whole block.
@@ -60,7 +58,7 @@ class LocalBlocks:
         self._parts = parts
         self._rows = parts.reader.rows
         self._number = parts.catalog.live_number
-        # `_filter` has a 1 in the slot of each digest that may be in the index of local blocks.
+        # Has a 1 in the slot of each digest that may be in the index of local blocks.
         self._filter = bytearray()
         self._of: tuple[int, bytes] | None = None
         self._row: Row | None = None
@@ -130,7 +128,7 @@ class LocalBlocks:
 
 
 class IncomingVersion:
-    """An IncomingVersion is a version that is being received from a peer into the shadow copy.
+    """A version that is being received from a peer.
 
     Call entry() for each entry, then block() for each item of missing(), and then complete().
     Received blocks stay on disk. If the same version is received again, even after a crash, these
@@ -147,8 +145,7 @@ class IncomingVersion:
         """
         self.lineage = lineage
         self._on_complete = on_complete
-        # `bytes_missing` says how much is still to be received. It is valid only after missing().
-        self.bytes_missing = 0
+        self.bytes_missing = 0  # Valid only after missing().
         self._parts = parts
         self._relative = base is not None
         self._db = parts.catalog.db
@@ -166,9 +163,9 @@ class IncomingVersion:
         if base is not None:
             self._pending.rewind_to(base)
         self._file: tuple[PendingFile, EntryChange] | None = None
-        self._shadow: Shadow | None = None  # `_shadow` is set when the manifest is complete.
+        self._shadow: Shadow | None = None  # Set when the manifest is complete.
         self._local: LocalBlocks | None = None
-        # `_open` has the root, the path and the descriptor of the file that is being written.
+        # The root, the path and the descriptor of the file that is being written.
         self._open: tuple[int, bytes, int] | None = None
         self._unwritten = 0
         self._closed = False
@@ -176,11 +173,9 @@ class IncomingVersion:
     # --- The manifest ---
 
     def entry(self, change: EntryChange) -> None:
-        """Add the next file, directory, link or deletion from the peer's list of this version.
+        """Add the next item of the manifest. Raises Refused if the item is invalid.
 
-        A file may need several `change` items to list the hashes of its blocks. Pass these one
-        after the other, in the order in which they were sent. Raises Refused if the item is
-        invalid.
+        Pass the items of one file one after the other, in the order in which they were sent.
         """
         assert self._shadow is None, "entries come before blocks"
         check_entry(change, len(self._parts.roots))
@@ -230,7 +225,7 @@ class IncomingVersion:
     # --- Find the missing blocks ---
 
     def missing(self) -> Iterator[BlockRef]:
-        """Yield the blocks to request from the peer, up to 16 consecutive blocks at a time.
+        """Yield the ranges of blocks to request from the peer.
 
         Call this after the last entry. The first call also copies the blocks that this disk has
         already. It raises Refused if the entries do not match the version's digest, and StoreError
@@ -305,11 +300,7 @@ class IncomingVersion:
             )
 
     def _fill(self, row: Row, first: int, digests: bytes, _: int) -> Iterator[tuple[int, bytes]]:
-        """Yield the index and the data of each needed block that the live files have already.
-
-        The needed blocks are those of the file `row` with these `digests`, from block `first` on.
-        The blocks that are not found are added to those to request from the peer.
-        """
+        """Supply the blocks that the live files have, and note the others to request them."""
         assert self._local is not None
         count = len(digests) // DIGEST
         start = None
@@ -333,10 +324,7 @@ class IncomingVersion:
     # --- Blocks ---
 
     def blocks(self, runs: Iterable[tuple[BlockRef, bytes | memoryview]]) -> None:
-        """Verify several ranges of blocks from the peer, and write them to the shadow copy.
-
-        Raises Refused if a range was not requested, or has the wrong length or digest.
-        """
+        """Call block() for each of several ranges."""
         with self._parts.catalog.reading():
             for ref, data in runs:
                 self.block(ref, data)

@@ -1,4 +1,4 @@
-"""This file reads and writes two small JSON files in HAD_STATE_DIR that outlive the daemon.
+"""Reads and writes two small JSON files in HAD_STATE_DIR that outlive the daemon.
 
 `replication.note` has the newest version that the replication daemon knows of, and the lag of its
 own copy. `replication.unsaid` has messages for HAD's log and history, from a time when no HAD was
@@ -35,21 +35,21 @@ from hadelect.supervisor.linux import boot_id
 # 3. A file that a newer release wrote is never overwritten.
 
 
-# FORMAT applies to both files. A file without `format` has format 1. Later formats are objects with
-# that key. New keys need no new number, because readers ignore unknown keys.
+# For both files. A file without `format` has format 1. Later formats are objects with that key.
+# New keys need no new number, because readers ignore unknown keys.
 FORMAT = 1
 
 T = TypeVar("T")
 
 
 class JsonFile:
-    """A JsonFile is a small file that is replaced atomically, by a background thread."""
+    """A small file that is replaced atomically, by a background thread."""
 
     def __init__(self, path: Path, warn: Callable[[str], None]) -> None:
         self._path = path
         self._warn = warn
         self._worker = Worker(path.name)
-        self._waiting: list[Any] = []  # `_waiting` has at most one item.
+        self._waiting: list[Any] = []  # At most one item.
         self._writing: asyncio.Task[None] | None = None
         self._failure = ""
 
@@ -71,10 +71,6 @@ class JsonFile:
             return None
 
     def write(self, content: Any) -> None:
-        """Write `content` to the file as JSON, in the background.
-
-        If the content of an earlier call still waits to be written, it is dropped.
-        """
         self._waiting = [content]
         if self._writing is None or self._writing.done():
             self._writing = asyncio.get_running_loop().create_task(self._write_all())
@@ -120,24 +116,15 @@ NOTHING = Note(None, UNKNOWN_MS)
 
 
 class NoteFile:
-    """A NoteFile stores how current this head node's copy is, across restarts of the daemon.
-
-    It has the lag of the copy, and the newest version that any head node is known to have made.
-    """
+    """Stores how current this head node's copy is, across restarts of the daemon."""
 
     def __init__(self, directory: Path, warn: Callable[[str], None]) -> None:
-        """Use the file replication.note in `directory`, which is HAD_STATE_DIR.
-
-        `warn` is called with a message for the log if the file cannot be read or written.
-        """
         self._file = JsonFile(directory / NOTE_FILE, warn)
 
     def read(self) -> Note:
-        """Return how current this head node's copy is, according to the daemon's last run.
+        """Return the note of the daemon's last run, with the time since then added to the lag.
 
-        The result has the newest version that was known, and the copy's lag plus the time that has
-        passed since. Without a readable file, both are unknown. Raises NewerError if a newer
-        release wrote the file.
+        Without a readable file, return NOTHING. Raises NewerError if a newer release wrote it.
         """
         return self._file.read(take_note) or NOTHING
 
@@ -209,13 +196,7 @@ MAX_UNSENT = 50
 
 
 class UnsentMessages:
-    """UnsentMessages stores messages for HAD's log and history while no HAD is connected."""
-
     def __init__(self, directory: Path, warn: Callable[[str], None]) -> None:
-        """Load the messages that wait for HAD from the file replication.unsaid in `directory`.
-
-        `warn` is called with a message for the log if the file cannot be read or written.
-        """
         path = directory / UNSENT_FILE
         self._file = JsonFile(path, warn)
         try:
@@ -228,10 +209,6 @@ class UnsentMessages:
         self._messages = deque(found or (), MAX_UNSENT)
 
     def keep(self, because: str, *, warning: bool) -> None:
-        """Store the message `because` for HAD's log and history, until HAD connects.
-
-        The message gets the current time as a prefix.
-        """
         self._messages.append((f"at {wall_clock()}: {because}", warning))
         self._file.write(list(self._messages))
 

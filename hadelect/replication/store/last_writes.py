@@ -1,4 +1,4 @@
-"""This file chooses the files that the last snapshot of a planned move must read.
+"""Chooses the files that the last snapshot of a planned move must read.
 
 No scheduler runs during that snapshot, so it must be quick, but it must miss no write. Reading the
 files of 10,000 jobs would take seconds. So the snapshot reads only these files:
@@ -26,15 +26,11 @@ VALID_SECONDS = 60.0  # An older comparison is repeated.
 
 
 class LastWrites:
-    """LastWrites chooses the files that the last snapshot of a planned move must read.
-
-    These are the files that may have changed without an inotify event, such as those with several
-    hard links. Its methods raise OSError.
-    """
+    """Finds files that may have changed without an inotify event. Its methods raise OSError."""
 
     def __init__(self, parts: StoreParts, job_directories: frozenset[bytes]) -> None:
         self._parts, self._job_directories = parts, job_directories
-        # `_gaps` is the value that Watches.gaps had when the content of all files was last known.
+        # The value of Watches.gaps when the content of all files was last known.
         self._gaps = 0
         self._compared_at = -math.inf
         self._linked: set[EntryPath] = set()

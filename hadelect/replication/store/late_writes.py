@@ -1,4 +1,4 @@
-"""This file finds writes that reached the live files just before a new version replaced them.
+"""Finds writes that reached the live files just before a new version replaced them.
 
 Example: a standby saves its changed files from 10:00:00 to 10:00:20, and then installs a version.
 At 10:00:15 an administrator copies a job into a directory that is saved already.

@@ -1,4 +1,4 @@
-"""This file measures what the state has lost since the last versions, to notice accidents.
+"""Measures what the state has lost since the last versions, to notice accidents.
 
 It finds files that were deleted, emptied, cut short, or replaced by older ones.
 core/replication/accidents.py then decides whether that was an accident, such as an `rm -rf`, or the
@@ -30,11 +30,11 @@ from hadelect.replication.store.store_parts import MIN_KEPT_SECONDS, StoreParts
 SECOND_NS = 1_000_000_000
 COMPRESSED = (b".gz", b".bz2", b".xz", b".zst", b".lz4")
 SAME_DELETION_SECONDS = 5.0  # A deletion that goes on is seen again within this time.
-MOST_COMPARED = 20  # So many files with a longer name are compared with one that has shrunk.
+MOST_COMPARED = 20  # A file that has shrunk is compared with so many files with a longer name.
 
 
 def recent_versions(parts: StoreParts) -> list[VersionRow]:
-    """Return the held version and the versions of about the 10 s before it, newest first.
+    """Return the held version and the versions of about MIN_KEPT_SECONDS before it, newest first.
 
     The list ends early at a version that no scheduler made, such as a restored one.
     """
@@ -54,7 +54,7 @@ def recent_versions(parts: StoreParts) -> list[VersionRow]:
 
 
 def fullest_recent(parts: StoreParts) -> VersionRow:
-    """Return the version with the most files, of the held one and those of the 10 s before it.
+    """Return the version with the most files among recent_versions().
 
     After a mass deletion, this is the last version that was still whole. Directories and links
     count as files, but files that were emptied do not. There must be a held version.
@@ -72,7 +72,7 @@ def before_deletion(parts: StoreParts) -> VersionRow | None:
 
     An `rm -rf` takes time, so the newest versions may already lack files. The search goes back from
     the held version, as long as each version has fewer files than the one before it, and the
-    deletion went on within 5 s. Return None if the held version is itself the last whole one.
+    deletion went on within SAME_DELETION_SECONDS. Return None if the held version is whole.
     """
     recent, went_on_at, whole = recent_versions(parts), time.time(), None
     for later, earlier in itertools.pairwise(recent):
@@ -85,8 +85,7 @@ def before_deletion(parts: StoreParts) -> VersionRow | None:
 def _emptied(parts: StoreParts, since: int, number: int) -> list[tuple[int, bytes, int]]:
     """Return the files that are empty in version `number`, but had content in or after `since`.
 
-    `since` is the number of an older version. Each item has the index of a path in STATE_FILE, the
-    file's path below it, and the number of a version with the file's last content.
+    Each item has the file's root and path, and the number of a version with its last content.
     """
     if parts.catalog.last_with_empty_file <= since:
         return []
@@ -101,7 +100,7 @@ def _emptied(parts: StoreParts, since: int, number: int) -> list[tuple[int, byte
 
 
 class Inodes:
-    """Inodes remembers the inode numbers of the state's largest files.
+    """Remembers the inode numbers of the state's largest files.
 
     If such a file shrinks, its inode shows whether it was truncated, which may be an accident, or
     replaced by a new file, as a scheduler does when it compacts a log.
@@ -113,11 +112,7 @@ class Inodes:
         self._known: deque[tuple[tuple[int, int, bytes], int]] = deque(maxlen=16)
 
     def note(self, pending: PendingVersion) -> None:
-        """Remember the inode numbers of the large files that have changed in the version `pending`.
-
-        A file is large if it has over a quarter of the state's bytes. is_replaced() uses these
-        numbers later, to tell a truncated file from a replaced one.
-        """
+        """Remember the inodes of the changed files that have over NOTABLE_SHARE of the bytes."""
         least = int(NOTABLE_SHARE * pending.size)
         query = "SELECT root, path FROM entries WHERE born = ? AND size > ? LIMIT 4"
         for root, path in pending.db.execute(query, (pending.number, least)).fetchall():
@@ -140,10 +135,9 @@ class Inodes:
 
 
 class LossFinder:
-    """A LossFinder finds the files that were deleted, emptied, cut short or replaced by older ones.
+    """Compares the pending version with recent_versions(), to find what was lost.
 
-    It compares the version that a snapshot is making with the versions of the last 10 s. The store
-    must have a held version. The methods raise OSError.
+    The store must have a held version. The methods raise OSError.
     """
 
     def __init__(self, parts: StoreParts, pending: PendingVersion, inodes: Inodes) -> None:
@@ -165,10 +159,9 @@ class LossFinder:
         )
 
     def lost_rows(self) -> Iterator[Row]:
-        """Yield the catalog's old record of each file that is now gone or less than half as large.
+        """Yield the old row of each file that is now gone or less than half as large.
 
-        The version that a snapshot is making is compared with each version of the last 10 s, so a
-        file may be yielded more than once. Files that were empty are left out.
+        A file may be yielded once for each recent version. Files that were empty are left out.
         """
         for version in self._recent:
             for row in self._rows.only_in(version.id, self._pending.number):
@@ -203,10 +196,9 @@ class LossFinder:
         return False
 
     def _changed(self, condition: str) -> Iterator[Row]:
-        """Yield the catalog's old record of each changed file that meets the SQL `condition`.
+        """Yield the old row of each changed file that meets the SQL `condition`.
 
-        In the condition, `old` is the file in the held version, and `new` is the file in the
-        version that a snapshot is making. An example is "new.size < old.size".
+        In the condition, `old` is the file in the held version, and `new` in the pending version.
         """
         found = self._pending.db.execute(
             "SELECT new.root, new.path FROM entries new CROSS JOIN entries old "
@@ -222,10 +214,10 @@ class LossFinder:
     # --- Files that have shrunk ---
 
     def _shrunk(self) -> Iterator[Row]:
-        """Yield the catalog's old record of each file that was recently emptied or cut short.
+        """Yield the old row of each file that was recently emptied or cut short.
 
-        A file that is not empty now counts only if it had a quarter of the state's bytes. It must
-        also have lost over nine tenths of its length, or over half if it is a log that was growing.
+        A file that is not empty now must have had NOTABLE_SHARE of the state's bytes. It must also
+        have collapsed (has_collapsed()), or have lost over half if it is a log that was growing.
         """
         for root, path, number in _emptied(self._parts, self._recent[-1].id, self._pending.number):
             if row := self._rows.at(number, root, path):
@@ -276,11 +268,7 @@ class LossFinder:
 
     @cached_property
     def _written(self) -> list[Row]:
-        """Return the non-empty files that were created or changed in about the last 10 s.
-
-        They come from the version that a snapshot is making, and are sorted by file name without
-        the directory.
-        """
+        """Return the pending version's recently written, non-empty files, sorted by last name."""
         rows = self._rows.only_in(self._pending.number, self._recent[-1].id)
         return sorted((row for row in rows if row.size), key=_name_of)
 

@@ -1,7 +1,7 @@
-"""This file turns a stored version or a saved copy into a stream, to send it to a peer.
+"""Turns a stored version or a saved copy into a stream, to send it to a peer.
 
 `hadelect state restore` needs that. The stream has each directory, link and file, and after each
-file its content. This file also turns such a stream from a peer into a saved copy.
+file its content. receive() turns such a stream from a peer into a saved copy.
 
 The stream is hashed in the same way as a version. So two head nodes can compare their copies, and a
 saved copy can be checked against the version that it was made of. All functions block on the disk.
@@ -42,7 +42,7 @@ from hadelect.replication.files.manifest import (
 from hadelect.replication.store.saved_copies import Fill, SavedCopies, SavedCopy, Source, files_in
 from hadelect.replication.store.version_store import Store
 
-# One item has so many bytes of content. The last piece of a file may be shorter.
+# The bytes of content in one item. The last piece of a file may be shorter.
 PIECE = RUN * BLOCK
 ENTRY_BYTES = 4096  # An entry takes about so many bytes on a disk, besides its content.
 RESERVE = 16 << 20  # So many bytes stay free, because HAD stores its votes on the same disk.
@@ -55,23 +55,20 @@ Item = EntryChange | bytes
 
 @frozen_struct
 class Content:
-    """A Content has the hash, the number of files and the total size of a version or saved copy.
-
-    Directories and links count as files.
-    """
+    """The digest and the totals of a version or saved copy."""
 
     digest: str
     entries: int
-    size: int  # `size` is the sum of the sizes of its files, in bytes.
+    size: int  # The sum of the sizes of its files, in bytes.
 
 
 class Tally:
-    """A Tally computes the digest, the number of entries and the size of a stream of files."""
+    """Computes the Content of a stream."""
 
     def __init__(self) -> None:
         self.entries = self.size = 0
         self._buckets: list[list[bytes]] = [[] for _ in range(BUCKETS)]
-        # `_open` has the bucket and the hasher of the last entry, whose content may still follow.
+        # The bucket and the hasher of the last entry, whose content may still follow.
         self._open: tuple[int, blake3] | None = None
 
     def add(self, item: Item) -> None:
@@ -98,10 +95,7 @@ class Tally:
 
 
 def items_of(store: Store, source: Version | SavedCopy) -> Generator[Item, None, None]:
-    """Yield each entry of a version or saved copy, and after each file the pieces of its content.
-
-    Raises StoreError.
-    """
+    """Yield the stream of a version or saved copy. Raises StoreError."""
     if isinstance(source, Version):
         with store_errors(source):
             yield from _items_of_version(store, source)
@@ -115,7 +109,6 @@ def items_of(store: Store, source: Version | SavedCopy) -> Generator[Item, None,
 
 
 def _items_of_version(store: Store, version: Version) -> Iterator[Item]:
-    """Yield each entry of a stored version, and after each file its verified content in pieces."""
     for entry in store.read_only.entries(version):
         yield entry
         if count := blocks_of(entry.size):
@@ -146,23 +139,18 @@ def _file(tree: Tree, entry: EntryChange) -> Iterator[Item]:
 
 @frozen_struct
 class Delivery:
-    """A Delivery describes a version or saved copy that a peer is about to send to this member.
+    """A version or saved copy that a peer is about to send to this member."""
 
-    It has the name and the reason under which the files become a saved copy here, and the hash and
-    size that they must have.
-    """
-
-    name: str  # `name` is the name that the saved copy gets on this member.
+    name: str  # The name that the saved copy gets on this member.
     because: str
-    content: Content  # `content` is what the peer has announced in an authenticated message.
+    content: Content  # As the peer has announced it in an authenticated message.
     taken_at: float = 0.0  # As in Source.
 
 
 def receive(store: Store, roots: Sequence[Path], wanted: Delivery, items: Iterator[Item]) -> None:
     """Store the stream of files `items` from a peer as a new saved copy.
 
-    `wanted` gives the copy's name and reason, and the hash that the stream must have. `roots` are
-    the paths in STATE_FILE. If the hash differs, raise Refused and leave nothing behind. Also
+    If the stream does not match `wanted.content`, raise Refused and leave nothing behind. Also
     raises StoreError, and any error from reading `items`.
     """
     home = store.copies.path.with_name(INCOMING)
@@ -184,7 +172,6 @@ def receive(store: Store, roots: Sequence[Path], wanted: Delivery, items: Iterat
 
 
 def _require_room(home: Path, content: Content) -> None:
-    """Raise NoRoomToSaveError unless the disk of `home` has room for `content` plus 16 MiB."""
     needed = content.size + content.entries * ENTRY_BYTES + RESERVE
     if (lacking := needed - shutil.disk_usage(home).free) > 0:
         raise NoRoomToSaveError(f"{lacking} bytes more must be free in {home}: make room there")
@@ -195,9 +182,8 @@ def _checked_entries(
 ) -> Iterator[tuple[EntryChange, Fill]]:
     """Yield each entry of a peer's stream, with a function that writes the file's content.
 
-    Call that function before taking the next entry. `roots` is the number of paths in STATE_FILE.
-    Raises Refused if an entry is invalid, or if the stream does not have the digest and the totals
-    in `promised`.
+    Call that function before taking the next entry. Raises Refused if an entry is invalid, or if
+    the stream does not match `promised`.
     """
     tally = Tally()
     for entry in items:

@@ -1,4 +1,4 @@
-"""This file reads and writes provenance.json, which says who last wrote the live files.
+"""Reads and writes provenance.json, which says who last wrote the live files.
 
 The replication daemon needs that after a restart, to decide whether changed live files may become a
 version. provenance.json also records the boot and the state's directory, so that a reboot and a
@@ -28,7 +28,7 @@ from hadelect.supervisor.linux import boot_id
 
 NAME = "provenance.json"
 FORMAT = 1  # Readers ignore unknown keys.
-SIZE = 512  # The file has so many bytes.
+SIZE = 512
 
 # --- Which directory it is ---
 #
@@ -43,11 +43,9 @@ UNMARKED = "unmarked"  # This id differs from that of every directory that has a
 
 
 def identity_of(roots: Sequence[Root]) -> str:
-    """Return an id of the directories that contain the paths in STATE_FILE.
+    """Return an id that is made from the marks of the roots' parent directories.
 
-    The id survives a reboot, but changes if another disk is mounted there. It is made from a random
-    value that is stored on each directory, usually as an extended attribute. A missing value is
-    created. If that fails, return the constant UNMARKED.
+    A missing mark is created. If that fails, return UNMARKED.
     """
     marks = [_mark_of(root.parent) or _new_mark(root.parent) for root in roots]
     return digest_of(b" ".join(marks))[:12].hex() if all(marks) else UNMARKED
@@ -90,30 +88,23 @@ def _overwrite(path: Path, content: bytes) -> None:
 
 @frozen_struct
 class Stored:
-    """Stored is the content of provenance.json, which says who last wrote the live files.
-
-    It also says in which term and boot that was recorded, and which directory has the files.
-    """
+    """The content of provenance.json."""
 
     format: int = FORMAT
     term: int = NO_TERM
-    phase: Phase | None = None  # `phase` is None until the policy has stored a provenance.
+    phase: Phase | None = None  # None until the policy has stored a provenance.
     gap: BreakCause | None = None
-    boot: str = ""  # `boot` is the boot in which `term`, `phase` and `gap` were written.
-    at: float = 0.0  # `at` is the time.time() at which they were written.
-    held_term: int = NO_TERM  # `held_term` is the term of the version that was held then.
-    directory: str = ""  # `directory` is the id of the directory that has the held version.
-    # `home` is the id of the directory that the operator means. That is the first directory, or the
-    # last one that the operator accepted.
+    boot: str = ""  # The boot in which `term`, `phase` and `gap` were written.
+    at: float = 0.0  # The time.time() at which they were written.
+    held_term: int = NO_TERM  # The term of the version that was held then.
+    directory: str = ""  # The id of the directory that has the held version.
+    # The id of the directory that the operator means. That is the first directory, or the last one
+    # that the operator has accepted or adopted.
     home: str = ""
 
 
 class ProvenanceFile:
-    """A ProvenanceFile stores in which term the local scheduler last wrote the live files.
-
-    It also stores whether somebody else has changed them since, and which directory has them. Its
-    methods raise OSError. What could not be written is tried again by the next call.
-    """
+    """Its methods raise OSError. What could not be written is tried again by the next call."""
 
     def __init__(self, directory: Path, roots: Sequence[Root]) -> None:
         """Read provenance.json in `directory`. Raises NewerError if a newer release wrote it."""
@@ -148,20 +139,12 @@ class ProvenanceFile:
 
     @property
     def is_other_directory(self) -> bool:
-        """Return whether STATE_FILE now leads into another directory than the held version was in.
-
-        That happens if a disk is mounted or unmounted there, for example.
-        """
+        """Return whether STATE_FILE now leads into another directory than the held version's."""
         return self.stored.directory not in {"", self._here}
 
     @property
     def is_away_from_home(self) -> bool:
-        """Return whether STATE_FILE now leads into another directory than the approved one.
-
-        The approved directory is the first one that held the state, or the last one that an
-        operator has accepted or adopted. A mount or an unmount can put another directory at the
-        same path.
-        """
+        """Return whether STATE_FILE now leads into another directory than Stored.home."""
         return self.stored.home not in {"", self._here}
 
     def keep(self, record: Provenance, held: Lineage | None) -> None:
@@ -179,8 +162,7 @@ class ProvenanceFile:
     def note_held_version_here(self, *, for_good: bool = False) -> None:
         """Record which directory has the held version, so that a later mount over it is noticed.
 
-        That is the directory that contains the paths of STATE_FILE now. `for_good` means that an
-        operator has approved this directory as the right one for the state.
+        `for_good` means that an operator has approved this directory as the home of the state.
         """
         self._mark_again()
         home = self._here if for_good else self.stored.home or self._here
@@ -191,11 +173,7 @@ class ProvenanceFile:
         self._write()
 
     def _mark_again(self) -> None:
-        """Try again to store a random id on the directories above STATE_FILE, if that has failed.
-
-        The id shows later whether another disk was mounted there. A full disk may have room for it
-        by now.
-        """
+        """Try again to mark the directories, because a full disk may have room by now."""
         if self._here != UNMARKED:
             return
         self._here, stored = identity_of(self._roots), self.stored

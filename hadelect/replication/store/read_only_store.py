@@ -1,4 +1,4 @@
-"""This file has a read-only view of the store, which serves other members from its own thread.
+"""A read-only view of the store, which serves other members from its own thread.
 
 The view writes nothing. So a peer never waits for a snapshot, and a snapshot never waits for a
 peer. The files may change at any instant, so only blocks that match their digests are sent
@@ -33,7 +33,7 @@ from hadelect.replication.files.small_files import SmallFiles
 
 
 class ServedRows(Rows):
-    """ServedRows looks up versions in the catalog, and caches the block digests that it read last.
+    """Caches the block digests that were read last.
 
     The digests of one version are needed again when the next version is compared with it. Use this
     class only for complete versions, which never change.
@@ -80,14 +80,12 @@ def _changed_blocks(
 
 
 class ReadOnlyStore:
-    """A ReadOnlyStore reads the entries and blocks of stored versions, to send them to peers."""
-
     def __init__(self, directory: Path, roots: Sequence[Path], small_files: SmallFiles) -> None:
         """Open a second connection to the store in `directory`, which must be open already.
 
         Raises StoreError and OSError.
         """
-        # `pins` counts the readers of each version. The store must not drop these versions.
+        # The number of readers of each version. The store must not drop these versions.
         self.pins: Counter[int] = Counter()
         self._catalog = Catalog(directory / "catalog.sqlite", [str(root) for root in roots])
         self._roots = [Root(root) for root in roots]
@@ -182,7 +180,7 @@ class ReadOnlyStore:
         return map(change_of, self._reader.rows.of(self._catalog.need(version).id))
 
     def read(self, version: Version, wanted: Iterable[BlockRef]) -> Iterator[bytes]:
-        """Yield the verified content of each wanted range of blocks, at most 1 MiB at a time.
+        """Yield the verified content of each wanted range of blocks.
 
         Raises GoneError if this disk does not have the version or one of the blocks.
         """

@@ -1,4 +1,4 @@
-"""This file frees disk space for the store, and warns when a disk is nearly full.
+"""Frees disk space for the store, and warns when a disk is nearly full.
 
 It deletes old versions first, and then saved copies without an alarm. Last of all, a leader gives
 up its shadow copy. core/replication/room.py says how much must stay free.
@@ -45,30 +45,23 @@ class NoRoomForShadowError(StoreError):
 
 
 class Patch(Enum):
-    """A Patch is the reason for an update of the shadow copy. It decides how full the disk may get.
+    """The reason for an update of the shadow copy. It decides how full the disk may get."""
 
-    The update copies the scheduler's changes (SNAPSHOT), a peer's version (FETCH), the version that
-    was just installed (CATCH_UP), or a version to restore or repair (RESTORE).
-    """
-
-    SNAPSHOT = auto()
-    FETCH = auto()
-    CATCH_UP = auto()
-    RESTORE = auto()  # This is a restore or a repair, which reads from the packs.
+    SNAPSHOT = auto()  # Copies the scheduler's changes.
+    FETCH = auto()  # Copies a peer's version.
+    CATCH_UP = auto()  # Copies the version that was just installed.
+    RESTORE = auto()  # A restore or a repair, which reads from the packs.
 
 
 @frozen_struct
 class RoomReport:
-    warnings: tuple[str, ...]  # `warnings` has one text for each disk on which room is short.
-    dropped_versions: int  # So many old versions were dropped since the last report.
-    deleted_copies: tuple[str, ...]  # These saved copies were deleted since the last report.
+    warnings: tuple[str, ...]  # One for each disk on which room is short.
+    dropped_versions: int  # Since the last report.
+    deleted_copies: tuple[str, ...]  # Since the last report.
 
 
 class Room:
-    """A Room frees disk space by deleting old versions and saved copies without an alarm.
-
-    Its methods raise OSError.
-    """
+    """Frees disk space. Its methods raise OSError."""
 
     def __init__(
         self, catalog: Catalog, roots: list[Root], packs: Packs, copies: SavedCopies
@@ -76,7 +69,7 @@ class Room:
         self._catalog, self._roots, self._packs, self._copies = catalog, roots, packs, copies
         copies.make_room = self._for_copy
         self._store = packs.directory  # This descriptor stands for the disk of HAD_STATE_DIR.
-        # `_largest` has the state's size at the last search for the largest files, and their sizes.
+        # The state's size at the last search for the largest files, and their sizes.
         self._largest: tuple[int, list[int]] = (-1, [])
         # For each root, the version that was searched last, and its largest file's path and size.
         self._searched: dict[int, tuple[int, bytes, int]] = {}
@@ -135,8 +128,8 @@ class Room:
         """Make room for the bytes that the update `shadow` adds to the shadow copy.
 
         Old versions and saved copies without an alarm are deleted for that, but only if this can
-        free enough. `patch` is the reason for the update. A snapshot or a restore may fill the disk
-        further than other updates. Raises NoRoomForShadowError if the update does not fit.
+        free enough. A snapshot or a restore may fill the disk further than other updates. Raises
+        NoRoomForShadowError if the update does not fit.
         """
         _, entries, size = self._newest()
         most = size + entries * DISK_PAGE + room.LEAST_AFTER_COPY
@@ -165,11 +158,9 @@ class Room:
     def _free_for_shadow(
         self, growth: int, entries: int, fits: Callable[[Disk], bool], needed: int
     ) -> None:
-        """Delete old versions and saved copies, so that the shadow copy can grow by so much.
+        """Delete old versions and saved copies, if that lets the shadow copy grow by so much.
 
-        Versions from number `needed` on stay, and so do saved copies with an alarm. `fits` returns
-        whether a disk has room for the growth. Nothing is deleted if even all deletions would not
-        make enough room.
+        Versions from number `needed` on stay, and so do saved copies with an alarm.
         """
         lacking, found = partial(room.bytes_lacking, size=growth), self._measure(self._store)
         if not fits(found) and not fits(self._after_all_deletions(found, needed)):
@@ -237,11 +228,7 @@ class Room:
     # --- From time to time: others fill the disk, too ---
 
     def check(self) -> RoomReport:
-        """Free space if the disk of HAD_STATE_DIR has too little, and return a report.
-
-        The report has a warning for each disk on which room is short, and says what was deleted
-        since the last report.
-        """
+        """Free space if the disk of HAD_STATE_DIR has too little, and return a report."""
         self._free(lambda found: room.bytes_lacking(found, 0))
         places = [(root.parent, root.path.parent) for root in self._roots]
         places.append((self._store, self._copies.path.parent))
@@ -275,11 +262,7 @@ class Room:
                 return
 
     def _drop_versions(self, lacking: Callable[[Disk], int]) -> bool:
-        """Delete the oldest versions until the disk has enough room, and return whether it has.
-
-        `lacking` returns how many bytes must still be freed on the disk. Versions that are in use
-        stay.
-        """
+        """Delete the oldest unused versions until `lacking` returns 0. Return whether it does."""
         if not lacking(self._measure(self._store)):
             return True
         first = self._first_needed()

@@ -1,4 +1,4 @@
-"""This file writes, lists and deletes saved copies, which are directories of plain files.
+"""Writes, lists and deletes saved copies, which are directories of plain files.
 
 They lie in the store's directory:
 
@@ -46,29 +46,22 @@ from hadelect.replication.store import json_files
 from hadelect.replication.store.restorations import Position, position_of
 
 WHY = "why.json"
-# FORMAT is that of why.json. Readers ignore unknown keys. A file without `format` has format 1.
+# The format of why.json. Readers ignore unknown keys. A file without `format` has format 1.
 FORMAT = 1
 PARTIAL = ".partial"
-# The names of these kinds of saved copies begin with these prefixes.
 PREFIXES = {Series.DRILL: "drill-", Series.PRECAUTION: "precaution-"}
 
 
 @dataclass(frozen=True, slots=True)
 class SavedCopy:
-    """A SavedCopy describes one saved copy of the state on this head node.
-
-    It has the copy's name, path and size, says why and when it was made, and whether it has an
-    alarm.
-    """
-
-    name: str  # `name` is the argument of `hadelect state restore` and `hadelect state forget`.
+    name: str  # The argument of `hadelect state restore` and `hadelect state forget`.
     path: Path
     because: str
     taken_at: float
-    concern: Concern = Concern.KEPT  # Earlier releases did not record `concern`.
-    digest: str = ""  # `digest` is the version's digest if the copy is of a version, or else empty.
-    size: int = 0  # `size` is about the disk space in bytes. Earlier releases did not record it.
-    # `cause` says why the state that replaced this one did not continue it, if that is known.
+    concern: Concern = Concern.KEPT  # Earlier releases did not record it.
+    digest: str = ""  # The version's digest if the copy is of a version, or else empty.
+    size: int = 0  # About the disk space in bytes. Earlier releases did not record it.
+    # Why the state that replaced this one did not continue it, if that is known.
     cause: BreakCause | None = None
     position: Position = field(default_factory=Position)  # Known for a version, since 0.5.0.
 
@@ -83,39 +76,29 @@ class SavedCopy:
         return next((one for one, prefix in PREFIXES.items() if self.name.startswith(prefix)), None)
 
     def is_named(self, name: str) -> bool:
-        """Return whether `name` is the name or the path of this saved copy."""
         return name.rstrip("/") in {self.name, str(self.path)}
 
 
 # --- What is copied ---
 
-Fill = Callable[[int], None]  # A Fill writes a file's content to an open descriptor.
+Fill = Callable[[int], None]  # Writes a file's content to an open descriptor.
 
 
 @dataclass(frozen=True, slots=True)
 class Source:
-    """A Source is the input from which SavedCopies.save() writes a saved copy.
-
-    It has the copy's name and size, and lists its files, directories and links. Each of them comes
-    with a function that writes the content to an open file.
-    """
+    """The input from which SavedCopies.save() writes a saved copy."""
 
     name: str
-    size: int  # `size` says about how many bytes the saved copy will take.
-    # In `entries`, each directory comes before its content.
-    entries: Iterable[tuple[EntryChange, Fill]]
+    size: int  # About how many bytes the saved copy will take.
+    entries: Iterable[tuple[EntryChange, Fill]]  # Each directory comes before its content.
     digest: str = ""
-    count: int = 0  # `count` is the number of entries.
+    count: int = 0  # The number of entries.
     position: Position = field(default_factory=Position)
     taken_at: float = 0.0  # In seconds since 1970. With 0, the copy gets the time of its saving.
 
 
 def files_in(trees: list[Tree], name: str) -> Source:
-    """Return the input for a saved copy called `name` of the files that are in `trees`.
-
-    `trees` has one file tree for each path in STATE_FILE. Pass the result to SavedCopies.save().
-    Raises OSError.
-    """
+    """Return the input for a saved copy of `trees`, one tree for each root. Raises OSError."""
     sizes = [found.st_blocks * 512 for tree in trees for _, found in tree.walk()]
     entries = (one for index, tree in enumerate(trees) for one in _entries_of(index, tree))
     return Source(name, sum(sizes), entries, count=len(sizes))
@@ -161,7 +144,7 @@ def _copy_file(tree: Tree, path: bytes, into: int) -> None:
 
 
 def _pieces_with_data(fd: int, size: int) -> Iterator[tuple[int, int]]:
-    """Yield offset and length of the file's data in pieces of at most 1 MiB, skipping holes."""
+    """Yield offset and length of the file's data in pieces of up to RUN blocks, skipping holes."""
     end = 0
     while end < size:
         try:
@@ -175,7 +158,7 @@ def _pieces_with_data(fd: int, size: int) -> Iterator[tuple[int, int]]:
 
 
 def kept_version(reader: Reader, version: VersionRow) -> Source:
-    """Return the input for a saved copy of this stored version, for SavedCopies.save().
+    """Return the input for a saved copy of this stored version.
 
     The content is read and verified only when the copy is written. That raises GoneError if this
     disk has lost a part of the content.
@@ -198,10 +181,7 @@ def room_for(rows: Rows, number: int, row: Row) -> int:
 
 
 def _runs_with_data(rows: Rows, number: int, row: Row) -> Iterator[tuple[BlockRef, bytes]]:
-    """Yield the blocks of a file in ranges of up to 1 MiB, each with its digests.
-
-    Ranges that have only zeros are skipped.
-    """
+    """Yield a file's ranges of blocks with their digests, except ranges that have only zeros."""
     for start, digests in rows.digests(row.file, number):
         for at in range(0, len(digests), RUN * DIGEST):
             wanted = digests[at : at + RUN * DIGEST]
@@ -249,13 +229,11 @@ def has_entry(tree: Tree, rows: Rows, number: int, row: Row) -> bool:
 
 
 class SavedCopies:
-    """SavedCopies lists, writes, opens and deletes the saved copies of this head node."""
-
     def __init__(self, directory: Path, roots: list[Root]) -> None:
         """Open or create the directory, and remove a saved copy that was left unfinished."""
         directory.mkdir(mode=0o700, exist_ok=True)
         self.path = directory
-        # Room (room.py) replaces `make_room` by a function that frees disk space for a new copy.
+        # Room (room.py) replaces this by a function that frees disk space for a new copy.
         self.make_room: Callable[[Source], None] = lambda _: None
         self._names = [f"{index}.{root.path.name}" for index, root in enumerate(roots)]
         self._fd = os.open(directory, disk.DIRECTORY)
@@ -320,9 +298,7 @@ class SavedCopies:
     def save(self, source: Source, how: Save, cause: BreakCause | None = None) -> SavedCopy:
         """Write a new saved copy of `source`, sync it to disk, and return its description.
 
-        `how` gives the reason for the copy, and says whether it has an alarm. `cause` names the
-        event, such as a mass deletion, because of which the state is replaced. Raises
-        NoRoomToSaveError, GoneError or OSError, and then leaves no partial copy behind.
+        Raises NoRoomToSaveError, GoneError or OSError, and then leaves no partial copy behind.
         """
         self.make_room(source)
         self._remove_partial()
@@ -394,7 +370,7 @@ class SavedCopies:
         except NewerError:
             return False
         except (FileNotFoundError, ValueError, TypeError):
-            pass  # That has raised the alarm.
+            pass  # The unreadable file is what has raised the alarm.
         ended = {"concern": Concern.KEPT.value, "because": f"{copy.because}; {because}"}
         json_files.write(copy.path / WHY, why | ended)
         return True

@@ -1,4 +1,4 @@
-"""This file makes saved copies of the state before a snapshot, install or restore replaces it.
+"""Makes saved copies of the state before a snapshot, install or restore replaces it.
 
 It saves the held version, the live files, or both. It also saves an older version if a new one has
 lost many files. The rules for what is saved, and for which copy gets an alarm, are in
@@ -40,24 +40,19 @@ from hadelect.replication.store.store_parts import StoreParts
 
 
 class Saver:
-    """A Saver makes saved copies of versions and live files before the store replaces them.
-
-    Its methods raise NoRoomToSaveError and OSError.
-    """
+    """Makes the saved copies of one store. Its methods raise NoRoomToSaveError and OSError."""
 
     def __init__(self, parts: StoreParts) -> None:
         self._parts = parts
         self._copies, self._room = parts.copies, parts.room
-        # `_made` has the saved copies that the current or last operation has made.
-        self._made: list[SavedCopy] = []
+        self._made: list[SavedCopy] = []  # By the current or last operation.
         self._waived = False
         self._inodes = Inodes(parts)
-        # `_compared` has the fingerprints of the changed files that this operation has dealt with.
+        # The fingerprints of the changed files that this operation has dealt with.
         self._compared: frozenset[int] = frozenset()
-        # `saved` has the copies of what the operation replaces, including copies that existed
-        # before.
+        # The copies of what the operation replaces, including copies that existed before.
         self.saved: list[SavedCopy] = []
-        self.lost = ""  # `lost` is a warning from save_late_writes(), or is empty.
+        self.lost = ""  # A warning from save_late_writes().
 
     @contextlib.contextmanager
     def piece_of_work(self, *, waived: bool) -> Iterator[None]:
@@ -99,8 +94,6 @@ class Saver:
     ) -> Lineage:
         """Return the lineage for the version that a snapshot has just read into `pending`.
 
-        `lineage_of` makes that lineage from the hash of the version's content.
-
         The held version becomes a saved copy first if the changes look like an accident, such as an
         `rm -rf`. It is also saved if its content differs and `gap` is given. `gap` names an event
         other than the scheduler's writes that has changed the files, such as an edit or a power
@@ -119,8 +112,7 @@ class Saver:
     def before_install(self, lineage: Lineage, live: Save | None, how: Save | None) -> None:
         """Make the wanted saved copies before the version `lineage` replaces the live files.
 
-        `live` asks for a copy of the live files, and `how` for a copy of the held version. Each
-        gives the copy's reason and says whether it gets an alarm, or is None if no copy is wanted.
+        `live` asks for a copy of the live files, and `how` for a copy of the held version.
         """
         catalog = self._parts.catalog
         held, new = self._held(), catalog.need(lineage.version)
@@ -146,10 +138,9 @@ class Saver:
             self.live(how, others=(self._parts.catalog.live_number if is_saved else NOTHING,))
 
     def on_request(self, version: VersionRow, because: str, series: Series | None) -> SavedCopy:
-        """Make a saved copy of this version, and return that copy.
+        """Make a saved copy of this version. Of a `series`, only the newest copies are kept.
 
-        `because` is the reason that operators see with the copy. Of a `series`, only the newest
-        copies are kept. Raises GoneError if this disk has lost content of the version.
+        Raises GoneError if this disk has lost content of the version.
         """
         copy = self._copies.save(self._source(version, series), Save(because, Concern.KEPT))
         self._copies.forget_surplus([copy])
@@ -218,9 +209,7 @@ class Saver:
     def _precaution(self, version: VersionRow, how: Save, cause: BreakCause | None = None) -> bool:
         """Make a saved copy of this version if the disk has plenty of room, and otherwise skip it.
 
-        Return whether a saved copy with the version's content exists now. `how` gives the reason
-        that operators see with the copy. `cause` is the kind of event that replaces the version,
-        such as a mass deletion, and is stored with the copy.
+        Return whether a saved copy with the version's content exists now.
         """
         if any(copy.digest == version.lineage.version.digest for copy in self._copies.all()):
             return True
@@ -236,9 +225,8 @@ class Saver:
     def _held_version(self, held: VersionRow, how: Save, cause: BreakCause | None) -> bool:
         """Make a saved copy of the version `held`. Return False if a needed copy could not be made.
 
-        `how` gives the copy's reason, and says whether it gets an alarm. `cause` is the kind of
-        event that replaces the version. If that is a mass deletion (VANISHED), `held` may already
-        lack files. Then the version of the last 10 s with the most files is saved too.
+        After a mass deletion, `held` may already lack files. Then the recent version with the most
+        files is saved too.
         """
         whole = fullest_recent(self._parts) if cause is BreakCause.VANISHED else held
         self._room.spared_versions.add(whole.id)
@@ -252,9 +240,6 @@ class Saver:
         Return False if a copy is needed but was not made. That happens if this disk has lost
         content of the version, or if there is no room and the operator has allowed to go on without
         a copy.
-
-        `how` gives the copy's reason, and says whether it gets an alarm. `cause` is the kind of
-        event that replaces the version, such as a mass deletion.
         """
         how, digest = self._with_final_concern(how), version.lineage.version.digest
         if not version.size or any(copy.digest == digest for copy in self.saved):
@@ -279,9 +264,8 @@ class Saver:
     def live(self, how: Save, *, others: tuple[int, ...]) -> None:
         """Make a saved copy of the live files, unless their content is already stored elsewhere.
 
-        `how` gives the copy's reason, and says whether it gets an alarm. `others` has the catalog's
-        numbers of the versions that will stay available. No copy is made if these versions have all
-        of the content, or if an equivalent saved copy exists.
+        `others` has the numbers of the versions that will stay available. No copy is made if these
+        versions have all of the content, or if an equivalent saved copy exists.
         """
         how, catalog = self._with_final_concern(how), self._parts.catalog
         name = self._name_of_files(catalog.live_number)
@@ -338,9 +322,6 @@ class Saver:
         self, source: Callable[[], Source], how: Save, cause: BreakCause | None = None
     ) -> bool:
         """Make a saved copy of the files that `source` returns, and return True.
-
-        `how` gives the copy's reason, and says whether it gets an alarm. `cause` is the kind of
-        event that replaces the files, such as a mass deletion.
 
         Raises NoRoomToSaveError if there is no room, or if a file may not be read. If the operator
         has allowed to go on without a saved copy, return False instead.

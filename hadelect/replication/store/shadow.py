@@ -1,7 +1,7 @@
-"""This file updates the shadow copy from one version to another, and checks it for damage.
+"""Updates the shadow copy from one version to another, and checks it for damage.
 
 The shadow copy is the complete second copy beside each path in STATE_FILE. An update, which the
-code calls a patch, writes only the files and 64 KiB blocks that differ between the two versions.
+code calls a patch, writes only the files and blocks that differ between the two versions.
 
 1. A block that an older version needs is put aside (files/blocks.py) before it is overwritten. If
    there is no room for that, the older versions can no longer be restored.
@@ -46,22 +46,22 @@ from hadelect.replication.watching.watches import Paths
 WRITEBACK_BYTES = 8 << 20  # Start the writeback of a file after so many bytes.
 PACK_STEP = 4 * BLOCK  # The room is measured again after a pack has grown by so many bytes.
 FEW = 64  # Up to so many files are synced one by one. With more, the whole file system is synced.
-REMEMBERED = 5000  # Fewer rows to write are loaded only once.
+REMEMBERED = 5000  # If an update writes fewer rows than this, it loads them only once.
 _NO_FILE = {errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENXIO}
 _READ_AND_ENTER = stat.S_IRUSR | stat.S_IXUSR
 
-# A Fill supplies the blocks for a patch. It takes a file's row, the first block, the wanted digests
-# and the open file of the shadow copy, into which it may reflink. It yields (first block, data) for
-# the blocks that it has.
+# Supplies the blocks for a patch. It takes a file's row, the first block, the wanted digests and
+# the open file of the shadow copy, into which it may reflink. It yields (first block, data) for the
+# blocks that it has.
 Fill = Callable[[Row, int, bytes, int], Iterable[tuple[int, bytes]]]
 
 
-# This is the root and the path of an entry to remove, and its row if the catalog knows the entry.
+# The root and the path of an entry to remove, and its row if the catalog knows the entry.
 Gone = tuple[int, bytes, Row | None]
 
 
 class Shadow:
-    """A Shadow updates the shadow copy of the state to one version, by writing only what differs.
+    """One update of the shadow copy to version `number`.
 
     The catalog must already list the files of that version. Call preserve(), patch() and finish(),
     in this order.
@@ -73,26 +73,23 @@ class Shadow:
         self.number = number
         self.side = 1 - catalog.live
         self._sign_query = f"UPDATE entries SET sign{self.side} = ? WHERE id = ?"
-        # `have` is the number of the version that the shadow copy has before the patch.
-        self.have = catalog.version_of(self.side)
+        self.have = catalog.version_of(self.side)  # The shadow copy's version before the patch.
         self.trees = [root.shadow for root in roots]
         self._live = [root.live for root in roots]
         self.parents = [root.parent for root in roots]
-        self._intact = array("q")  # `_intact` has the ids of doubtful rows that proved intact.
-        # `is_many` means that the whole file system will be synced, so no file is opened to sync
-        # it.
+        self._intact = array("q")  # The ids of doubtful rows that proved intact.
+        # The whole file system will be synced, so no file is opened to sync it.
         self.is_many = False
         # The ids of the rows whose metadata is set already, and their signatures in the same order.
         self._made = array("q")
         self._signatures = bytearray()
-        self._new_directory: EntryPath | None = None  # The last one that this update has made.
+        self._new_directory: EntryPath | None = None  # The last directory that this update made.
         self._wanted: list[Row] = []  # The result of wanted() once the patch has begun, if short.
 
     def survey(self, paths: Paths) -> None:
-        """Compare these paths of the shadow copy with the catalog by stat().
+        """Mark the entries at `paths` as doubtful if their stat() differs from the catalog.
 
-        The entries that differ are marked, so that the next update checks their content. If `paths`
-        is None, compare all entries. Call this within a transaction.
+        If `paths` is None, compare all entries. Call this within a transaction.
         """
         for root, tree in enumerate(self.trees):
             tree.forget()
@@ -107,20 +104,14 @@ class Shadow:
             self.catalog.db.execute(query, entry)
 
     def doubt_patched_entries(self) -> None:
-        """Mark the entries that an interrupted update of the shadow copy may have changed.
-
-        The next update checks their content before it trusts them.
-        """
+        """Mark the entries that an interrupted update may have changed as doubtful."""
         for one, other in ((self.number, self.have), (self.have, self.number)):
             self.doubt((row.root, row.path) for row in self.rows.only_in(one, other))
 
     # --- What differs ---
 
     def wanted(self) -> Iterator[Row]:
-        """Yield the files, directories and links that this update must write in the shadow copy.
-
-        They are new, changed or possibly damaged. Each directory comes before its content.
-        """
+        """Yield the new, changed and doubtful entries, each directory before its content."""
         return iter(self._wanted) if self._wanted else self.rows.to_make(self.number, self.have)
 
     def unwanted(self) -> Iterator[Gone]:
@@ -202,21 +193,12 @@ class Shadow:
     # --- Patch ---
 
     def patch(self, fill: Fill, copies: EarlyCopies | None = None) -> None:
-        """Update the files of the shadow copy to the version that this object was made for.
-
-        `fill` is called for the content of the blocks that must be written. `copies` has large new
-        files that a snapshot has copied already, and that only need to be linked into the shadow
-        copy. Call finish() afterwards. Raises OSError.
-        """
+        """Update the files of the shadow copy. Call finish() afterwards. Raises OSError."""
         for _ in self.steps(fill, copies):
             pass
 
     def steps(self, fill: Fill, copies: EarlyCopies | None = None) -> Generator[None, None, None]:
-        """Update the files of the shadow copy like patch(), but yield after each MiB and each file.
-
-        So the caller can do other work in between. `fill` is called for the content of the blocks
-        that must be written. `copies` has large new files that a snapshot has copied already.
-        """
+        """Work like patch(), but yield after each MiB and each file, so that other work can run."""
         for root, path, _ in self.unwanted():
             tree = self.trees[root]
             with (
@@ -261,7 +243,7 @@ class Shadow:
     def create_small(self, row: Row, content: bytes | memoryview) -> bool:
         """Create a file of at most one block in the shadow copy, with content and metadata at once.
 
-        This shortcut applies only if the update writes more than 64 entries. Return False, and
+        This shortcut applies only if the update writes more than FEW entries. Return False, and
         write nothing, if the shortcut does not apply or the file exists. Raises OSError.
         """
         if not self._is_small(row):
@@ -295,15 +277,12 @@ class Shadow:
         self._new_directory = row.root, row.path
         if not row.path:
             self._label(row.root, tree.directory(b""))
-        # Its files will not inherit a group from this mode, nor be locked out by it.
+        # The mode can be set now, if it neither passes a group on to the files nor locks us out.
         elif self.is_many and row.mode & (stat.S_ISGID | stat.S_IRWXU) == stat.S_IRWXU:
             self._complete(row, tree.directory(row.path))
 
     def _label(self, root: int, fd: int) -> None:
-        """Copy the SELinux label of the live files to the top of a new shadow copy.
-
-        The entries below it inherit the label.
-        """
+        """Copy the live files' SELinux label to a new shadow copy, whose entries inherit it."""
         disk.copy_label(self._live[root].full_path(b""), fd)
 
     def _link(self, row: Row) -> None:
@@ -382,9 +361,9 @@ class Shadow:
     ) -> Generator[None, None, Callable[[int], bytes]]:
         """Return a function that tells which blocks the open file `fd` has before it is updated.
 
-        That function takes the index of a range of 1024 blocks, and returns their hashes. They come
-        from `known`, the catalog's record of the file's old content. If `known` is None or the file
-        may be damaged, the file is hashed instead, up to the size in its new record `row`. Call
+        That function takes the index of a chunk, and returns its digests. They come from the old
+        row `known`. If that row is None or the file is doubtful, the file is hashed instead. Call
+        this with `yield from`, because it yields after each PIECE.
         this with `yield from`, because it yields after each 4 MiB.
         """
         if known is not None and not self.doubted(row.root, row.path):
@@ -442,7 +421,6 @@ class Shadow:
     def _lock_directories(self) -> bool:
         """Take back the extra permissions that the update gave to directories of the shadow copy.
 
-        A directory needs them if its own mode forbids this process to enter it or write in it.
         Return whether any directory got its own mode back.
         """
         is_locked = False
@@ -469,10 +447,7 @@ class Shadow:
                 yield row
 
     def _open_to_finish(self, row: Row) -> int | None:
-        """Open the file or directory `row` in the shadow copy, to set its mode and owner.
-
-        Return the descriptor, or None for a symbolic link, which cannot be opened.
-        """
+        """Return a descriptor, or None for a symbolic link, which cannot be opened."""
         if row.kind == Kind.SYMLINK:
             return None
         flags = disk.READ if row.kind == Kind.FILE else disk.DIRECTORY
@@ -498,10 +473,7 @@ class Shadow:
 
 
 def _set_header(row: Row, fd: int) -> bytes:
-    """Give the open file or directory the mode and owner of `row`, and a file also its time.
-
-    Return the new stat() result, packed into bytes for the catalog.
-    """
+    """Set the mode, the owner and a file's time from `row`, and return the new signature."""
     disk.set_mode(fd, row.mode, row.uid, row.gid)
     if row.kind == Kind.FILE:
         disk.set_time(fd, row.mtime_ns)
@@ -536,25 +508,14 @@ FILES = 1000
 
 
 class RotCheck:
-    """A RotCheck finds files in the shadow copy that a failing disk has altered (bit rot).
-
-    stat() shows no change for such a file, so its content is compared with the catalog's hashes.
-    """
-
     def __init__(self) -> None:
         self._next = (-1, b"", 0)  # The next check begins at this root, path and block.
         self._rotten: list[tuple[int, bytes]] = []
-        # `_added` has the entries from add(), for each of the two sides. True means rot.
+        # The entries from add(), for each of the two sides. True means rot.
         self._added: tuple[dict[EntryPath, bool], ...] = {}, {}
 
     def add(self, side: int, entry: EntryPath, *, is_rot: bool) -> None:
-        """Remember a file that differs from the catalog, so that it is repaired later.
-
-        `side`, 0 or 1, says whether the file is in the live files or in the shadow copy. The two
-        swap at each installation, and the repair waits until that side is the shadow copy. `is_rot`
-        means that the content differs although stat() shows no change, which suggests a failing
-        disk.
-        """
+        """Remember a file that differs from the catalog, to repair it once `side` is the shadow."""
         self._added[side][entry] = is_rot
 
     def has_added(self, side: int) -> bool:
@@ -580,7 +541,7 @@ class RotCheck:
         return found
 
     def walk(self, shadow: Shadow) -> None:
-        """Compare up to 32 MiB of the shadow copy with the catalog's hashes, to find damaged files.
+        """Compare up to AT_ONCE bytes of the shadow copy with the catalog's hashes, to find rot.
 
         Each call continues where the last one stopped. The update `shadow` then repairs the damaged
         files. Call this after shadow.survey(), in the same transaction.

@@ -1,4 +1,4 @@
-"""This file takes a snapshot: a version of the scheduler's files as they all were at one instant.
+"""Takes a snapshot: a version of the scheduler's files as they all were at one instant.
 
 The scheduler goes on writing to these live files meanwhile. A snapshot first collects the changed
 entries into the pending version, which is the next version in the catalog. Then it collects the
@@ -89,48 +89,41 @@ from hadelect.schedulers.habits import NO_HABITS, Habits
 # An entry that cannot be copied does not stop the snapshot. The version retains the entry's older
 # content, and a warning names the entry until it has been copied.
 
-# A file may have at most MAX_HOLES bytes of holes. A version lists every block, even in a hole, so
-# 1 TiB takes 768 MiB in the catalog.
+# The most bytes of holes in one file. A version lists every block, even in a hole, so 1 TiB takes
+# 768 MiB in the catalog.
 MAX_HOLES = 1 << 40
 LEAST_JOURNAL = 3 * BLOCK  # A journal of fewer bytes has no middle that could be skipped.
 
 
 class Collector:
-    """A Collector reads changed files, and records them in the version that is being made."""
+    """Reads changed files into the pending version."""
 
     def __init__(
         self, pending: PendingVersion, side: int, trees: list[Tree], fresh: OnNewBlock
     ) -> None:
-        """Prepare to read changed files from the file `trees` into the version `pending`.
-
-        `side`, 0 or 1, is the current number of the live files, under which the catalog stores
-        their stat() results. `fresh` is a cache's callback. It gets the hash and the content of
-        each changed 64 KiB block, except from files of which more than 4 MiB are read.
-        """
+        """`side` is the live side. `fresh` gets changed blocks, as in KnownBlocks."""
         self.pending = pending
         self.side = side
         self.trees = trees
-        # `growing` has the files that were only appended to since they were read.
+        # The files that were only appended to since they were read.
         self.growing: set[EntryPath] = set()
-        # `unproven` has the entries that changed too recently for their signature to be trusted.
+        # The entries that changed too recently for their signature to be trusted.
         self.unproven: set[EntryPath] = set()
-        # `unreadable` has the entries that were not copied, each with the reason.
+        # The entries that were not copied, each with the reason.
         self.unreadable: dict[EntryPath, str] = {}
-        self.first_round_is_over = (
-            # Until the first round is over, the rows of the pending version may be from earlier
-            # readings.
-            False
-        )
+        # Until the first round is over, the rows of the pending version may be from earlier
+        # readings.
+        self.first_round_is_over = False
         self._fresh = fresh
-        # If `early_copies` is None, files are only compared, and not copied.
+        # With None, files are only compared, and not copied.
         self.early_copies: EarlyCopies | None = None
         self.keep_open: Callable[[EntryPath, int], None] = lambda *_: None
-        # If `watches` is None, journals are read whole, like other files.
+        # With None, journals are read whole, like other files.
         self.watches: Watches | None = None
         self._seed: int = pending.catalog.get("seed")
 
     def collect(self, found: Found) -> bool:
-        """Update one entry of the version that is being built from the disk. Raises OSError.
+        """Update one entry of the pending version from the disk. Raises OSError.
 
         `found` must come from a scan of that version. Return True if the entry has changed, or if
         it was removed or replaced while it was read.
@@ -162,8 +155,8 @@ class Collector:
     def _leave_out(self, found: Found, why: str) -> bool:
         """Record `why` this file cannot be copied, for a warning, and leave its new content out.
 
-        If the version that is being built already has a file at this path, that older content
-        stays. An entry of another kind is removed. Return whether an entry was removed.
+        If the pending version already has a file at this path, that older content stays. An entry
+        of another kind is removed. Return whether an entry was removed.
         """
         self.unreadable[found.root, found.path] = why
         row = self.pending.at(found.root, found.path)
@@ -223,10 +216,7 @@ class Collector:
         return self.side, None
 
     def read_growing(self, found: Found) -> None:
-        """Read a file that is still growing into the version that is being built.
-
-        The reading stops at the size in `found.stat`, so what was appended later is left out.
-        """
+        """Read a file that is still growing, but only up to the size in `found.stat`."""
         # If the file has gone or cannot be read, the next round notices that.
         with contextlib.suppress(FileNotFoundError, NotADirectoryError, PermissionError):
             self._file(found, None)
@@ -268,12 +258,7 @@ class Collector:
         return b"".join(digests for _, digests in chunks)
 
     def _known(self, file: int) -> KnownBlocks:
-        """Return the hashes that the version being built already has for the blocks of one file.
-
-        The result is an argument for pieces(), which then computes new hashes only for the blocks
-        that have changed. `file` is the number under which the catalog stores the file's hashes
-        (Row.file).
-        """
+        """Return the hashes that the pending version already has for a file (Row.file)."""
 
         def known(first: int) -> tuple[bytes, bytes]:
             chunk, at = divmod(first, CHUNK)
@@ -303,7 +288,7 @@ class Collector:
         return blocks.end(self._file_header(fd, stat, found, size), sign)
 
     def _read_new_block(self, fd: int, stat: os.stat_result, found: Found, sign: Sign) -> bool:
-        """Read a new file of one block, as each job brings them, with less work than _read()."""
+        """Read a new file of one block, such as a job's script, with less work than _read()."""
         data = os.pread(fd, stat.st_size, 0)
         if len(data) < stat.st_size or self.pending.at(found.root, found.path) is not None:
             return self._read(fd, stat, found, sign)
@@ -347,11 +332,10 @@ class Collector:
         return changed
 
     def _read_end(self, fd: int, stat: os.stat_result, old: Row) -> list[Piece] | None:
-        """Return the hashes of the blocks that were appended to the open, append-only file `fd`.
+        """Hash what was appended to a journal since `old`, including the last incomplete block.
 
-        `old` is the catalog's last record of the file, and `stat` gives the file's size now. The
-        last incomplete block of `old` is hashed again. Return None if the whole file must be read
-        instead, because it is small or may have changed in the middle.
+        Return None if the whole file must be read instead, because it is small or may have changed
+        in the middle.
         """
         if old.size < LEAST_JOURNAL:
             return None
@@ -381,10 +365,7 @@ class Collector:
 
 
 def _put_pieces(blocks: PendingFile, first: int, found: Iterable[Piece]) -> int:
-    """Store the block hashes `found` in the file's record `blocks`, from block `first` on.
-
-    Return the offset in bytes at which the last stored block ends.
-    """
+    """Store the hashes from block `first` on. Return the offset at which the last block ends."""
     size = first * BLOCK
     for piece in found:
         if piece.length and size % BLOCK == 0:
@@ -394,11 +375,7 @@ def _put_pieces(blocks: PendingFile, first: int, found: Iterable[Piece]) -> int:
 
 
 def _stat_before_growth(found: Found, now: os.stat_result) -> os.stat_result:
-    """Return the stat() that says up to which size a snapshot reads this file.
-
-    `found` has the file's stat() from the scan for changes, and `now` is a later one. Return the
-    earlier one if the file has grown in between, and otherwise `now`.
-    """
+    """Return the scan's stat() if the file has grown since the scan, and otherwise `now`."""
     then = found.stat
     if then is not None and then.st_ino == now.st_ino and then.st_size < now.st_size:
         return then
@@ -411,16 +388,16 @@ def _stat_before_growth(found: Found, now: os.stat_result) -> os.stat_result:
 # SETTLE_CPU_SECONDS of CPU time. It counts CPU time because the machine may be busy.
 ROUNDS = 5
 SETTLE_CPU_SECONDS = 1.0
-ATTEMPTS = 3  # A snapshot is tried so many times if blocks change between hashing and copying.
+ATTEMPTS = 3  # A snapshot is tried again if blocks change between hashing and copying.
 
-MAX_WARNINGS = 20  # There are at most so many warnings of each kind about entries.
+MAX_WARNINGS = 20  # For each kind of warning about entries.
 
-LineageOf = Callable[[str], Lineage]
+LineageOf = Callable[[str], Lineage]  # Makes the lineage of a new version from its digest.
 
 
 @frozen_struct
 class PathsToCheck:
-    """PathsToCheck says where a snapshot looks for changed files.
+    """Where a snapshot looks for changed files.
 
     The snapshot calls stat() on `paths`, or on all paths if that is None, and reads the files whose
     stat() has changed. It also reads the files in `notified`, which were reported as written
@@ -436,10 +413,7 @@ class PathsToCheck:
 
 
 def has_content(tree: Tree) -> bool:
-    """Return whether the file tree has a file that is not empty.
-
-    Also return True if a part of the file tree cannot be searched for lack of permission.
-    """
+    """Return whether the file tree has a file that is not empty, or a part we may not search."""
     try:
         return any(kind_of(found) is Kind.FILE and found.st_size for _, found in tree.walk())
     except PermissionError:
@@ -447,7 +421,7 @@ def has_content(tree: Tree) -> bool:
 
 
 class Snapshot:
-    """A Snapshot reads the scheduler's changed files, and lists a new version in the catalog.
+    """Reads the scheduler's changed files, and lists a new version in the catalog.
 
     It does not copy the files to the shadow copy. Use it within a transaction of the catalog.
     """
@@ -460,10 +434,8 @@ class Snapshot:
     ) -> None:
         """Begin a new version in the catalog, at first with the files of the held version.
 
-        If `early_copies` is given, large new files are copied into it while they are hashed. If
-        `trees` is given, the snapshot reads these files of a saved copy instead of the live files.
-        Raises StoreError if a path in STATE_FILE cannot be replicated, for example because it is a
-        mount point.
+        If `trees` is given, the snapshot reads these files of a saved copy instead of the live
+        files. Raises StoreError if a root cannot be replicated, such as a mount point.
         """
         self.parts = parts
         for root in parts.roots:
@@ -479,10 +451,8 @@ class Snapshot:
         self.skipped: set[EntryPath] = set()
         self._collector = Collector(self.pending, self.side, self.trees, parts.block_cache.put)
         self._collector.early_copies = early_copies
-        # `_linked` means that a hard-linked file was written. inotify reports only one of its
-        # names.
-        self._linked = False
-        # `growing` has the files that have grown since the instant of the snapshot.
+        self._linked = False  # A hard-linked file was written. inotify reports only one name.
+        # The files that have grown since the instant of the snapshot.
         self.growing: frozenset[EntryPath] = frozenset()
         self._jobs = JobFiles(NO_HABITS)
         self._vanished: set[EntryPath] = set()  # Jobs' files that were deleted after that instant.
@@ -497,10 +467,7 @@ class Snapshot:
         self._jobs = JobFiles(habits)
 
     def collect(self, to_check: PathsToCheck) -> bool:
-        """Read the entries of `to_check` that have changed into the version that is being built.
-
-        Return whether any entry has changed.
-        """
+        """Read the changed entries into the pending version. Return whether there were any."""
         changed = False
         self._linked = False
         for seen in self._found(to_check):
@@ -524,9 +491,9 @@ class Snapshot:
     def settle(self, to_check: PathsToCheck) -> bool:
         """Read the changed files again and again, until none has changed during the last round.
 
-        The version that is being built then shows the files as they all were at one instant, apart
-        from the jobs' files. The first round checks `to_check`, and each later round checks what
-        was written meanwhile.
+        The pending version then shows the files as they all were at one instant, apart from the
+        jobs' files. The first round checks `to_check`, and each later round checks what was written
+        meanwhile.
 
         Return False if the first round found no change, and otherwise True. Raises UnstableError if
         the files do not stop changing.
@@ -597,19 +564,13 @@ class Snapshot:
         return [Found(root, path, found, None) for root, path, found in every if found is not None]
 
     def dirty(self, to_check: PathsToCheck) -> bool:
-        """Return whether the files at these paths differ from the held version.
-
-        The comparison stops at the first difference.
-        """
+        """Return whether the files at these paths differ from the held version."""
         unseen = self.parts.watches.unseen.take()
         found = self._found(replace(to_check, notified=to_check.notified | unseen))
         return any(map(self._collector.collect, found)) or self._collector.drop_orphans()
 
     def missing_root(self) -> str:
-        """Return a message if a path in STATE_FILE has vanished since the held version.
-
-        Return an empty string if no path has vanished.
-        """
+        """Return a message if a root has vanished since the held version, and otherwise ""."""
         for index, tree in enumerate(self.trees):
             if self.pending.rows.at(self.held, index, b"") and tree.stat(b"") is None:
                 return f"{self.parts.roots[index].path} is not there any more"
@@ -623,10 +584,7 @@ class Snapshot:
         return not any(map(has_content, self.trees))
 
     def refuse_empty(self) -> None:
-        """Raise EmptyStateError if the state seems to have been deleted since the held version.
-
-        That is so if a path in STATE_FILE has vanished, or if all files are now empty or gone.
-        """
+        """Raise EmptyStateError if the state seems to have been deleted since the held version."""
         why = self.missing_root()
         if not why and self.emptied():
             why = "the files of STATE_FILE are all empty, but had content before"
@@ -671,44 +629,38 @@ def _is_linked(found: os.stat_result) -> bool:
 
 
 class _BlockChanged(Exception):
-    """This error says that a block changed after it was hashed and before it was copied."""
+    """A block changed after it was hashed and before it was copied."""
 
 
 @frozen_struct
 class SnapshotResult:
-    lineage: Lineage | None  # `lineage` is that of the new version, or None if nothing has changed.
+    lineage: Lineage | None  # None if nothing has changed.
     warnings: tuple[str, ...]
-    not_copied: tuple[str, ...]  # `not_copied` has the warnings that mean a loss at a failover.
-    # `again` has the entries that the next snapshot must read, because they have grown since,
-    # could not be read, or were left out.
+    not_copied: tuple[str, ...]  # The warnings that mean a loss at a failover.
+    # The entries that the next snapshot must read, because they have grown since, could not be
+    # read, or were left out.
     again: frozenset[EntryPath]
-    shadow: Shadow | None = None  # `shadow` updates the shadow copy to the new version.
+    shadow: Shadow | None = None  # Updates the shadow copy to the new version.
 
 
 @frozen_struct
 class Order:
-    """An Order has the options for taking one snapshot of the live files.
+    """The options for taking one snapshot."""
 
-    `name` is a callback that returns the lineage of the new version. `exact` asks to read all
-    files, even those that look unchanged. `accept_empty` allows a missing or empty state. `always`
-    asks for a new version even if nothing has changed.
-    """
-
-    # `name` returns the lineage of the new version. It is called when the pending version is
-    # stable, and before the shadow copy changes.
+    # Returns the lineage of the new version. It is called when the pending version is stable, and
+    # before the shadow copy changes.
     name: Callable[[PendingVersion], Lineage]
-    exact: bool
-    accept_empty: bool
-    always: bool = False  # `always` asks for a version even if nothing has changed.
-    habits: Habits = NO_HABITS  # Those of a scheduler that runs and has job directories.
+    exact: bool  # Read all files, even those that look unchanged.
+    accept_empty: bool  # Allow a missing or empty state.
+    always: bool = False  # Make a version even if nothing has changed.
+    habits: Habits = NO_HABITS  # Set only while a scheduler with job directories runs.
 
 
 def take_snapshot(parts: StoreParts, order: Order) -> SnapshotResult:
     """Make the live files a new version if they have changed, and copy it to the shadow copy.
 
-    The result has the new version's lineage, or None if no version was made, and the warnings about
-    files that were left out. Raises UnstableError if the files keep changing, and EmptyStateError
-    if they are missing or empty. Also raises OSError, and any error of the callback `order.name`.
+    Raises UnstableError if the files keep changing, and EmptyStateError if they are missing or
+    empty. Also raises OSError, and any error of the callback `order.name`.
     """
     try:
         for _ in range(ATTEMPTS):
@@ -767,10 +719,8 @@ def _finish_without_shadow(parts: StoreParts) -> None:
 def _make_pending_version(parts: StoreParts, order: Order) -> SnapshotResult:
     """List the live files in the catalog as a new version, but do not copy them yet.
 
-    The result has the version's lineage, and in `shadow` an object that copies the version to the
-    shadow copy. Both are None if nothing has changed and `order.always` is false. There is no
-    `shadow` either while room is short. The content that the copying will overwrite is put aside
-    first, because older versions need it.
+    The result has no `shadow` if there is no new version, or while room is short. The content that
+    the copying will overwrite is put aside first, because older versions need it.
     """
     snapshot = Snapshot(parts, parts.early_copies)
     snapshot.prepare_copy(order.habits)

@@ -1,10 +1,4 @@
-"""This file has three things that the store builds on.
-
-- versions_to_keep() chooses the old versions that stay available for `hadelect state restore`.
-- StoreParts bundles the objects that the store has open, such as its catalog, the paths in
-  STATE_FILE, their inotify watches and the directory of saved copies.
-- CatchUp copies a version that was just installed from the live files into the shadow copy.
-"""
+"""The objects of an open store, the retention of versions, and the catch-up of the shadow copy."""
 
 import time
 from collections.abc import Generator, Iterable, Iterator, Sequence
@@ -37,9 +31,7 @@ LONG = 86400.0  # One version that is older than so many seconds is enough.
 def retained(taken: Sequence[tuple[int, float]], keep: int, now: float) -> set[int]:
     """Choose at most `keep` versions to stay available for a restore, and return their numbers.
 
-    `taken` has the number of each version and the time when it was stored, newest first. `now` is
-    the current time. The newest version is always chosen. The older the chosen versions are, the
-    more time lies between them.
+    `taken` has the number of each version and the time when it was stored, newest first.
     """
     if keep < 2:
         return {number for number, _ in taken[:keep]}
@@ -61,9 +53,8 @@ def retained(taken: Sequence[tuple[int, float]], keep: int, now: float) -> set[i
 def versions_to_keep(versions: Sequence[VersionRow], keep: int, now: float) -> set[int]:
     """Return the numbers of the versions that should stay available for a restore.
 
-    These are at most `keep` versions, ever farther apart as they get older. But for a day after a
-    restore, all versions from before the restore stay too, so that an operator can try one after
-    the other.
+    For a day after a restore, all versions from before the restore stay in addition to `keep`, so
+    that an operator can try one after the other.
     """
     restores = [one.id for one in versions if _is_restore(one) and abs(now - one.taken_at) < LONG]
     last = max(restores, default=0)
@@ -88,11 +79,7 @@ EXTENDED_KEPT_SECONDS = 1.0
 
 @frozen_struct
 class StoreParts:
-    """StoreParts bundles the objects that an open store works with, to pass them as one argument.
-
-    The main ones are the catalog, the paths in STATE_FILE (`roots`), their inotify `watches`, the
-    files with the content of older versions (`packs`), and the saved `copies`.
-    """
+    """The objects that an open store works with."""
 
     catalog: Catalog
     roots: list[Root]
@@ -104,8 +91,7 @@ class StoreParts:
     early_copies: EarlyCopies
     copies: SavedCopies
     room: Room
-    # `extended` has the numbers of the versions whose received successor has only appended to
-    # journals.
+    # The numbers of the versions whose received successor has only appended to journals.
     extended: set[int]
 
     def survey(self, number: int, *, everywhere: bool = False, may_go_live: bool = True) -> Shadow:
@@ -131,8 +117,8 @@ class StoreParts:
 
         The next survey skips what a large update has written, because that would cost nearly as
         much as the update. A stranger's write during that update waits for the periodic
-        comparison. So does a later write in a new directory whose parent `unwatched` accepts.
-        Call this within a transaction.
+        comparison. A new directory gets no watch if `unwatched` accepts its parent, so a later
+        write in that directory waits too. Call this within a transaction.
         """
         shadow.finish()
         if shadow.is_many:
@@ -142,18 +128,12 @@ class StoreParts:
         self.catalog.finish(shadow.number, sides)
 
     def differences(self, paths: Paths, *, shadow: bool = False) -> Iterator[Found]:
-        """Yield the entries at `paths` whose stat() differs from what their version has recorded.
-
-        The live files are compared, or the shadow copy if `shadow` is true.
-        """
+        """Yield the entries at `paths` whose stat() differs from their version's record."""
         for scan in self.scans(shadow=shadow):
             yield from scan.among(paths)
 
     def scans(self, *, shadow: bool = False) -> Iterator[Scan]:
-        """Yield, for each path in STATE_FILE, a Scan that compares its files with their version.
-
-        The scans are of the live files, or of the shadow copy if `shadow` is true.
-        """
+        """Yield a Scan of each root's live files, or of its shadow copy if `shadow` is true."""
         side = self.catalog.live ^ shadow
         number = self.catalog.version_of(side)
         for index, root in enumerate(self.roots):
@@ -162,10 +142,7 @@ class StoreParts:
             yield Scan(View(self.reader.rows, number, side, index, tree))
 
     def abandon(self, number: int) -> None:
-        """Remove an unfinished version from the catalog.
-
-        The entries that it may have changed in the shadow copy are marked to be hashed again.
-        """
+        """Remove an unfinished version, and mark what it may have written as doubtful."""
         with self.catalog.transaction():
             Shadow(self.catalog, self.roots, number).doubt_patched_entries()
             self.catalog.erase(number)
@@ -242,10 +219,7 @@ def is_behind(parts: StoreParts) -> bool:
 
 
 def recover_catch_up(parts: StoreParts) -> None:
-    """Clean up after an interrupted background update of the shadow copy, if there was one.
-
-    The entries that it may have changed are marked, so that the next update checks their content.
-    """
+    """Mark the entries that an interrupted catch-up may have changed as doubtful."""
     number = parts.catalog.get("catching_up")
     if number is None:
         return
@@ -255,16 +229,13 @@ def recover_catch_up(parts: StoreParts) -> None:
 
 
 class CatchUp:
-    """A CatchUp updates the shadow copy to the version of the live files, in short steps.
+    """Updates the shadow copy to the version of the live files, in short steps.
 
     Close it before anything else changes the shadow copy or replaces the live files.
     """
 
     def __init__(self, parts: StoreParts) -> None:
-        """Prepare to copy the version of the live files into the shadow copy. Raises OSError.
-
-        This is recorded in the catalog, so that the store can clean up after a crash.
-        """
+        """Record the beginning in the catalog. Raises OSError."""
         catalog = parts.catalog
         self._parts = parts
         self.number = catalog.live_number

@@ -1,7 +1,7 @@
-"""This file replaces the live files by a received, restored or repaired version.
+"""Replaces the live files by a received, restored or repaired version.
 
-A root is one of the paths in STATE_FILE. The new version is first built in the shadow copy beside
-each root (shadow.py). In a switch, the live files and the shadow copy then exchange their names.
+The new version is first built in the shadow copy beside each root (shadow.py). In a switch, the
+live files and the shadow copy then exchange their names.
 """
 
 import contextlib
@@ -39,17 +39,13 @@ from hadelect.supervisor import state_lock
 # 3. If a part of the new version was lost meanwhile, all roots get the old version back.
 
 
-# A Plan has the inode that will be live for each root, or None if the version has no such root.
+# For each root, the inode that will be live, or None if the version has no such root.
 Plan = list[int | None]
 
 
 @contextmanager
 def exclusive_lock(path: Path) -> Iterator[None]:
-    """Lock the file at `path` for the `with` block, so that no scheduler can start meanwhile.
-
-    `path` is state.lock in HAD_STATE_DIR, which is locked while a scheduler runs. Raises
-    LockedError in that case.
-    """
+    """Lock state.lock, so that no scheduler can start. Raises LockedError if a scheduler runs."""
     fd = state_lock.open_lock(str(path))
     try:
         try:
@@ -109,7 +105,7 @@ def _gone(root: Root) -> GoneError:
 
 
 class Switch:
-    """A Switch makes the shadow copy the live files, and the live files the shadow copy."""
+    """Makes the shadow copy the live files, and the live files the shadow copy."""
 
     def __init__(self, parts: StoreParts) -> None:
         self.catalog = parts.catalog
@@ -120,9 +116,8 @@ class Switch:
     def plan(self) -> Plan:
         """Record in the catalog that the shadow copy is about to become the live files.
 
-        So the exchange can be finished after a crash. Return the argument for carry_out(): for each
-        path in STATE_FILE the inode of its shadow copy, or None if the path will not exist. Call
-        this within a transaction. Raises GoneError if the shadow copy of a path is missing.
+        Call this within a transaction, and then pass the result to carry_out(). Raises GoneError if
+        the shadow copy of a root is missing.
         """
         number = self.catalog.shadow_number
         plan = [self._planned(number, index) for index in range(len(self.roots))]
@@ -130,10 +125,9 @@ class Switch:
         return plan
 
     def recover(self, lock: Path) -> None:
-        """Finish an exchange of the live files and the shadow copy that was interrupted, if any.
+        """Finish an interrupted switch, if there is one.
 
-        `lock` is the path of the file that is locked while a scheduler runs. Raises LockedError if
-        files must still be exchanged and a scheduler runs.
+        Raises LockedError if files must still be exchanged and a scheduler runs.
         """
         noted = self.catalog.get("switching")
         if noted is None:
@@ -146,10 +140,6 @@ class Switch:
             self.carry_out(plan)
 
     def _planned(self, number: int, index: int) -> int | None:
-        """Return the inode that will become live at the path with this index in STATE_FILE.
-
-        Return None if version `number` has nothing at that path.
-        """
         if self.rows.at(number, index, b"") is None:
             return None
         found = self.roots[index].shadow.stat(b"")
@@ -208,11 +198,10 @@ class Switch:
             self.catalog.put("switching", None)
 
     def _update_signatures(self, index: int, root: Root, side: int) -> None:
-        """Store the new stat() results of a single file in STATE_FILE and of its shadow copy.
+        """Store the new signatures of a root that is a single file, and of its shadow copy.
 
-        Exchanging the two has altered their change times, so they would look modified. A directory
-        is skipped, and so is a file that differs in more than that time. `root` is path number
-        `index` in STATE_FILE, and `side`, 0 or 1, is the side that is live after the exchange.
+        The exchange has altered their change times, so they would look modified. `side` is the side
+        that is live after the exchange.
         """
         for tree, its_side in ((root.live, side), (root.shadow, 1 - side)):
             row = self.rows.at(self.catalog.version_of(its_side), index, b"")
@@ -233,9 +222,8 @@ class Switch:
 def restore_version(parts: StoreParts, old: VersionRow, lineage_of: LineageOf) -> Lineage:
     """Replace the live files by the content of the version `old`, as a new version.
 
-    Return the new version's lineage, which `lineage_of` makes from the hash of the content. Call
-    this within exclusive_lock(), so that no scheduler can start. Raises GoneError if this disk has
-    lost content of `old`, and OSError.
+    Call this within exclusive_lock(). Raises GoneError if this disk has lost content of `old`, and
+    OSError.
     """
     with parts.catalog.transaction():
         pending = PendingVersion(parts.catalog)
@@ -250,9 +238,8 @@ def restore_version(parts: StoreParts, old: VersionRow, lineage_of: LineageOf) -
 def restore_files(parts: StoreParts, trees: list[Tree], lineage_of: LineageOf) -> Lineage:
     """Replace the live files by the file `trees` of a saved copy, as a new version.
 
-    Return the new version's lineage, which `lineage_of` makes from the hash of the content. Call
-    this within exclusive_lock(), so that no scheduler can start. Raises EmptyStateError if the
-    saved copy has only directories, GoneError if it changes meanwhile, and OSError.
+    Call this within exclusive_lock(). Raises EmptyStateError if the saved copy has only
+    directories, GoneError if it changes meanwhile, and OSError.
     """
     found = (one for tree in trees for _, one in tree.walk())
     if all(stat.S_ISDIR(one.st_mode) for one in found):

@@ -1,4 +1,4 @@
-"""The store turns the files on this disk into versions, and versions back into files.
+"""The store, which turns the files on this disk into versions, and versions back into files.
 
 It uses no network and no asyncio, and leaves the decisions to the policy in core/replication. The
 live files are the files that the scheduler uses. The held version is the last version that was
@@ -89,49 +89,32 @@ from hadelect.supervisor import state_lock
 
 @frozen_struct
 class Options:
-    # `lock` is $(HAD_STATE_DIR)/state.lock. It has a shared lock while a scheduler runs.
-    lock: Path
-    # `keep` is REPLICATION_KEEP: so many versions can be restored, including the newest.
-    keep: int = 10
+    lock: Path  # $(HAD_STATE_DIR)/state.lock. It has a shared lock while a scheduler runs.
+    keep: int = 10  # REPLICATION_KEEP: the versions that can be restored, including the newest.
     habits: Habits = NO_HABITS
 
 
 @frozen_struct
 class Comparison:
-    """A Comparison is the result of comparing the live files with the held version.
+    """The result of comparing the live files with the held version."""
 
-    It says whether they differ, whether a path of STATE_FILE is missing, and whether all content
-    has gone. It also has warnings about files that are not replicated, such as sockets.
-    """
-
-    # `dirty` means that the live files differ from the held version, or that files exist although
-    # no version is held.
-    dirty: bool
-    # `missing` is a message if the live files lack an expected path. Otherwise it is empty.
-    missing: str = ""
-    # `empty` means that the held version has content, and the live files have none.
-    empty: bool = False
-    # `warnings` has one sentence for each entry that is left out, such as a socket or a device.
-    warnings: tuple[str, ...] = ()
-    # `other_directory` means that the live files differ, and are in another directory than the one
-    # that had the held version.
+    dirty: bool  # The live files differ, or files exist although no version is held.
+    missing: str = ""  # A message if the live files lack an expected path.
+    empty: bool = False  # The held version has content, and the live files have none.
+    warnings: tuple[str, ...] = ()  # One for each entry that is left out, such as a socket.
+    # The live files differ, and are in another directory than the one that had the held version.
     other_directory: bool = False
 
 
 @frozen_struct
 class KeptVersion:
-    """A KeptVersion describes a stored version that an operator can restore.
-
-    It has the version's lineage, the time when it was stored, its number of files and directories,
-    and its size.
-    """
+    """A stored version that an operator can restore."""
 
     lineage: Lineage
-    # `taken_at` is the time.time() at which the version was stored on this machine.
-    taken_at: float
+    taken_at: float  # The time.time() at which the version was stored on this machine.
     entries: int
-    size: int  # `size` is the sum of the sizes of its files, in bytes.
-    live: bool  # `live` means that this is the held version.
+    size: int  # The sum of the sizes of its files, in bytes.
+    live: bool  # Whether this is the held version.
 
 
 # --- Opening, with recovery from a crash ---
@@ -140,8 +123,7 @@ class KeptVersion:
 def open_parts(directory: Path, roots: Sequence[Path], options: Options) -> tuple[StoreParts, int]:
     """Open the store in `directory`, and clean up the work that a crash has interrupted.
 
-    `roots` are the paths in STATE_FILE. Return the open catalog, caches and other objects of the
-    store, and the descriptor of the lock that keeps a second replication daemon out. Raises
+    Also return the descriptor of the lock that keeps a second replication daemon out. Raises
     StoreError and OSError.
     """
     for root in roots:
@@ -196,7 +178,7 @@ def _root_error(root: Path) -> str:
 
 
 class ExpectedFiles:
-    """ExpectedFiles writes the file state.expected, which lists the paths that must exist.
+    """Writes the file state.expected, which lists the paths that must exist.
 
     The supervisor starts no scheduler while one of these paths is missing. So a scheduler does not
     begin with an empty queue after somebody has deleted the state.
@@ -207,11 +189,10 @@ class ExpectedFiles:
         self._path = state_lock.precheck_path(str(lock))
 
     def write(self, *, seen: bool = True) -> None:
-        """Write the file state.expected, which lists the paths that a scheduler needs to start.
+        """List the roots that the held version has. After a write error, the old list stays.
 
-        These are the paths in STATE_FILE that the held version has. Pass `seen` as false if the
-        live files were not just checked. Then a start after a reboot is still refused if a power
-        cut has emptied one of these files. A write error is ignored, and the old list stays.
+        Pass `seen` as false if the live files were not just checked. Then a start after a reboot is
+        still refused if a power cut has emptied one of these files.
         """
         parts = self._parts
         held = parts.catalog.live_number
@@ -227,16 +208,12 @@ class ExpectedFiles:
             state_lock.write_precheck(self._path, roots, filled, content=content, seen=seen)
 
     def missing(self) -> str:
-        """Return why no scheduler may start, if a path in STATE_FILE has vanished or was emptied.
-
-        Return "" if the files are in order.
-        """
+        """Return why no scheduler may start if a root has vanished or was emptied, or else ""."""
         return state_lock.precheck(self._path)
 
     def waive(self) -> None:
         """Allow the scheduler to start although the state is missing or empty.
 
-        This deletes state.expected, the list of paths that the supervisor requires before a start.
         The next version brings the list back. Any thread may call this method. Raises OSError.
         """
         state_lock.write_precheck(self._path, [], [], content=False)
@@ -249,27 +226,25 @@ LEADER_CATCH_UP_SECONDS = 0.2  # A new leader waits at most about so long for th
 
 
 class Store:
-    """A Store takes, receives, installs and restores the versions of the state on this head node.
+    """Takes, receives, installs and restores the versions of the state on this head node.
 
     Create it with open(), and call close() after use.
     """
 
-    # `held` is the last version that a standby has installed or a leader has taken, if any.
+    # The last version that a standby has installed or a leader has taken.
     held: Lineage | None
-    # `received` is a version that is complete in the shadow copy, but is not installed yet.
+    # A version that is complete in the shadow copy, but is not installed yet.
     received: Lineage | None
-    warnings: tuple[str, ...]  # `warnings` are those of the last look() or snapshot().
-    # `not_copied` has the warnings about the entries that the last snapshot could not read.
+    warnings: tuple[str, ...]  # From the last look() or snapshot().
+    # The warnings about the entries that the last snapshot could not read.
     not_copied: tuple[str, ...] = ()
-    # `was_deleted` means that somebody has deleted a part of the store. Open the store again.
-    was_deleted: bool = False
-    watches: Watches  # Any thread may use `watches`.
-    read_only: ReadOnlyStore  # `read_only` serves the peers, in another thread.
-    # `keep` is as in Options. It may be set at any time, and applies from the next version on.
-    keep: int
-    # `obstacle` returns why nothing may be written now, with the path and the remedy, or "" if
-    # nothing is in the way. Its argument is True for work that serves to replace the live files,
-    # and False for work that takes a version of them.
+    was_deleted: bool = False  # Somebody has deleted a part of the store. Open the store again.
+    watches: Watches  # Any thread may use them.
+    read_only: ReadOnlyStore  # Serves the peers, in another thread.
+    keep: int  # As in Options. It may be set at any time, and applies from the next version on.
+    # Returns why nothing may be written now, with the path and the remedy, or "" if nothing is in
+    # the way. Its argument is True for work that serves to replace the live files, and False for
+    # work that takes a version of them.
     obstacle: Callable[[bool], str]
 
     @classmethod
@@ -291,11 +266,7 @@ class Store:
         return store
 
     def __init__(self, parts: StoreParts, lock: int, directory: Path, options: Options) -> None:
-        """Set up a store from its opened `parts`. Use open() instead of calling this directly.
-
-        `lock` is the descriptor of the lock on the store's directory. close() closes it and the
-        parts.
-        """
+        """Use open() instead. close() closes `parts` and the descriptor `lock`."""
         self.warnings = ()
         self._parts, self._lock, self._options = parts, lock, options
         self.keep = options.keep
@@ -316,8 +287,8 @@ class Store:
         self._catch_up: CatchUp | None = None
         self._comparison: BackgroundComparison | None = None
         self._gaps_before_comparison = 0
-        # `_lost` is the number of a version to which the shadow copy cannot be updated, because a
-        # scheduler has overwritten one of its blocks.
+        # A version to which the shadow copy cannot be updated, because a scheduler has overwritten
+        # one of its blocks.
         self._lost = NOTHING
         self.expected_files = ExpectedFiles(parts, options.lock)
         self._read_held()
@@ -435,10 +406,8 @@ class Store:
     def _after_new_version(self, *, seen: bool = True) -> None:
         """Do the bookkeeping after a version was taken, installed or copied to the shadow copy.
 
-        This reads `held` and `received` from the catalog, writes the list of paths that a scheduler
-        needs for its start, and deletes surplus old versions. Pass `seen` as false if the live
-        files were not just checked. Otherwise their directory is recorded as the one that has the
-        held version.
+        Pass `seen` as false if the live files were not just checked. Otherwise their directory is
+        recorded as the one that has the held version.
         """
         self._read_held()
         self.expected_files.write(seen=seen)
@@ -449,11 +418,6 @@ class Store:
         self._parts.prune(self.keep, tuple(self.read_only.pins))
 
     def _note_directory(self, *, for_good: bool = False) -> None:
-        """Record which directory has the held version, so that a later mount over it is noticed.
-
-        `for_good` means that an operator has approved this directory as the right one for the
-        state. A write error is ignored.
-        """
         if self.held is not None:
             # After an error, the next run of the daemon takes the files for those of another
             # directory, and saves them.
@@ -513,7 +477,6 @@ class Store:
 
         Return None if nothing has changed.
 
-        - `lineage_of` makes the lineage from the hash of the new version's content.
         - `exact` asks to read all files, even those that look unchanged.
         - `gap` names an event other than the scheduler's writes that has changed the files, such as
           an edit or a power cut. The held version then becomes a saved copy first.
@@ -542,11 +505,7 @@ class Store:
             )
 
     def after_deletion(self) -> Version | None:
-        """Make a saved copy of the last whole version, after somebody has deleted the live files.
-
-        An `rm -rf` takes time, so the held version may already lack files. In that case, save and
-        return the last version from before the deletion. Otherwise save nothing, and return None.
-        """
+        """Save the last whole version after an `rm -rf`. See Saver.after_deletion()."""
         with store_errors("the last version before the deletion"):
             return self._saver.after_deletion()
 
@@ -575,10 +534,8 @@ class Store:
     def last_snapshot(self, lineage_of: LineageOf, *, unsaved: bool = False) -> Lineage | None:
         """Record the live files as a new version after the scheduler has exited in a planned move.
 
-        Return the version's lineage, or None if nothing has changed. `lineage_of` makes the lineage
-        from the hash of the version's content. If the changes look like an accident, the held
-        version becomes a saved copy first. `unsaved` allows the new version even without room for
-        that copy.
+        Return None if nothing has changed. If the changes look like an accident, the held version
+        becomes a saved copy first. `unsaved` is as in snapshot().
 
         Unlike snapshot(), this also reads the files that may have changed without an inotify event,
         such as those with several hard links.
@@ -606,9 +563,8 @@ class Store:
     def mark(self, lineage_of: LineageOf) -> Lineage:
         """Make a new version with the same content as the held version, and return its lineage.
 
-        A new leader begins its term with such a version. `lineage_of` makes the lineage from the
-        hash of the version's content. Raises GoneError if there is no held version, and
-        EmptyStateError if the live files are missing.
+        A new leader begins its term with such a version. Raises GoneError if there is no held
+        version, and EmptyStateError if the live files are missing.
         """
         self.catch_up(LEADER_CATCH_UP_SECONDS)
         self._end_unfinished_work(shadow=False)
@@ -661,7 +617,7 @@ class Store:
         """Find out in idle time which files have really changed, to speed up the next version.
 
         This calls stat() on the paths that inotify has reported in the live files and in the shadow
-        copy, if there are more than 200 of them. If `again` is true, all paths of the shadow copy
+        copy, if there are more than MANY_PATHS. If `again` is true, all paths of the shadow copy
         are checked, because inotify misses some writes. Raises OSError.
         """
         parts = self._parts
@@ -690,10 +646,9 @@ class Store:
             self._comparison = BackgroundComparison(self._parts, is_written=is_written)
 
     def continue_comparison(self, seconds: float) -> Compared:
-        """Go on comparing all files on disk with the catalog, for about `seconds`.
+        """Go on with the work of begin_comparison(), for about `seconds`.
 
-        The result says whether all files are done, and whether a live file may have changed. The
-        next look() or snapshot() reads such a file. Call begin_comparison() first.
+        The next look() or snapshot() reads each live file that may have changed.
         """
         comparison = self._comparison
         if comparison is None:
@@ -748,8 +703,7 @@ class Store:
         `lineage` may also be the held version. Then local changes of the live files are undone.
 
         `save_live` asks for a saved copy of the live files first, and `save_held` for one of the
-        held version. Each gives the copy's reason, and says whether it gets an alarm. `unsaved`
-        allows the replacement even without room for these copies.
+        held version. `unsaved` allows the replacement even without room for these copies.
 
         Raises LockedError if a scheduler runs. The call can then be repeated later.
         """
@@ -836,8 +790,7 @@ class Store:
     ) -> Lineage:
         """Replace the live files by an old version, or by the saved copy with the name `source`.
 
-        The restored state becomes a new version, whose lineage is returned. `lineage_of` makes that
-        lineage from the hash of the content.
+        The restored state becomes a new version, whose lineage is returned.
 
         The replaced state becomes a saved copy first. Without room for that copy, NoRoomToSaveError
         is raised, unless `unsaved` is true. Raises GoneError if content of `source` is lost, and
@@ -863,8 +816,7 @@ class Store:
     def adopt(self, lineage_of: LineageOf, *, unsaved: bool = False) -> Lineage:
         """Make the live files a new version as they are, for `hadelect state adopt`.
 
-        Return the new version's lineage, which `lineage_of` makes from the hash of the content. A
-        held version with other content becomes a saved copy first. Without room for that copy,
+        A held version with other content becomes a saved copy first. Without room for that copy,
         NoRoomToSaveError is raised, unless `unsaved` is true.
 
         Raises EmptyStateError if all files are empty, LockedError if a scheduler runs, and
@@ -912,12 +864,7 @@ class Store:
             return late_writes.has_late_write(self._parts, frozenset())
 
     def save_other_files(self, source: Source, how: Save) -> SavedCopy:
-        """Make a saved copy of the files that `source` supplies, and return that copy.
-
-        For example, these are files to which the scheduler wrote after somebody had replaced them.
-        `how` gives the copy's reason, and says whether it gets an alarm. Raises NoRoomToSaveError
-        and OSError.
-        """
+        """Make a saved copy of the files of `source`. Raises NoRoomToSaveError and OSError."""
         return self._copies.save(source, how)
 
     @property
@@ -944,7 +891,6 @@ class Store:
 
     @property
     def copies(self) -> SavedCopies:
-        """Return the object that lists, reads, writes and deletes the saved copies."""
         # named_copy.py uses this object in another thread.
         return self._copies
 
