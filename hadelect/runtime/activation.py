@@ -34,18 +34,12 @@ FILE = "activation.json"
 ADOPT_AT_START = "replication.adopt"
 FORMAT = 1
 LONGEST_NAME = 300
-LATEST = 253_402_300_799  # This is the end of the year 9999, in seconds since 1970.
+LATEST = 253_402_300_799  # The end of the year 9999, in seconds since 1970.
 
 
 class Stage(Enum):
-    """A Stage says whether a member is active, waits for the cut-over, carries the cut-over out, or
-    is deactivated.
-
-    `hadelect activate` and `hadelect deactivate` change the stage.
-    """
-
     ACTIVE = "active"
-    # A WAITING member votes, but does not lead before the cut-over has succeeded.
+    # The member votes, but does not lead before the cut-over has succeeded.
     WAITING = "waiting"
     # During the cut-over, only this member leads. It may still go back to WAITING.
     CUTTING_OVER = "cutting_over"
@@ -54,26 +48,17 @@ class Stage(Enum):
 
 @frozen_struct
 class Activation:
-    """An Activation says whether a member is active, is before or in the cut-over, or is
-    deactivated.
-
-    That is its `stage`. Before the cut-over, it also says when the scheduler's files on this member
-    last changed. After `hadelect deactivate`, it names the head node that may start the scheduler's
-    own service.
-    """
+    """A member's stage, with the details that belong to that stage."""
 
     stage: Stage = Stage.ACTIVE
-    # In the stage DEACTIVATED, `home` is the only member that may start the scheduler's own unit.
+    # In the stage DEACTIVATED, the only member that may start the scheduler's own unit.
     home: str = ""
-    # In the stage WAITING, `state_changed` is when the scheduler's files on this member last
-    # changed, in seconds since 1970. It is 0 if there are no files.
+    # In the stage WAITING, when the scheduler's files on this member last changed, in seconds since
+    # 1970. It is 0 if there are no files.
     state_changed: int = 0
 
     def event(self) -> ActivationChanged:
-        """Return the event that tells the core whether this member may lead, and if not, why.
-
-        A member may not lead while it waits for the cut-over, or while it is deactivated.
-        """
+        """Return the event that tells the core whether this member may lead, and if not, why."""
         if self.stage is Stage.WAITING:
             return ActivationChanged(
                 f"it waits for the cut-over: run `{HADELECT} activate` where the scheduler runs,"
@@ -94,11 +79,9 @@ class Activation:
 
 
 def from_wire(sent: pb.Activation) -> Activation:
-    """Parse the message that says whether a member is active, before or in the cut-over, or
-    deactivated.
+    """Take an unknown stage for WAITING, which forbids leading.
 
-    A member of an earlier release does not send this, and is taken to be active. An unknown value
-    is taken for "waits for the cut-over", which forbids leading.
+    A member of an earlier release sends no stage, and is taken to be active.
     """
     stages = {pb.Activation.Stage.Value(f"STAGE_{stage.name}"): stage for stage in Stage}
     return _checked(stages.get(sent.stage, Stage.WAITING), sent.home, sent.state_changed)
@@ -109,12 +92,7 @@ def _checked(stage: Stage, home: str, state_changed: int) -> Activation:
 
 
 def read(state_dir: Path) -> Activation:
-    """Read from `state_dir` whether this member is active, before or in the cut-over, or
-    deactivated.
-
-    Without a file, the member is active. With a damaged file, the member waits for the cut-over,
-    and so may not lead.
-    """
+    """Read the stored stage. A missing file means ACTIVE, and a damaged file means WAITING."""
     try:
         stored = json.loads((state_dir / FILE).read_bytes())
         if stored["format"] == FORMAT:
@@ -129,10 +107,7 @@ def read(state_dir: Path) -> Activation:
 
 
 def write(state_dir: Path, activation: Activation) -> None:
-    """Store durably whether this member is active, before or in the cut-over, or deactivated.
-
-    The file is in `state_dir`. For an active member, the file is deleted. Raises OSError.
-    """
+    """Store the stage durably. Raises OSError."""
     path = state_dir / FILE
     if activation.stage is Stage.ACTIVE:
         path.unlink(missing_ok=True)
@@ -167,22 +142,12 @@ def order_adoption(state_dir: Path) -> None:
 
 
 def cancel_adoption(state_dir: Path) -> None:
-    """Withdraw the order that the replication daemon shall adopt this machine's files at its next
-    start.
-
-    Do nothing if there is no such order. Errors are ignored.
-    """
     with contextlib.suppress(OSError):
         (state_dir / ADOPT_AT_START).unlink()
 
 
 def take_adoption_order(state_dir: Path) -> bool:
-    """Return whether the replication daemon has an order to adopt this machine's files as the
-    state.
-
-    The order is a file in `state_dir`, which this call removes. An order is valid only if it was
-    given since the last boot, and if this member still waits for the cut-over.
-    """
+    """Remove the order to adopt this machine's files, and return whether a valid one existed."""
     try:
         is_ours = (state_dir / ADOPT_AT_START).read_text(errors="replace") == boot_id()
         (state_dir / ADOPT_AT_START).unlink()
@@ -192,10 +157,7 @@ def take_adoption_order(state_dir: Path) -> bool:
 
 
 class Activator:
-    """An Activator carries out `hadelect activate` and `hadelect deactivate` on a running member.
-
-    It tells the core whether the member may lead, and stores that on disk.
-    """
+    """Carries out `hadelect activate` and `hadelect deactivate` on a running member."""
 
     def __init__(self, driver: Driver, state_dir: Path, found: Activation) -> None:
         self._driver, self._state_dir = driver, state_dir
@@ -203,11 +165,7 @@ class Activator:
         self._turn = asyncio.Lock()
 
     def tell_core(self) -> None:
-        """Tell the core that this member must not lead, if it waits for the cut-over or is
-        deactivated.
-
-        Call this once, at the daemon's start.
-        """
+        """Tell the core the stored stage. Call this once, at the daemon's start."""
         if self.current.stage is not Stage.ACTIVE:
             self._driver.hear(self.current.event())
 
@@ -222,12 +180,7 @@ class Activator:
         return pb.CommandReply(ok=not refusal, text=refusal)
 
     async def _change(self, wanted: Activation) -> str:
-        """Make this member active, waiting for the cut-over, in the cut-over or deactivated, as
-        `wanted` says.
-
-        Tell the core, and store the change on disk. Return why the change has failed, or "" on
-        success.
-        """
+        """Change the stage in the core and on disk. Return why that has failed, or ""."""
         me, before = self._driver.rules.me, self.current
         if wanted.home and before.home not in {"", wanted.home}:
             return f"{me} was deactivated in favour of {before.home}"

@@ -25,31 +25,24 @@ class PlaceError(OSError):
 
 @frozen_struct
 class Place:
-    """A Place is the network device, and the prefix length, with which the service
-    address is added.
-    """
+    """The network device and the prefix length with which the service address is added."""
 
     device: netlink.Device
-    # `prefix` is 32 or 128 if the device has an address in the subnet already. Otherwise the kernel
-    # could make the service address the source of the machine's connections. It could also make it
-    # the primary address, whose removal removes the other addresses too.
+    # 32 or 128 if the device has an address in the subnet already. Otherwise the kernel could make
+    # the service address the source of the machine's connections. It could also make it the primary
+    # address, whose removal removes the other addresses too.
     prefix: int
-    # `is_fixed` is true if somebody else has added the address, without one of hadelect's
-    # lifetimes.
+    # Somebody else has added the address, without one of hadelect's lifetimes.
     is_fixed: bool = False
 
     @property
     def identity(self) -> tuple[int, bytes, bool]:
-        """Return the network device's index and hardware address, and whether somebody else has
-        added the service address permanently.
-
-        If one of these changes, the service address must be added and announced again.
-        """
+        """Return the values after whose change the address must be added and announced again."""
         return self.device.index, self.device.hardware, self.is_fixed
 
 
 def place_of(address: ServiceAddress, held: Place | None = None, owner: str = "") -> Place:
-    """Return the network device and the prefix length for the service address on this machine.
+    """Find the place for the service address on this machine.
 
     `held` is the earlier result, if this machine has the address at present. Its device is
     preferred. Raises OSError if this machine cannot take the address. One such case is a non-empty
@@ -78,11 +71,10 @@ def place_of(address: ServiceAddress, held: Place | None = None, owner: str = ""
 
 
 def _best_of(near: list[tuple[netlink.Device, int]], held: Place | None) -> netlink.Device:
-    """Choose the network device for the service address. Raises PlaceError if `near` is empty.
+    """Choose among the devices in the address's subnet, each given with its prefix length.
 
-    `near` holds the devices that are in the address's subnet, each with its prefix length. The
-    address stays on its present device (`held`) while that device is up. Otherwise the narrowest
-    subnet wins, as in routing, and then the first device that has a link.
+    The address stays on its present device (`held`) while that device is up. Otherwise the
+    narrowest subnet wins, as in routing. Raises PlaceError if `near` is empty.
     """
     if not near:
         raise PlaceError("no device is in its subnet: correct the address, or add `dev NAME` to it")
@@ -111,7 +103,7 @@ def protect_later_addresses(address: ServiceAddress, place: Place) -> None:
     """Make sure that removing the service address removes no other address from the device.
 
     Linux removes the later IPv4 addresses of a subnet together with the first one, unless the
-    device has the setting promote_secondaries. This function turns that setting on.
+    device has the setting promote_secondaries.
     """
     if place.prefix < 32 and address.interface.version == 4 and not place.is_fixed:
         settings = Path("/proc/sys/net/ipv4/conf", place.device.name)
@@ -128,5 +120,4 @@ def trouble_with(address: ServiceAddress) -> str:
 
 
 def in_words(address: ServiceAddress, error: OSError) -> str:
-    """Return the message for an error about the service address, beginning with the address."""
     return f"HAD_SERVICE_ADDRESS {address.interface}: {error.strerror or error}"

@@ -22,7 +22,6 @@ def stamp(at: datetime) -> str:
 
 
 def stamp_at(seconds: float) -> str:
-    """Format seconds since 1970 as the history and the log show a time, in UTC."""
     return stamp(datetime.fromtimestamp(seconds, UTC))
 
 

@@ -43,11 +43,7 @@ from hadelect.schedulers.table import background_warnings, program_of, service_o
 
 
 class Refusal(Enum):
-    """A Refusal names what a failed check of the configuration prevents, such as the start of HAD
-    or a planned move.
-
-    The values are listed in order, with the most serious one first.
-    """
+    """What a failed check prevents. The most serious value comes first."""
 
     HAD_START = "hadelect had would not start"
     REPLICATION_START = "hadelect had would start, but hadelect replication would not"
@@ -62,10 +58,9 @@ class CheckError(Exception):
 
 
 class Subject:
-    """A Subject is the argument of every configuration check. It holds the configuration to check.
+    """The argument of every check: the configuration, and what earlier checks have read from disk.
 
-    The checks store in it the TLS key pairs and the list of members that they have read from disk,
-    so that later checks and the starting daemon need not read these again.
+    Later checks and the starting daemon need not read the key pairs and the list of members again.
     """
 
     def __init__(self, config: Config, store: Store | None = None, *, is_here: bool = True) -> None:
@@ -79,9 +74,9 @@ class Subject:
         self.is_here = is_here
         self._store = store
         self.file: Path | None = None  # The configuration's file, if the user has named one.
-        # key_pairs maps a host name to its certificate and key, if these have passed their check.
+        # The certificate and key of each host name, if these have passed their check.
         self.key_pairs: dict[str, tls.KeyPair] = {}
-        # `membership` is None while the list of members in force is unknown.
+        # None while the list of members in force is unknown.
         self.membership: Membership | None = None
 
     @cached_property
@@ -102,31 +97,20 @@ class Subject:
         self.membership = in_force(config, store)
 
 
-# A Find returns the problems that it has found. It may also raise CheckError, StoreError or
-# TlsError.
+# Returns the problems that it has found. It may also raise CheckError, StoreError or TlsError.
 Find = Callable[[Subject], Iterable[str]]
 
 
 @frozen_struct
 class Check:
-    """A Check is one test of the configuration, such as whether the log can be written.
-
-    `find` returns the problems. `refusal` says what a problem prevents, such as the start of HAD.
-    """
-
     find: Find
-    refusal: Refusal | None = None  # `refusal` is None if the findings are only warnings.
+    refusal: Refusal | None = None  # None if the findings are only warnings.
 
 
 @frozen_struct
 class Finding:
-    """A Finding is one problem that a check of the configuration has found.
-
-    `refusal` says what the problem prevents, such as the start of HAD. It is None for a warning.
-    """
-
     error: Exception  # The cause of `error` tells whether the problem is temporary.
-    refusal: Refusal | None
+    refusal: Refusal | None  # None for a warning.
 
 
 def findings(subject: Subject, among: Iterable[Check]) -> list[Finding]:
@@ -161,10 +145,7 @@ def record(subject: Subject) -> Iterable[str]:
 
 
 def certificate(subject: Subject) -> Iterable[str]:
-    """Check that HAD can use its TLS certificate and key, if the configuration has any.
-
-    A problem is raised as TlsError, so the result is always empty.
-    """
+    """Raise TlsError if HAD cannot use its TLS certificate and key. The result is always empty."""
     config, known = subject.config, subject.membership
     alone = not known.addresses if known else len(config.voters) == 1
     return _try_certificate(subject, config.me.host, alone=alone)
@@ -259,9 +240,7 @@ def _append_error(path: Path) -> OSError | None:
 
 
 def _foreign_address(subject: Subject, name: str, at: tuple[str, int] | None) -> Iterator[str]:
-    """Yield a problem if `at`, the value of the variable `name`, is no IP address
-    of this machine.
-    """
+    """Yield a problem if `at`, the value of the variable `name`, is another machine's address."""
     if at is None or not is_literal(at[0]) or not subject.is_here:
         return
     host, port = at
@@ -303,7 +282,6 @@ def unknown_names(subject: Subject) -> Iterator[str]:
 
 
 def address_of_a_member(subject: Subject) -> Iterator[str]:
-    """Yield a problem if HAD_SERVICE_ADDRESS is the own address of one of the pool's machines."""
     config = subject.config
     if (address := config.service_address) is None:
         return

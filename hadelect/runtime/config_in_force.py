@@ -1,6 +1,6 @@
 """The configuration that a running member uses, and how a reload replaces it.
 
-reload.py reads and checks the files for both daemons. This file has HAD's own part of a reload.
+reload.py reads and checks the files for both daemons. Only HAD's own part of a reload is here.
 """
 
 import asyncio
@@ -30,27 +30,24 @@ from hadelect.supervisor.packets import Body
 
 
 class ConfigInForce:
-    """A ConfigInForce holds the configuration and the rules that a member uses at present.
+    """The configuration and the rules in use, and how the member's file differs from them.
 
-    It also knows how the member's file differs from them. Only the event loop changes it, but any
-    thread may read it.
+    Only the event loop changes this object, but any thread may read it.
     """
 
     def __init__(self, prepared: Prepared, driver: Driver, version: str) -> None:
         self._driver = driver
         self.config = config = prepared.config
         self.facts = Facts(prepared.rules, version, config.digest, file_of(config))
-        # voters_at_start is the voters' list that the member took from its disk or its file at the
-        # start. That list is in force until the pool has agreed on one.
+        # Taken from the disk or from the file. This list is in force until the pool agrees on one.
         self.voters_at_start = prepared.membership.voters
-        # file_warnings holds the warnings about the file as it was last read, including the changes
-        # that need a restart of HAD.
+        # About the file as it was last read, including the changes that need a restart of HAD.
         self.file_warnings = config.warnings
-        # refused_reload says why the last reload was refused. It is empty if that reload succeeded.
+        # Why the last reload was refused, or "" if it succeeded.
         self.refused_reload = ""
-        # reloaded is set after each successful reload. The task that waits for it clears it.
+        # Set after each successful reload. The task that waits for this event clears it.
         self.reloaded = asyncio.Event()
-        # _runs_with holds a run of the scheduler, and the configuration that it was started with.
+        # A run of the scheduler, and the configuration that it was started with.
         self._runs_with = (Controllee(), config)
 
     @property
@@ -58,19 +55,10 @@ class ConfigInForce:
         return self.facts.rules
 
     def follow(self, rules: Rules) -> None:
-        """Use `rules` from now on for this member's status and warnings.
-
-        Call this when a reload, or the pool's agreement on other members or another lease, has
-        changed the rules.
-        """
         self.facts = replace(self.facts, rules=rules)
 
     def replace_config(self, config: Config) -> None:
-        """Put a reloaded configuration in force.
-
-        The configuration that the running scheduler was started with is remembered, so that the
-        changes that need a restart of the scheduler can be listed.
-        """
+        """Put `config` in force, but remember the one that the running scheduler started with."""
         controllee = self._driver.state.controllee
         if not same_run(self._runs_with[0], controllee):
             self._runs_with = (controllee, self.config)
@@ -82,8 +70,7 @@ class ConfigInForce:
         return config.controllee.stop_timeout + config.hooks_take + 3 * config.lease + 5
 
     def still_true(self, warnings: Iterable[str]) -> list[str]:
-        """Return the `warnings` about hadelect.conf, without those about HAD_ARBITRATION if they
-        are outdated.
+        """Return the `warnings` without outdated ones about HAD_ARBITRATION.
 
         Such a warning says, for example, that two members are too few. It is outdated if the pool
         really has more members than the file lists.
@@ -94,28 +81,23 @@ class ConfigInForce:
         ]
 
     def file_difference(self) -> str:
-        """Return how hadelect.conf differs from the lists of members and the lease that the pool
-        has agreed on.
+        """Return how hadelect.conf differs from the agreed lists of members and the agreed lease.
 
         Return "" if the file does not differ, or if the pool has agreed on nothing yet.
         """
         return own_file_difference(self.facts, self._driver.state)
 
     def warning_about_file(self) -> str:
-        """Return a warning if hadelect.conf differs from the pool's lists of members or its lease.
-
-        Also return a warning if this machine is not a member of the pool. Otherwise return "".
-        """
+        """Return a warning about the list of members or the lease in hadelect.conf, or ""."""
         differs = self.file_difference()
         return self.warning_about_list() or (
             differs and file_warning([self.rules.me], differs, self.rules)
         )
 
     def warning_about_list(self) -> str:
-        """Return a warning about the list of members that this member uses, or "" if there is none.
+        """Return a warning if this machine is not on the list of members in force, or else "".
 
-        There are two warnings. One says that this machine is not on the list. The other says that
-        hadelect.conf lists other members, and is given only until the pool has agreed on a list.
+        Until the pool has agreed on a list, also warn if hadelect.conf lists other members.
         """
         if not self.rules.is_voter:
             return stranger(self.rules.me)
@@ -148,11 +130,7 @@ def same_run(one: Controllee, other: Controllee) -> bool:
 
 @frozen_struct
 class ReloadTargets:
-    """A ReloadTargets holds the objects that get new settings at a reload, or report its result.
-
-    These are the core's driver, the connections to the peers, the TLS certificate, the log, the
-    supervisor, the metrics and systemd.
-    """
+    """The objects that get new settings at a reload, or report its result."""
 
     driver: Driver
     wire: Wire
@@ -165,10 +143,8 @@ class ReloadTargets:
 
 
 class ReloadHandler:
-    """A ReloadHandler makes a running HAD use a reloaded configuration, or reports that the reload
-    was refused.
+    """Makes a running HAD use a reloaded configuration, or reports that the reload was refused.
 
-    It updates the certificate, the log, the connections to the peers, the supervisor and the core.
     `Reloader` reads the files, and then calls these methods.
     """
 
@@ -203,8 +179,7 @@ class ReloadHandler:
         self._tell_systemd_ready()
 
     def adopt(self, found: Found, outcome: Outcome) -> Outcome:
-        """Make HAD use the configuration, the certificate and the log file that a reload has read
-        (`found`).
+        """Make HAD use the configuration, the certificate and the log file that a reload has read.
 
         `outcome` lists the changed variables for the operator. Return it with the configuration's
         warnings added. A changed list of members is marked in it as applied if the pool uses that

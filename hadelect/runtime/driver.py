@@ -41,7 +41,7 @@ READ_FIRST = 0.010  # Before a late Tick, the driver reads the sockets for so ma
 
 
 class Core(Protocol):
-    """A Core makes a member's decisions. It is `hadelect.core.member`, except in some tests."""
+    """The maker of a member's decisions: `hadelect.core.member`, except in some tests."""
 
     def boot(
         self, rules: Rules, found: Record | None, same_boot: bool, now: Millis, /
@@ -51,20 +51,18 @@ class Core(Protocol):
 
 
 class PeerPort(Protocol):
-    """A PeerPort sends the core's messages to peers, and can replace the connection to a peer."""
+    """Sends the core's messages to peers, and can replace the connection to a peer."""
 
     def send(self, to: Name, message: Message) -> None: ...
     def refresh(self, name: Name) -> None: ...
 
 
 class DatagramPort(Protocol):
-    """A DatagramPort sends the core's UDP messages to peers."""
-
     def send(self, effect: effects.SendDatagram) -> None: ...
 
 
 class StorePort(Protocol):
-    """A StorePort writes the member's record to disk in the background.
+    """Writes the member's record to disk in the background.
 
     `persist` returns at once. After the write, its callback gets the record's serial number and an
     error text, which is "" after a success.
@@ -74,7 +72,7 @@ class StorePort(Protocol):
 
 
 class SupervisorPort(Protocol):
-    """A SupervisorPort starts and stops the scheduler for the core, and answers with events."""
+    """Starts and stops the scheduler for the core, and answers with events."""
 
     def start(self, effect: effects.Start) -> None: ...
     def extend(self, effect: effects.Extend) -> None: ...
@@ -86,7 +84,7 @@ class SupervisorPort(Protocol):
 
 
 class ActionPort(Protocol):
-    """An ActionPort runs the core's actions, and reports the end of each as ActionFinished.
+    """Runs the core's actions, and reports the end of each as ActionFinished.
 
     An action is a hook, a probe, the fence command or a request to the replication daemon.
     """
@@ -96,67 +94,38 @@ class ActionPort(Protocol):
 
 
 class Observer:
-    """An Observer follows the core's events and decisions, for example to log or to record them.
-
-    The driver calls its methods. They do nothing by default, and a subclass overrides those that it
-    needs.
-    """
+    """Follows the core's events and decisions. A subclass overrides the methods that it needs."""
 
     def booted(
         self, rules: Rules, found: Record | None, decision: Decision, *, same_boot: bool
     ) -> None:
-        """Let a subclass see the core's first decision, before its effects are carried out.
+        """See the core's first decision, before its effects are carried out.
 
-        The flight recorder begins its recording here. `found` is the record that was on disk, or
-        None. `same_boot` says that it is the newest record that was written since this machine
-        booted. The default does nothing.
+        `found` and `same_boot` are as in `Driver.boot`.
         """
 
     def hears(self, rules: Rules, state: State, event: Event, now: Millis) -> None:
-        """Let a subclass see each event, and the core's state, before the core gets that event.
-
-        The flight recorder stores the event here. The default does nothing.
-        """
+        """See each event, and the core's state, before the core gets that event."""
 
     def decided(self, event: Event, decision: Decision) -> None:
-        """Let a subclass act on the core's decision about `event`, before its effects are carried
-        out.
-
-        For example, a new leader takes the service address here, before its scheduler is started.
-        The default does nothing.
-        """
+        """Act on the core's decision about `event`, before its effects are carried out."""
 
     def emit(self, effect: effects.Emit, operator: str) -> None:
-        """Let a subclass write a report of the core, such as a change of role, to the log or
-        history.
-
-        `operator` is the user whose command caused the report, or "" if there is none. The default
-        does nothing.
-        """
+        """Take a report of the core. `operator` is the user whose command caused it, or ""."""
 
     def stepped(self, old: State, new: State) -> None:
-        """Let a subclass compare the core's states before and after an event, and act on a change.
-
-        The driver calls this after each event, when its effects have been carried out. The default
-        does nothing.
-        """
+        """See the core's states before and after each event, once its effects are carried out."""
 
     def late(self, seconds: float) -> None:
-        """Let a subclass measure the event loop's delay, or do regular work when the core's timer
-        fires.
+        """Act each time the core's timer fires, before the core gets its Tick.
 
-        The driver calls this each time that timer fires, before the core gets its Tick. `seconds`
-        is how long after its due time the timer has fired, and may be 0. The default does nothing.
+        `seconds` is how long after its due time the timer has fired, and may be 0.
         """
 
 
 @frozen_struct
 class World:
-    """A World holds the objects with which the driver carries out the core's effects.
-
-    They send messages to peers, write the record to disk, start and stop the scheduler, run hooks,
-    ask the replication daemon, and write the log.
-    """
+    """The objects with which the driver carries out the core's effects."""
 
     peers: PeerPort
     datagrams: DatagramPort
@@ -164,26 +133,20 @@ class World:
     supervisor: SupervisorPort
     observers: Sequence[Observer] = ()
     replication: ActionPort | None = None
-    # `actions`, if it is set, gets the hooks and probes instead of `supervisor.actions`.
+    # If set, this port gets the hooks and probes instead of `supervisor.actions`.
     actions: ActionPort | None = None
 
 
 @dataclasses.dataclass(slots=True)
 class Waiting:
-    """A Waiting stands for an operator's command that the core has not answered yet.
-
-    It has the future that will get the answer, and the operator's name.
-    """
+    """An operator's command that the core has not answered yet."""
 
     answer: "asyncio.Future[effects.Answer]"
     operator: str
 
 
 class Driver:
-    """A Driver feeds events to the core, holds the core's state, and carries out its effects.
-
-    It implements `EffectHandler` of core/effects.py.
-    """
+    """Feeds events to the core, holds its state, and implements its `EffectHandler`."""
 
     def __init__(
         self,
@@ -197,10 +160,10 @@ class Driver:
         `crashed` is called when a step or an effect has raised an exception.
         It must exit the process.
         """
-        # `own` holds the rules from this member's file alone. `rules` is `own` with the lists and
+        # The rules from this member's file alone are in `own`. `rules` is `own` with the lists and
         # the lease that the pool has agreed on.
         self.own = self.rules = rules
-        # `follow` is called when `rules` change.
+        # Called when `rules` change.
         self.follow: Callable[[Rules], None] | None = None
         self._core = core
         self._crashed = crashed
@@ -209,15 +172,15 @@ class Driver:
         self._inbox: deque[Event] = deque()
         self._busy = False
         self._state: State | None = None
-        self._world: World  # `boot` sets _world.
+        self._world: World  # Set by `boot`.
         self._timer: asyncio.TimerHandle | None = None
-        # _asked is the last answer of `wake_at`. _due is when the timer is due, which is later than
-        # _asked if that answer lay in the past.
+        # The last answer of `wake_at`, and when the timer is due. The timer is due later than asked
+        # if that answer lay in the past.
         self._asked = self._due = Millis(0)
         self._reading_first = False
         self._sends_after_write: dict[int, tuple[effects.Send, ...]] = {}
         self._commands: dict[int, Waiting] = {}
-        # _reload_operator is the user whose reload the core is handling, if any.
+        # The user whose reload the core is handling, if any.
         self._reload_operator = ""
         self._unreported: list[tuple[effects.Emit, str]] = []
         self._next_command = 1
@@ -263,17 +226,13 @@ class Driver:
             self._drain()
 
     def reloaded(self, event: Reloaded, operator: str) -> None:
-        """Pass a reloaded configuration to the core.
-
-        `operator` is the user who asked for the reload. The resulting lines in the history name
-        that user.
-        """
+        """Pass a reloaded configuration to the core. The history will name the user `operator`."""
         self._reload_operator = operator
         self.hear(event)
         self._reload_operator = ""
 
     async def ask(self, command: Callable[[int], Order], operator: str) -> effects.Answer:
-        """Pass an operator's command to the core, wait for the core's answer, and return it.
+        """Pass an operator's command to the core, and return the core's answer.
 
         `command` is called with a new id, and must return the command's event with that id, as in
         `lambda number: Retry(number, because)`. `operator` is the user's name, for the history.
@@ -289,10 +248,7 @@ class Driver:
             self._commands.pop(number, None)
 
     async def until(self, condition: Callable[[State], bool]) -> State:
-        """Wait until the core's state meets `condition`, and return that state.
-
-        Return at once if the present state meets the condition.
-        """
+        """Return the core's state as soon as it meets `condition`, which may be at once."""
         if condition(self.state):
             return self.state
         found: asyncio.Future[State] = self._loop.create_future()
@@ -317,11 +273,7 @@ class Driver:
             self.hear(PersistFailed(newest, because))
 
     def _drain(self) -> None:
-        """Let the core handle all queued events, and then set the timer for its next wake-up.
-
-        The core's reports for the log and the history go to the observers in the next turn of the
-        event loop.
-        """
+        """Let the core handle all queued events, and then set the timer for its next wake-up."""
         self._busy = True
         try:
             while self._inbox:
@@ -354,9 +306,7 @@ class Driver:
     def _follow_rules(self) -> None:
         """Update `self.rules` with the members and the lease that the pool has agreed on.
 
-        If the rules change, pass them to the callback `self.follow`, which updates the rest of the
-        daemon. Call this before the core's effects are carried out, because these may name new
-        members.
+        Call this before the core's effects are carried out, because these may name new members.
         """
         rules = rules_in_force(self.own, self.state)
         if rules is not self.rules:
@@ -373,8 +323,7 @@ class Driver:
     def _end_if_busy(self) -> None:
         """Make the daemon exit if an exception has interrupted the handling of an event.
 
-        Call this in a `finally` block: `_busy` is then still set only after an exception. The
-        core's pending lines for the log and the history are passed on before the exit.
+        Call this in a `finally` block: `_busy` is then still set only after an exception.
         """
         if self._busy:
             self._report()
@@ -469,19 +418,14 @@ class Driver:
     # --- The disk's answers ---
 
     def _written_elsewhere(self, serial: int, failed: str) -> None:
-        """Tell the event loop, from the thread that writes the record, that a write has ended.
-
-        `serial` is the record's number. `failed` says why the write has failed, or is "" after a
-        success.
-        """
+        """Tell the event loop, from the thread that writes the record, that a write has ended."""
         with contextlib.suppress(RuntimeError):  # The loop is closed: nobody waits for the answer.
             self._loop.call_soon_threadsafe(self._written, serial, failed)
 
     def _written(self, serial: int, failed: str) -> None:
-        """Tell the core that its record with the number `serial` is on disk.
+        """Send the messages that waited for the write, and tell the core that the write has ended.
 
-        The messages that had to wait for that write are sent first. If `failed` is not "", drop
-        these messages instead, and tell the core that the write has failed for that reason.
+        If `failed` gives a reason, the write has failed, and these messages are dropped.
         """
         then = self._sends_after_write.pop(serial, ())
         if failed:
@@ -503,11 +447,9 @@ PATIENCE = 1.25
 
 
 class Pulse(Observer):
-    """A Pulse calls a function at regular intervals on the event loop, by default once a second.
+    """Calls the function `look` at regular intervals on the event loop.
 
-    HAD uses this for small regular jobs, such as telling systemd that it is alive. The time of the
-    last call also shows whether the event loop still runs. Create a Pulse inside a running event
-    loop.
+    Create it inside a running event loop.
     """
 
     def __init__(
@@ -529,12 +471,7 @@ class Pulse(Observer):
         return self._loop.time() - self._at < DEAD_AFTER
 
     def beat(self) -> None:
-        """Have the event loop run the daemon's regular checks now, and set the timer for their next
-        run.
-
-        Log a warning if their last run was DEAD_AFTER seconds ago or more, because the daemon was
-        then frozen.
-        """
+        """Have the event loop run the regular checks now, and set the timer for their next run."""
         self.stop()
         now = self._loop.time()
         if self._timer is not None and now - self._at >= DEAD_AFTER:
@@ -551,10 +488,6 @@ class Pulse(Observer):
             self._timer.cancel()
 
     def late(self, seconds: float) -> None:
-        """Start the daemon's regular checks if they are due. `seconds` is not used.
-
-        The driver calls this whenever the core's timer fires, so that the checks need not wake the
-        process themselves.
-        """
+        """Start the regular checks if they are due, while the process is awake anyway."""
         if self._loop.time() - self._at >= self._seconds:
             self.beat()

@@ -15,12 +15,10 @@ STDERR_SECONDS = 0.5  # An exit waits this long for somebody to read stderr.
 
 
 def refuse(problems: Iterable[str], code: int = CONFIGURATION) -> NoReturn:
-    """Print each problem on a line of stderr, and exit this process with `code`."""
     end(code, "".join(f"hadelect: {printable(problem)}\n" for problem in problems))
 
 
 def end(code: int, text: str = "") -> NoReturn:
-    """Write `text` to stderr, and exit this process at once with `code`."""
     to_stderr(text)
     os._exit(code)
 

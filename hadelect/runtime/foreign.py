@@ -45,7 +45,7 @@ GENERAL = re.compile(
 
 
 def find_foreign(spec: ControlleeSpec, state: Sequence[Path], supervisor: int) -> tuple[int, int]:
-    """Find the oldest scheduler on this machine that hadelect did not start.
+    """Find the oldest foreign scheduler on this machine.
 
     Return its start time, in ticks since the boot, and its pid. Return (0, 0) if there is none.
     `state` holds the paths in STATE_FILE, and `supervisor` is the pid of this member's supervisor.
@@ -63,7 +63,7 @@ def find_foreign(spec: ControlleeSpec, state: Sequence[Path], supervisor: int) -
 
 
 class Program:
-    """A Program recognises the processes that run this pool's scheduler.
+    """Recognises the processes that run this pool's scheduler.
 
     It caches paths and users, so create a new one for each search of /proc.
     """
@@ -76,8 +76,7 @@ class Program:
         self._is_general = GENERAL.fullmatch(os.path.basename(self._path)) is not None
 
     def is_foreign_in(self, pid: str, supervisor: int) -> bool:
-        """Return whether the process `pid` runs this pool's scheduler,
-        and hadelect did not start it.
+        """Return whether the process `pid` is a foreign scheduler.
 
         The owner of the process is checked before its memory is read or its paths are followed,
         because a user can make both hang.
@@ -138,7 +137,7 @@ class Program:
 
 
 def _process(pid: str) -> Process:
-    """Read the arguments, environment, directories and open files of a process. Raises OSError."""
+    """Read a process's details from /proc. Raises OSError."""
     pairs = (word.partition("=") for word in _words(pid, "environ"))
     environ = {name: value for name, _, value in pairs}
     # PWD is the directory in which the command was typed. A daemon leaves that directory.
@@ -153,14 +152,11 @@ def _process(pid: str) -> Process:
 
 
 def _words(pid: str, name: str) -> tuple[str, ...]:
-    """Return the strings in the file /proc/`pid`/`name`, which NUL bytes separate."""
     return tuple(map(os.fsdecode, _read(pid, name).split(b"\0")[:-1]))
 
 
 def interpreter_of(path: str) -> str:
-    """Return the path of the interpreter of the script at `path`, or "" if the file
-    is no script.
-    """
+    """Return the path of the script's interpreter, or "" if the file is no script."""
     try:
         with open(path, "rb") as file:
             first = os.fsdecode(file.read(256).partition(b"\n")[0])
@@ -175,11 +171,9 @@ def interpreter_of(path: str) -> str:
 
 
 def is_ours(pid: str, supervisor: int) -> bool:
-    """Return whether the search for schedulers that hadelect did not start must skip the process
-    `pid`.
+    """Return whether the process descends from `supervisor` or is in a cgroup of hadelect.
 
-    That is so if the process is in a cgroup of hadelect, descends from the process `supervisor`, is
-    in another PID namespace, or has just exited.
+    Also return True if the process is in another PID namespace, or has just exited.
     """
     try:
         if os.readlink(f"/proc/{pid}/ns/pid") != os.readlink("/proc/self/ns/pid"):
@@ -213,17 +207,11 @@ CONFIRM_MS = 1_000  # After a search with a new result, the next search comes so
 
 
 class ForeignWatch:
-    """A ForeignWatch regularly searches this machine for a scheduler that hadelect
-    did not start.
-    """
+    """Searches regularly, and tells the core when a foreign scheduler appears or exits."""
 
     def __init__(
         self, config: Callable[[], Config], hear: Callable[[ForeignControllee], None]
     ) -> None:
-        """Prepare the regular search for a scheduler on this machine that hadelect did not start.
-
-        `hear` gets an event for the core whenever such a scheduler has appeared or has exited.
-        """
         self._config = config
         self._hear = hear
         self._seen = self._told = (0, 0)
@@ -231,11 +219,7 @@ class ForeignWatch:
         self._looks = False
 
     def look(self) -> None:
-        """Begin a background search for a scheduler that hadelect did not start, if a search is
-        due.
-
-        Call this about once a second.
-        """
+        """Begin a search in the background, if one is due. Call this about once a second."""
         if self._looks or boottime_ms() < self._due:
             return
         self._looks = True
@@ -269,11 +253,7 @@ class ForeignWatch:
 
 
 def scheduler_of(config: Config) -> ControlleeSpec:
-    """Return the scheduler's command line and other settings, for recognising its processes.
-
-    The result is `config.controllee`. On a witness, which starts no scheduler itself, the
-    scheduler's command line from hadelect.conf is filled in.
-    """
+    """Return the scheduler's settings with its command line, even on a witness, which runs none."""
     spec = config.controllee
     return replace(spec, argv=config.witnessed_argv) if config.witness else spec
 
@@ -285,18 +265,12 @@ def scheduler_of(config: Config) -> ControlleeSpec:
 
 
 class RivalWarner(Observer):
-    """A RivalWarner warns if this member becomes the leader while a peer runs another failover
-    daemon, such as HTCondor's condor_had.
-    """
+    """Warns if this member becomes the leader while a peer runs another failover daemon."""
 
     def __init__(
         self, found: Callable[[], Mapping[Name, str]], warn: Callable[[str], None]
     ) -> None:
-        """Create an observer that calls `warn` when this member becomes the leader.
-
-        `found` returns a warning for each peer at whose port another failover daemon, such as
-        condor_had, answers. `warn` is called once for each of these peers.
-        """
+        """Take `found`, which returns a warning for each peer at whose port a rival answers."""
         self._found = found
         self._warn = warn
 

@@ -28,20 +28,17 @@ from hadelect.runtime.telemetry.metrics import Metrics
 from hadelect.runtime.threads import in_a_daemon_thread
 from hadelect.supervisor.linux import set_timer_slack
 
-# IDLE_SLIP_MS is how much the kernel may delay the timers of gRPC's threads. gRPC starts these
-# threads with its first server. After each message they poll for more work ten times. A delay of
-# 250 ms would save another seventh of the CPU time at rest. But on a busy machine, about one
-# message in some thousand is only noticed at such a poll.
+# How much the kernel may delay the timers of gRPC's threads. gRPC starts these threads with its
+# first server. After each message they poll for more work ten times. A delay of 250 ms would save
+# another seventh of the CPU time at rest. But on a busy machine, about one message in some thousand
+# is only noticed at such a poll.
 IDLE_SLIP_MS = 50
 SOCKET_CHECK_SECONDS = 2.0  # The server checks this often whether its Unix socket exists.
 SERVICES = ("", ELECTION, "hadelect.v1.Control")
 
 
 class Server:
-    """A Server is HAD's gRPC server, which answers other members, operators and health checks.
-
-    It listens nowhere at first. Add the ports to its attribute `grpc` before calling `start`.
-    """
+    """Listens nowhere at first. Add the ports to the attribute `grpc` before calling `start`."""
 
     def __init__(
         self, peers: Peers, commands: Commands, control: ControlServicer, metrics: Metrics
@@ -54,8 +51,7 @@ class Server:
         set_timer_slack(IDLE_SLIP_MS)
         self.grpc = self._build()
         set_timer_slack(0)
-        # _second is another server, which listens at the Unix socket after the first socket was
-        # deleted.
+        # The server that listens at the Unix socket after the first socket was deleted.
         self._second: grpc.aio.Server | None = None
 
     def _build(self) -> grpc.aio.Server:
@@ -80,8 +76,7 @@ class Server:
         await self.grpc.start()
 
     async def keep_socket(self, path: Path, note: Callable[[str], None]) -> None:
-        """Create the Unix socket `path` again whenever it has been deleted, until the task is
-        cancelled.
+        """Create the Unix socket again whenever it has been deleted, until the task is cancelled.
 
         `note` gets a line for the log each time. A disk that hangs blocks only this task.
         """
@@ -100,7 +95,6 @@ class Server:
                 note(f"HAD_CONTROL_SOCKET: {path} was deleted, and is there again")
 
     async def health(self, *, serving: bool) -> None:
-        """Set whether the standard gRPC health service answers SERVING or NOT_SERVING."""
         status = HealthCheckResponse.SERVING if serving else HealthCheckResponse.NOT_SERVING
         for service in SERVICES:
             await self._health.set(service, status)

@@ -54,7 +54,7 @@ from hadelect.runtime.clock import boottime_ms
 from hadelect.runtime.memory import config_from, config_to
 
 KNOWN = "lock.id"  # This file in HAD_STATE_DIR has the id of the lock that this member uses.
-FORMAT = 2  # This is the format of the files list-….json.
+FORMAT = 2  # The format of the files list-….json.
 # The directory is listed up to so many times, because during a rename a listing may lack both
 # names.
 TRIES = 5
@@ -68,7 +68,6 @@ class LockError(OSError):
 
 
 def name_of(state: LockState) -> str:
-    """Return the file name that encodes this state of the lock."""
     holder = FREE if state.holder is None else quote(state.holder, safe="")
     term, number = state.config
     lasts = f"term-{state.term}_lease-{state.lease_ms}"
@@ -88,21 +87,12 @@ def lock_state_in(name: str) -> LockState | None:
 
 
 def mark_name_of(state: LockState) -> str:
-    """Return the name of the file that stores `state.mark` on the shared disk, such as
-    "mark-65.0_by-65_9e2…".
-
-    The name has all the data: in which term, and on which files, a scheduler was last started.
-    """
     mark = state.mark
     return f"mark-{mark.term}.{mark.number}_by-{state.marked_by}_{mark.state_id}"
 
 
 def marks_in(names: list[str]) -> list[LockState]:
-    """Parse the state marks among these file names, and return them with the oldest first.
-
-    A state mark says in which term a scheduler was last started. There is usually only
-    one such file.
-    """
+    """Parse the state marks among these file names, oldest first. There is usually only one."""
     found = sorted(
         (int(it[1]), int(it[2]), int(it[3]), it[4]) for it in map(MARK.fullmatch, names) if it
     )
@@ -130,18 +120,14 @@ def write_whole(place: Path, text: str) -> None:
 
 
 class LockDirectory:
-    """A LockDirectory is the lock's directory on the shared disk.
-
-    It also stores, on this member's own disk, the id of the lock that the pool uses.
-    """
+    """The lock's directory on the shared disk, and the lock's id on this member's own disk."""
 
     def __init__(self, lock_file: Path, state_dir: Path) -> None:
         self.path = lock_file.with_name(f"{lock_file.name}.d")
         self._known = state_dir / KNOWN
 
     def known(self) -> str:
-        """Return the stored id of the pool's lock, or "" if this member has never learned
-        of a lock.
+        """Return the stored id of the pool's lock, or "" if this member has never seen a lock.
 
         The file is read each time, because an operator may change it at any time.
         """
@@ -159,8 +145,7 @@ class LockDirectory:
             return []
 
     def make(self, why: str) -> None:
-        """Create the lock's directory with a free lock in it,
-        unless the directory has files already.
+        """Create the lock's directory with a free lock, unless the directory has files already.
 
         This takes one atomic rename, because two members may try it at once. `why` is written into
         the file that has the lock's id.
@@ -180,9 +165,8 @@ class LockDirectory:
     def create(self, why: str) -> None:
         """Carry out `hadelect lock create`: make the lock on the shared disk, unless it exists.
 
-        In both cases, store the lock's id on this member's own disk. `why` is a remark for people,
-        which is stored with a new lock. Raises LockError if the lock's directory exists but is
-        damaged.
+        In both cases, store the lock's id on this member's own disk. Raises LockError if the lock's
+        directory exists but is damaged.
         """
         self.make(why)
         lock = id_in(self.names())
@@ -193,17 +177,13 @@ class LockDirectory:
 
 
 def id_in(names: list[str]) -> str:
-    """Return the one name in `names` that begins with "id-", or "" if there is none or more than
-    one.
-
-    `names` lists the lock's directory on the shared disk. That file name is the lock's id.
-    """
+    """Return the lock's id among these file names, or "" if there is none or more than one."""
     found = [name for name in names if name.startswith("id-")]
     return found[0] if len(found) == 1 else ""
 
 
 class RollCall:
-    """A RollCall checks that all head nodes see the same shared directory, before a lock is made.
+    """Checks that all head nodes see the same shared directory, before a lock is made.
 
     Each head node keeps rewriting a file of its own beside the place of the lock. A member that
     sees such a file change knows that its writer sees the same directory.
@@ -220,13 +200,10 @@ class RollCall:
         self._has_called = False
 
     def waits_for(self) -> list[str]:
-        """Return the head nodes that keep this member from creating a new pool's lock, or [] if it
-        may create it.
+        """Rewrite our file, and return the head nodes whose file we have not yet seen change.
 
-        These are the head nodes that have not yet shown that they see the same shared directory. A
-        head node shows that by rewriting a test file there, as each call of this method does. When
-        all have shown it, the first head node in HAD_LIST gets [], and the others get the name of
-        that head node.
+        When all files have changed, the first head node in HAD_LIST gets [], and may create the
+        lock. The others get the name of that head node.
         """
         self._has_called = True
         self._files[self._me].write_text(secrets.token_hex(8))
@@ -243,17 +220,14 @@ class RollCall:
         return self._first_seen.setdefault(name, content) != content
 
     def end(self) -> None:
-        """Remove the test file with which this member showed that it sees the shared directory.
-
-        Call this when the lock exists, because the file is needed only to make the lock.
-        """
+        """Remove this member's file. Call this when the lock exists."""
         if self._has_called:
             self._files[self._me].unlink(missing_ok=True)
             self._has_called = False
 
 
 class LockFiles:
-    """A LockFiles does the file operations on the shared disk that the core's `Lock` asks for.
+    """Does the file operations on the shared disk that the core's `Lock` asks for.
 
     Every method may raise OSError, and may block for ever.
     """
@@ -282,11 +256,9 @@ class LockFiles:
         assert_never(request)
 
     def lacks_state(self) -> str:
-        """Return why the scheduler's state seems to be missing on this machine, or "" if it seems
-        to be there.
+        """Return why the scheduler's state seems to be missing on this machine, or "".
 
-        The reason is a file system that is not mounted, or a path in STATE_FILE that does not exist
-        or cannot be read. If STATE_FILE is not set, only the file system of the lock is checked.
+        If STATE_FILE is not set, only the file system of the lock is checked.
         """
         # The result keeps a scheduler from starting even when this member needs no lock.
         places = self._config.state_files
@@ -369,9 +341,7 @@ class LockFiles:
         self._lock.make(f"made by {self._config.me.name}")
 
     def _touch(self) -> None:
-        """Create and remove a trial file beside the lock.
-        Raises LockError if writing is refused.
-        """
+        """Create and remove a trial file beside the lock. Raises LockError if that is refused."""
         trial = self.directory / f"trial-{quote(self._config.me.name, safe='')}"
         try:
             trial.touch()
@@ -385,9 +355,7 @@ class LockFiles:
                 raise LockError(f"{why}: mount it writable for this user") from error
 
     def _rename(self, old: LockState, new: LockState) -> bool:
-        """Rename the lock's file from state `old` to `new`. Return False if the old
-        name is gone.
-        """
+        """Rename the lock's file from `old` to `new`. Return False if the old name is gone."""
         has_new_mark = mark_name_of(old) != mark_name_of(new)
         try:
             if has_new_mark:
@@ -400,10 +368,8 @@ class LockFiles:
         return True
 
     def _store_mark(self, old: LockState, new: LockState) -> None:
-        """Store `new.mark`, which says in which term a scheduler was last started, on the shared
-        disk.
+        """Store `new.mark` on the shared disk, before the lock is changed from `old` to `new`.
 
-        `old` and `new` are the lock before and after a change that this member is about to make.
         Raises FileNotFoundError if it finds that another member has changed the lock meanwhile. On
         a full disk, the mark may be left out without an error.
         """
@@ -450,7 +416,7 @@ class LockFiles:
 
 
 class LockPort:
-    """A LockPort makes the lock on the shared disk look like a peer to the core.
+    """Makes the lock on the shared disk look like a peer to the core.
 
     It takes the core's messages to the peer `LOCK`, does the file operations in a thread, and
     returns the answers as events.
@@ -474,10 +440,7 @@ class LockPort:
             self._changed.notify()
 
     def close(self, timeout: float) -> None:
-        """Stop the lock's thread after it has handled the queued messages, such as a resignation.
-
-        Wait at most `timeout` seconds.
-        """
+        """Let the thread handle the queued messages and end. Wait at most `timeout` seconds."""
         with self._changed:
             self._ends = True
             self._changed.notify()
@@ -512,11 +475,10 @@ class LockPort:
 def lock_port(
     config: Config, found: Record | None, hear: Callable[[Event], None]
 ) -> LockPort | None:
-    """Return the object through which the core uses the lock on the shared disk, or None if the
-    pool is not in mode lock.
+    """Return the core's port to the lock, or None if the pool is not in mode lock.
 
-    `hear` gets the lock's answers as events. `found` is the record that an earlier HAD has written
-    here since the last boot, or None. It is needed because that HAD may have held the lock.
+    `found` is the record that an earlier HAD has written here since the last boot, or None. It is
+    needed because that HAD may have held the lock.
     """
     if config.arbitration != "lock" or config.lock_file is None:
         return None

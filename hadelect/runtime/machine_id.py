@@ -12,13 +12,12 @@ from functools import cache
 from hadelect.supervisor import netlink
 
 DIGITS = 12
-LOCALLY_ASSIGNED = 0x02  # This is a bit in the first byte of a hardware address.
+LOCALLY_ASSIGNED = 0x02  # A bit in the first byte of a hardware address.
 PORT_BYTES = 8  # Only the end of an InfiniBand address stays the same after a reboot.
 
 
 @cache
 def machine_id() -> str:
-    """Return this machine's id, which is a short hash of a network card's hardware address."""
     try:
         address = lasting_address(netlink.devices())
     except OSError:

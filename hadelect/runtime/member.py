@@ -75,12 +75,7 @@ FAREWELL_SECONDS = 0.5
 
 
 class SupervisorLink(SupervisorPort, Protocol):
-    """A SupervisorLink is a member's connection to its supervisor.
-
-    Through it, the member starts and stops the scheduler, runs hooks, and passes on the peers'
-    addresses and a reloaded configuration. SupervisorClient implements it. Tests use an
-    implementation that starts no processes.
-    """
+    """A member's connection to its supervisor: SupervisorClient, except in tests."""
 
     fence_kind: str
     prelude: tuple[str, ...]
@@ -92,25 +87,20 @@ class SupervisorLink(SupervisorPort, Protocol):
 
 @frozen_struct
 class MemberDeps:
-    """A MemberDeps holds what the process, or a test, gives to a Member besides its configuration.
+    """What the process, or a test, gives to a Member besides its configuration."""
 
-    The main fields are the function that exits the process after a bug, the connection to systemd,
-    and the function that reads hadelect.conf again for a reload.
-    """
-
-    crashed: Callable[[], None]
+    crashed: Callable[[], None]  # Exits the process after a bug.
     systemd: Notifier
     core: driver.Core = member
     look: Lookup = lookup
-    # `read` reads the configuration again for a reload. It may raise ConfigError.
+    # Reads the configuration again for a reload. It may raise ConfigError.
     read: Callable[[], Config] | None = None
-    # `stand_in` is the command that starts a temporary replication daemon for the leader's last
-    # copy.
+    # The command that starts a temporary replication daemon for the leader's last copy.
     stand_in: tuple[str, ...] = ()
 
 
 class PeersAndLock:
-    """A PeersAndLock delivers the core's messages to other members, or to the lock of mode lock."""
+    """Delivers the core's messages to other members, or to the lock of mode lock."""
 
     def __init__(self, peers: Peers, lock: LockPort | None) -> None:
         self._peers = peers
@@ -127,7 +117,7 @@ class PeersAndLock:
 
 
 class Member:
-    """A Member owns all parts of one running HAD, and connects them with each other.
+    """Owns and connects all parts of one running HAD.
 
     Create it inside a running event loop. Then call `start`, `boot`, `run` and `stop`,
     in this order.
@@ -420,9 +410,8 @@ class Member:
     def hear(self, event: Event) -> None:
         """Pass an event to the core.
 
-        The event that a hook has ended may be passed on later. That happens if hadelect has a
-        built-in step for this scheduler (HAD_SCHEDULER) that must run after the hook. The core then
-        gets the event when that step is over.
+        The event that a hook has ended is held back while a built-in step for this scheduler
+        (HAD_SCHEDULER) runs after the hook.
         """
         actions = self._service.actions if self._service else None
         if not (actions and isinstance(event, ActionFinished) and actions.takes(event)):
@@ -440,13 +429,10 @@ class Member:
         return self._http.port if self._http is not None else None
 
     def note(self, text: str, *, warning: bool = False) -> None:
-        """Write one line to the log, as information or as a warning."""
         (self.log.warning if warning else self.log.info)(text)
 
     def output(self, stream: str, line: str) -> None:
-        """Log one line of output from the scheduler, from a hook or probe,
-        or from the supervisor.
-        """
+        """Log one line of output from the scheduler, a hook, a probe or the supervisor."""
         name = self.rules.identity.controllee
         self.log.output(stream if stream == "supervisor" else f"{name} {stream}", line)
 
@@ -463,12 +449,7 @@ class Member:
     # --- Callbacks that connect the parts ---
 
     def _on_pulse(self) -> None:
-        """Do the checks that are due about once a second.
-
-        Tell systemd that the daemon is alive, close silent connections, search for a scheduler that
-        hadelect did not start, notice that a split may have ended, and tell the core if the disk
-        hangs.
-        """
+        """Do the checks that are due about once a second."""
         if self._systemd.watchdog_seconds is not None:
             self._systemd.watchdog()
         if self.driver.state.role is Role.PRE or self.driver.state.ending:
@@ -481,11 +462,9 @@ class Member:
             self.driver.disk_hangs(f"the disk has not answered for {busy:.0f} s")
 
     async def _make_way(self, to: str, because: str) -> bool:
-        """Ask the core for a planned move to the head node `to`, because this leader cannot serve
-        users.
+        """Ask the core for a planned move, because this leader cannot serve users.
 
-        `because` names the trouble, such as a missing service address. Return whether the core has
-        agreed.
+        Return whether the core has agreed.
         """
         answer = await self.driver.ask(
             lambda number: MakeWay(number, Name(to), because), "hadelect"
@@ -497,21 +476,13 @@ class Member:
             self.hear(KilledStopFound(stop))
 
     def _our_hello(self) -> Hello:
-        """Return the first message that this member sends on a new connection to a peer.
-
-        It names the pool, its members and its mode, and hadelect's version. Once the core runs, it
-        also has this member's role and the agreed configuration.
-        """
         if self._supervisor is None:
             return self._hello
         state = self.driver.state
         return replace(self._hello, role=role_to_tell(state), config=state.record.config)
 
     def _follow(self, rules: Rules) -> None:
-        """Pass new rules to all parts that have a copy of the rules.
-
-        The rules change when the pool agrees on other members or another lease, and at a reload.
-        """
+        """Pass new rules to all parts that have a copy of the rules."""
         former: tuple[Name, ...] = ()
         if rules.identity.arbitration is Arbitration.NONE:
             # During a network split, both sides may have removed each other from the pool. So a
@@ -543,7 +514,6 @@ class Member:
         return self._supervisor is not None and self._supervisor.fence_kind == "subreaper"
 
     def _on_started(self) -> None:
-        """Make the gRPC health service answer SERVING, because the member has finished starting."""
         self._start_task(self._server.health(serving=True))
 
     def _start_task(self, part: Any) -> None:

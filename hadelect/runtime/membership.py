@@ -1,5 +1,4 @@
-"""Builds the core's Rules, and decides which list of head nodes and witnesses a starting member
-uses.
+"""Builds the core's Rules, and decides which head nodes and witnesses a starting member uses.
 
 The member uses the list that is stored on its disk, which is called the list in force.
 hadelect.conf only proposes a list.
@@ -37,12 +36,10 @@ from hadelect.supervisor.spec import ConfigurationError
 
 @frozen_struct
 class Membership:
-    """A Membership holds the head nodes and witnesses with which a member starts, and the hosts and
-    ports of its peers.
-    """
+    """The head nodes and witnesses with which a member starts."""
 
     voters: Voters
-    addresses: tuple[Address, ...]  # `addresses` has every voter except this member.
+    addresses: tuple[Address, ...]  # Of every voter except this member.
 
 
 def proposed(config: Config) -> Voters:
@@ -114,11 +111,11 @@ def in_force(config: Config, store: Store | Preview) -> Membership:
 
 
 def own_rules(config: Config, record: Record | None, voters: Voters) -> Rules:
-    """Return the rules to give to the core at a start or a reload, made from `config`.
+    """Return the rules to give to the core at a start or a reload.
 
-    If `record` has a list of members that the pool has agreed on, the result has the members from
-    hadelect.conf, and the core itself replaces them by the agreed ones. Otherwise the result has
-    the members in `voters`, the list that was read from this member's disk at the start.
+    If `record` has an agreed list, the result has the members from hadelect.conf, and the core
+    itself replaces them by the agreed ones. Otherwise the result has the members in `voters`, the
+    list that was read from this member's disk at the start.
     """
     if record is not None and record.config is not None:
         rules = rules_of(config)
@@ -147,10 +144,7 @@ def file_of(config: Config) -> PoolSettings:
 
 
 def warning_if_lists_differ(wanted: Voters, voters: Voters) -> str:
-    """Return a warning if two lists of head nodes and witnesses differ, or "" if they are equal.
-
-    `wanted` is the list in hadelect.conf. `voters` is the list that this member really uses.
-    """
+    """Return a warning if the list in hadelect.conf (`wanted`) is not the list in force, or ""."""
     if wanted == voters:
         return ""
     return (
@@ -214,9 +208,8 @@ def rules_of(
 def actions_of(config: Config) -> tuple[ActionKind, ...]:
     """Return the kinds of hooks and probes that the core must run under this configuration.
 
-    These are the kinds that have a command in the configuration. On a head node with HAD_SCHEDULER,
-    the result always has PRE_START, PRE_STOP, POST_STOP and CHECK too, because hadelect does
-    built-in work for that scheduler at these points.
+    With HAD_SCHEDULER, some kinds run even without a command, because hadelect does built-in work
+    for that scheduler at these points.
     """
     kinds = [ActionKind(key) for key, _ in config.actions]
     if config.scheduler and not config.witness:
@@ -244,9 +237,6 @@ def check_digest(config: Config) -> str:
 
 
 def _how_to_take_the_list() -> str:
-    """Return advice for the operator on how to replace the stored list of members by the list in
-    hadelect.conf.
-    """
     return (
         f"if all other members run with that list already, stop this one, type `{HADELECT} had"
         " --reset-membership` and start it; else stop all members, type it on each, then start them"

@@ -1,5 +1,4 @@
-"""Encodes and decodes the JSON in election.record, the file with a member's record and list of
-members.
+"""Encodes and decodes election.record, the file with a member's record and list of members.
 
 The JSON keys never change, even if a field is renamed in the code. So a key may differ from the
 name of its field in Record.
@@ -18,7 +17,7 @@ from hadelect.supervisor import double_slot_file
 # tests/formats. If releases with an older number may still read the file, write that number as
 # `readable_by`.
 FORMAT = 5
-# SINCE has the fields of Record that format 1 lacks, each with the first format that has it.
+# The fields of Record that format 1 lacks, each with the first format that has it.
 SINCE = {
     "file_lease_ms": 2,
     "drained_because": 2,
@@ -33,7 +32,7 @@ TERMS = ("term", "led", "promised_term", "planned_end")  # These fields of Recor
 
 @frozen_struct
 class Voters:
-    """A Voters holds the names of the pool's head nodes (`members`) and of its witnesses."""
+    """The names of the pool's head nodes (`members`) and of its witnesses."""
 
     members: tuple[Name, ...]
     witnesses: tuple[Name, ...] = ()
@@ -41,21 +40,15 @@ class Voters:
 
 @frozen_struct
 class Memory:
-    """A Memory is the content of the file election.record.
-
-    It has the names of the head nodes and witnesses, the member's record, and the kernel's id of
-    the boot in which the file was written.
-    """
+    """The content of the file election.record."""
 
     voters: Voters
-    boot_id: str
-    record: Record | None  # `record` is None if this member has never written a record.
+    boot_id: str  # The kernel's id of the boot in which the file was written.
+    record: Record | None  # None if this member has never written a record.
 
 
 def voters_of(record: Record | None) -> Voters | None:
-    """Return the voters' list that the pool has agreed on, or None if the record has
-    no such list.
-    """
+    """Return the voters' list that the pool has agreed on, or None if the record has none."""
     if record is None or record.config is None:
         return None
     return Voters(record.config.now.members, record.config.now.witnesses)
@@ -145,18 +138,13 @@ def _mark(stored: Any) -> StateMark | None:
 
 
 def config_to(config: PoolConfig) -> dict[str, Any]:
-    """Return as a JSON object what the pool has agreed on, such as the head nodes, the witnesses
-    and the lease.
-    """
+    """Return the pool's agreed configuration as a JSON object."""
     now = config.now
     return {"members": now.members, "witnesses": now.witnesses, "agreed": _agreed(config)}
 
 
 def config_from(body: dict[str, Any]) -> PoolConfig:
-    """Parse the pool's agreed configuration from the JSON object that `config_to` has made.
-
-    Raises KeyError, TypeError or ValueError if the object is damaged.
-    """
+    """Reverse `config_to`. Raises KeyError, TypeError or ValueError if the object is damaged."""
     return _config(body["agreed"], Voters(_names(body["members"]), _names(body["witnesses"])))
 
 
@@ -190,8 +178,7 @@ def _agreed(config: PoolConfig) -> dict[str, Any]:
 
 
 def _machines(settings: PoolSettings) -> dict[str, Any]:
-    """Return {"machines": [[index, machine id], …]} for the stored JSON, or {} if the list is
-    empty.
+    """Return {"machines": [[index, machine id], …]}, or {} if the list is empty.
 
     There is an entry only if two machines have used the same member name. It says which machine may
     use the name at that index of `settings.voters`. Earlier releases ignore this key.

@@ -27,26 +27,20 @@ from hadelect.runtime.threads import NoThreadError, in_a_daemon_thread
 from hadelect.schedulers.table import program_of
 
 UNKNOWN = "its first check is under way"
-# These are the pauses until the next check, for each result of the last check.
+# The pauses until the next check, for each result of the last check.
 UNKNOWN_SECONDS, UNREADY_SECONDS, READY_SECONDS = 1.0, 5.0, 30.0
 LEADER_SECONDS = 3.0
 START_SECONDS = 5.0  # The pause between two checks of what a failover needs.
 DISK_SECONDS = 10.0  # A disk that is silent for so long is reported.
 
-# A Tell gets the reason why this member is not ready, or "" if it is ready.
+# Gets the reason why this member is not ready, or "" if it is ready.
 Tell = Callable[[str], None]
-# A HandOver gets a successor's name and a reason. It returns whether the core has agreed.
+# Gets a successor's name and a reason, and returns whether the core has agreed.
 HandOver = Callable[[str, str], Awaitable[bool]]
 
 
 class Readiness:
-    """A Readiness collects the reasons why this member is not ready, and tells the core one of
-    them.
-
-    Reasons come, for example, from <X>_READY and from the check of the service address. A reason
-    that prevents a planned move to this member is preferred to the others. The core is told only
-    when the chosen reason changes.
-    """
+    """Collects the reasons why this member is not ready, and tells the core the gravest one."""
 
     def __init__(self, hear: Callable[[Event], None]) -> None:
         self._hear = hear
@@ -56,19 +50,13 @@ class Readiness:
         """Return a new function with which the caller reports why this member is not ready.
 
         Each call of that function replaces the caller's previous reason, and "" withdraws it. If
-        `unable` is set, these reasons are so serious that they also prevent a planned move to this
-        member.
+        `unable` is set, these reasons also prevent a planned move to this member.
         """
         self._reasons.append(ReadinessChanged("", unable, name.value))
         return partial(self._tell, len(self._reasons) - 1)
 
     def add_graded_source(self) -> Callable[[ReadinessChanged], None]:
-        """Return a new function with which the caller reports why this member is not ready.
-
-        Each call of that function replaces the caller's previous reason. Its argument has the
-        reason, or "", and says in `is_unable` whether the reason also prevents a planned move to
-        this member.
-        """
+        """Like `add_source`, but each report has its own name and its own `is_unable`."""
         self._reasons.append(ReadinessChanged(""))
         return partial(self._set, len(self._reasons) - 1)
 
@@ -95,10 +83,8 @@ async def keep_asking(
 ) -> None:
     """Check again and again whether this head node is ready, until the task is cancelled.
 
-    Each result goes to `tell`: why the head node is not ready, or "". The command <X>_READY runs
-    only on a standby. The leader only checks whether its scheduler lacks data that another head
-    node has, as with an empty HTCondor collector. If so, it calls `hand_over` with that head node
-    and the reason.
+    The command <X>_READY runs only on a standby. The leader only checks whether its scheduler lacks
+    data that another head node has, as with an empty HTCondor collector. If so, it hands over.
     """
     if _is_asked(config()):
         tell(UNKNOWN)
@@ -157,12 +143,7 @@ async def _keep_checking(
 
 
 async def _leave_if_cold(config: Config, tell: Tell, hand_over: HandOver) -> None:
-    """Hand over if this leader's scheduler lacks data that it would have on another head node.
-
-    An example is a negotiator whose own HTCondor collector knows no slots or no idle jobs. `tell`
-    gets that as the reason why this member is not ready, or "" if nothing is lacking.
-    `hand_over(name, reason)` is called for each better head node, until it returns True.
-    """
+    """Hand over if this leader's scheduler lacks data that it would have on another head node."""
     better, because = await _warmer_members(config)
     if better:  # Check again: a user's first jobs reach one collector a moment before the other.
         await asyncio.sleep(LEADER_SECONDS)
@@ -176,9 +157,7 @@ async def _leave_if_cold(config: Config, tell: Tell, hand_over: HandOver) -> Non
 async def _warmer_members(config: Config) -> tuple[list[Address], str]:
     """Return the head nodes on which the scheduler would have data that it lacks here, and why.
 
-    An example is a head node whose HTCondor collector knows slots and idle jobs, while the
-    collector here does not. The list is empty if the scheduler lacks nothing, or if the check
-    fails.
+    The list is empty if the scheduler lacks nothing, or if the check fails.
     """
     ask = partial(program_of(config.controllee).warmer_members, config.me, config.members)
     try:

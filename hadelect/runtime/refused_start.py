@@ -11,14 +11,12 @@ FILE = "refused"  # This file is in HAD_STATE_DIR. It has one problem on each li
 
 
 def note(state_dir: Path, problems: Iterable[str]) -> None:
-    """Store the problems because of which HAD refuses to start. Errors are ignored."""
     with contextlib.suppress(OSError):
         text = "".join(f"{problem}\n" for problem in problems)
         (state_dir / FILE).write_text(text, errors="backslashreplace")
 
 
 def forget(state_dir: Path) -> None:
-    """Delete the stored reasons of an earlier refused start. Errors are ignored."""
     with contextlib.suppress(OSError):
         (state_dir / FILE).unlink()
 

@@ -35,10 +35,7 @@ _TLS = ("HAD_TLS_CERT", "HAD_TLS_KEY", "HAD_TLS_CA")
 
 @frozen_struct
 class Difference:
-    """A Difference describes one variable whose value a reload has found to be changed.
-
-    It may be shown to anybody, because the values of private variables are masked.
-    """
+    """A changed variable. Anybody may see it, because private values are masked."""
 
     name: str
     old: str
@@ -51,11 +48,7 @@ class Difference:
 
 
 def outcome(change: Change) -> str:
-    """Return what a reload did with a changed variable: "applied", "needs a restart", "kept" or
-    "refused".
-
-    `change` says what a new value of that variable needs to take effect, such as a restart.
-    """
+    """Return, in words, what a reload did with a changed variable."""
     match change:
         case Change.LIVE:
             return "applied"
@@ -69,11 +62,9 @@ def outcome(change: Change) -> str:
 
 
 def remedy(change: Change) -> str:
-    """Return what an operator must do so that a changed variable takes effect, or "" if the reload
-    has applied it.
+    """Return what an operator must do so that a change takes effect, or "" if nothing is needed.
 
-    `change` says what a new value of that variable needs, such as a restart. The result is made to
-    be appended to "needs a restart", "kept" or "refused", so it begins with a space or a colon.
+    The result is appended to the result of `outcome`, so it begins with a space or a colon.
     """
     match change:
         case Change.LIVE:
@@ -96,9 +87,7 @@ def remedy(change: Change) -> str:
 
 
 def differences(old: Config, new: Config) -> tuple[Difference, ...]:
-    """Return the variables whose values differ between two configurations,
-    in the schema's order.
-    """
+    """Return the variables whose values differ, in the schema's order."""
     other_controllee = old.controllee.name != new.controllee.name
     changes = {
         row.name.replace("<X>", old.controllee.name): row.change
@@ -126,8 +115,7 @@ def differences(old: Config, new: Config) -> tuple[Difference, ...]:
 
 
 def with_agreed_lists(config: Config, new: Config) -> Config:
-    """Return `config` with HAD_LIST and HAD_WITNESS_LIST taken from `new`, but only in
-    `config.values`.
+    """Copy HAD_LIST and HAD_WITNESS_LIST from `new`, but only into `config.values`.
 
     `values` has the variables as strings, which the next reload compares with the file. Call this
     when the pool has agreed on the lists of `new`, so that they are not reported as changed again.
@@ -141,9 +129,7 @@ def with_agreed_lists(config: Config, new: Config) -> Config:
 
 
 def reloaded(old: Config, new: Config) -> Config:
-    """Return the new configuration, but with the old value of each variable that a running daemon
-    cannot change.
-    """
+    """Return `new`, but with the old value of each variable that a running daemon cannot change."""
     applied = (Change.LIVE, Change.NEXT_START)
     kept = {item.name for item in differences(old, new) if item.change not in applied}
     program = new.controllee if _starts_program(old, new) else old.controllee
@@ -224,36 +210,34 @@ PAUSE_SECONDS = 0.1  # This pause between two reloads keeps the parser from usin
 
 @frozen_struct
 class Found:
-    """A Found holds the new configuration of a reload, with its certificate and its opened log.
+    """The new configuration of a reload, with its certificate and its opened log.
 
     Everything in it has been checked, so it can be applied without reading any file.
     """
 
-    config: Config  # `config` is the configuration as the files have it.
-    # `merged` is `config` with the old values of the variables that need a restart or the pool's
-    # agreement.
+    config: Config  # As the files have it.
+    # With the old values of the variables that need a restart or the pool's agreement.
     merged: Config
     differences: tuple[Difference, ...]
     pair: KeyPair | None
     log: log.Sink
-    # `program` is the scheduler's command line, environment and user for its next start. It is None
-    # if these have not changed.
+    # The scheduler's command line, environment and user for its next start, or None if these have
+    # not changed.
     program: Body | None = None
 
 
 @frozen_struct
 class Outcome:
-    """An Outcome is the result of a reload: the changed variables, or why it was refused."""
+    """The result of a reload: the changed variables, or why it was refused."""
 
     differences: tuple[Difference, ...] = ()
-    # If `problems` is not empty, the reload was refused, and the old configuration stays in force.
+    # If there are any, the reload was refused, and the old configuration stays in force.
     problems: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
     operator: str = ""
 
     def with_agreed_lists(self) -> "Outcome":
-        """Return this result of a reload with the changes of HAD_LIST and HAD_WITNESS_LIST marked
-        as applied.
+        """Return this result with the changes of HAD_LIST and HAD_WITNESS_LIST marked as applied.
 
         Call this when the pool has already agreed on the lists that hadelect.conf has.
         """
@@ -274,7 +258,7 @@ class Outcome:
 
 
 class Reloadable(Protocol):
-    """A Reloadable is the interface that HAD and the replication daemon implement to be reloaded.
+    """What HAD and the replication daemon implement to be reloaded.
 
     A Reloader calls `reloading` when a reload begins. It then calls `adopt` with the new
     configuration, or `refuse_reload` with the problems.
@@ -283,7 +267,7 @@ class Reloadable(Protocol):
     @property
     def config(self) -> Config: ...
     @property
-    def alone(self) -> bool: ...  # `alone` is true if the pool has no other member.
+    def alone(self) -> bool: ...  # Whether the pool has no other member.
     def reloading(self) -> None: ...
     def adopt(self, found: Found, outcome: Outcome) -> Outcome: ...
     def refuse_reload(self, outcome: Outcome) -> None: ...
@@ -291,13 +275,10 @@ class Reloadable(Protocol):
 
 
 class Reloader:
-    """A Reloader runs the reloads of one daemon, one at a time."""
+    """Runs the reloads of one daemon, one at a time."""
 
     def __init__(self, member: Reloadable, read: Callable[[], Config]) -> None:
-        """Create a reloader for `member`.
-
-        `read` loads the configuration. It runs in a thread of its own, and may raise ConfigError.
-        """
+        """Take `read`, which runs in a thread of its own, and may raise ConfigError."""
         self._member = member
         self._read = read
         self._running: asyncio.Task[Outcome] | None = None
@@ -347,12 +328,10 @@ class Reloader:
 
 
 def read_all(read: Callable[[], Config], old: Config, *, alone: bool) -> Found:
-    """Return the new configuration of a reload, with its changed variables, its checked certificate
-    and its opened log.
+    """Read and check everything that a reload needs. This may block, so call it in a thread.
 
-    `read` loads the new configuration, and `old` is the one in use. `alone` says that the pool has
-    no other member, which makes the check of the certificate less strict. Raises ConfigError if the
-    reload must be refused. This function may block, so call it in a thread.
+    Raises ConfigError if the reload must be refused. If the member is `alone` in its pool, the
+    check of the certificate is less strict.
     """
     new = read()
     changes = differences(old, new)
@@ -390,11 +369,7 @@ def read_all(read: Callable[[], Config], old: Config, *, alone: bool) -> Found:
 
 
 async def off_the_loop(work: Callable[[], Found]) -> Found:
-    """Run `work`, which reads the configuration, in a thread, and return its result.
-
-    Every exception is turned into a ConfigError, so that not even a bug in a reload makes the
-    daemon exit.
-    """
+    """Run `work` in a thread. Any exception becomes a ConfigError, so that the daemon goes on."""
     try:
         return await in_a_daemon_thread("reload", work)
     except ConfigError:

@@ -75,63 +75,49 @@ class Unanswered(Exception):
 
 
 class Counting(Protocol):
-    """A Counting takes the replication daemon's counters, and shows them in HAD's metrics."""
+    """Shows the replication daemon's counters in HAD's metrics."""
 
     def count(self, counts: pb.Counts) -> None: ...
 
 
 @frozen_struct
 class ClientDeps:
-    """A ClientDeps holds what HAD needs for talking to its replication daemon.
+    """What HAD needs for talking to its replication daemon."""
 
-    The main fields are the daemon's socket, the addresses from REPLICATION_LIST, and functions that
-    return the core's present rules and state.
-    """
-
-    rules: Callable[[], Rules]  # `rules` returns the rules in force.
+    rules: Callable[[], Rules]
     socket: Path
     flush_seconds: float
-    state: Callable[[], State]  # `state` returns the core's present state.
-    # `listed` maps each head node, including this one, to its address in REPLICATION_LIST.
+    state: Callable[[], State]
+    # The address in REPLICATION_LIST of each head node, including this one.
     listed: Mapping[Name, str]
     stand_in: StandIn | None = None
 
 
 class ReplicationClient(Observer):
-    """A ReplicationClient passes the core's requests to the replication daemon on this host.
-
-    It also tells that daemon of each change of the leadership, and passes the daemon's reports to
-    the core. Run `keep` as a task to maintain the connection.
-    """
+    """Connects the core to the replication daemon on this host. Run `keep` as a task."""
 
     def __init__(self, deps: ClientDeps, hear: Callable[[Event], None], counting: Counting) -> None:
         self._deps = deps
         self._hear = hear
         self._counting = counting
-        # _reported is the daemon's last report about this member's copy.
+        # The daemon's last report about this member's copy.
         self._reported = UNKNOWN_YET
-        # _replica is what the core was last told about this member's copy.
+        # What the core was last told about this member's copy.
         self._replica = UNKNOWN_YET
-        # _outbox holds the messages for the present stream. It is None if there is no stream.
+        # The messages for the present stream, or None if there is no stream.
         self._outbox: asyncio.Queue[pb.FromHad] | None = None
-        # _update and _daemons are the last messages of their kinds on this stream. They are sent
-        # again only when they change.
+        # The last messages of these kinds on this stream. They are sent again only if they change.
         self._update: pb.Told | None = None
         self._daemons: pb.Daemons | None = None
         self._addresses = dict(deps.listed)
-        self._answers = False  # _answers is true if the daemon has answered on this stream.
+        self._answers = False  # Whether the daemon has answered on this stream.
         self._asked: dict[int, Run] = {}
         self._limits: dict[int, asyncio.TimerHandle] = {}
 
     # --- For the driver ---
 
     def run(self, effect: Run) -> None:
-        """Send a request of the core, such as to copy the scheduler's last writes, to the
-        replication daemon.
-
-        If there is no connection, the request is sent when there is one. The core gets the result
-        later, as the event ActionFinished.
-        """
+        """Send a request of the core, now or once there is a stream. ActionFinished answers it."""
         self._asked[effect.id] = effect
         loop = asyncio.get_running_loop()
         if self._outbox is not None:
@@ -159,12 +145,10 @@ class ReplicationClient(Observer):
         self._follow_leaving(new)
 
     def _follow_leaving(self, state: State) -> None:
-        """Start a temporary replication daemon if this leader resigns and no replication daemon
-        answers.
+        """Start a stand-in if this leader resigns and no replication daemon answers.
 
-        That daemon copies the scheduler's last writes to a standby. If the leader has also lost its
-        majority, stop waiting for any daemon's search for changed files (COMPARE_STATE), so that
-        the core stops the scheduler before the lease ends.
+        If the leader has also lost its majority, stop waiting for the comparison of the files, so
+        that the core stops the scheduler before the lease ends.
         """
         needed = planned_stop.needs_daemon(state)
         if self._deps.stand_in is not None:
@@ -175,9 +159,7 @@ class ReplicationClient(Observer):
                     self._end(run.id, Outcome.UNKNOWN, "the lease is running out")
 
     def _tell(self, state: State) -> None:
-        """Tell the replication daemon of changes in the list of head nodes and
-        in the leadership.
-        """
+        """Tell the replication daemon of changes in the list of head nodes or in the leadership."""
         daemons = self._all_daemons()
         if daemons != self._daemons:
             self._daemons = daemons
@@ -220,11 +202,7 @@ class ReplicationClient(Observer):
         return self._envelope(prepare=message)
 
     def _too_late(self, number: int) -> None:
-        """Cancel the request to copy the scheduler's last writes, because REPLICATION_FLUSH_TIMEOUT
-        has passed.
-
-        `number` is the request's id. The core is told that the request has failed.
-        """
+        """Cancel and fail the request to copy the scheduler's last writes."""
         self._send(self._envelope(cancel=pb.Cancel(id=number)))
         limit = f"not done in {self._deps.flush_seconds:g} s (REPLICATION_FLUSH_TIMEOUT)"
         self._end(number, Outcome.FAILED, limit)
@@ -232,9 +210,7 @@ class ReplicationClient(Observer):
     def _uncompared(self, number: int) -> None:
         """Stop waiting for the replication daemon to compare the files before a planned stop.
 
-        `number` identifies the overdue request. The comparison only makes the later copy quicker,
-        so the core is told that the outcome is unknown, and the stop goes on. If HAD has started a
-        replication daemon of its own because none was running, HAD first waits 15 s more.
+        The comparison only makes the later copy quicker, so the stop goes on without it.
         """
         give_up = partial(self._end, number, Outcome.UNKNOWN, "not done in time")
         # If a temporary daemon missed the scheduler's exit, it would have to make a saved copy.
@@ -244,8 +220,7 @@ class ReplicationClient(Observer):
             give_up()
 
     def _look_again(self, number: int) -> None:
-        """End the request `number` with an unknown outcome if the replication daemon
-        does not answer.
+        """End the request with an unknown outcome if the replication daemon does not answer.
 
         A daemon that answers may take as long as it needs. If a temporary daemon is starting, check
         again later.
@@ -340,12 +315,7 @@ class ReplicationClient(Observer):
         return pb.FromHad(pool=pool, member=rules.me, protocol=PROTOCOL, **message)
 
     def _take(self, message: pb.ToHad) -> None:
-        """Pass one message of the replication daemon on to the core, or its counters to the
-        metrics.
-
-        The core gets the report on this member's copy, the result of a request, or a line for the
-        log. Raises ProtocolError if the message is invalid.
-        """
+        """Pass a message to the core or the metrics. Raises ProtocolError if it is invalid."""
         if message.HasField("replica"):
             self._reported = take_replica(message.replica)
         self._changed(self._reported)  # Any message renews the last report.
@@ -363,7 +333,7 @@ class ReplicationClient(Observer):
                     ReplicationLogged(words(message.said.because, "said"), message.said.warning)
                 )
             case _:
-                pass  # This is the report, or a message of a later release.
+                pass  # The report, or a message of a later release.
 
     def _changed(self, replica: Replica, *, silent: bool = False) -> None:
         if replica != self._replica:
@@ -371,8 +341,7 @@ class ReplicationClient(Observer):
             self._hear(ReplicaChanged(replica, silent))
 
     def _lost(self) -> None:
-        """Tell the core that the replication daemon does not answer, because the connection has
-        ended.
+        """Tell the core that the replication daemon does not answer, because the stream has ended.
 
         Unanswered requests are sent again on the next connection. If no daemon answers in time,
         they end with an unknown outcome.
@@ -393,12 +362,7 @@ class ReplicationClient(Observer):
         self._changed(self._doubted(OVERDUE_SECONDS), silent=True)
 
     def _doubted(self, silent_seconds: float) -> Replica:
-        """Return what to assume about this member's copy when the replication daemon has been
-        silent for `silent_seconds`.
-
-        The result is the daemon's last report, marked as not ready. If that report had a lag of 0,
-        the lag becomes `silent_seconds`.
-        """
+        """Return what to assume about this member's copy while the replication daemon is silent."""
         last = self._reported
         # The copy may have fallen behind during the silence.
         if last.version is not None and not last.lag_ms:
@@ -413,9 +377,6 @@ class ReplicationClient(Observer):
 
 
 def parsed(data: bytes) -> pb.ToHad:
-    """Parse a message from the replication daemon. Raises ProtocolError if it is
-    no such message.
-    """
     try:
         return pb.ToHad.FromString(data)
     except DecodeError:
@@ -423,7 +384,6 @@ def parsed(data: bytes) -> pb.ToHad:
 
 
 def put_leader_update(update: LeaderUpdate) -> pb.Told:
-    """Turn the core's news about the leadership into the message for the replication daemon."""
     return pb.Told(
         leader=update.leader or "",
         term=update.term,
@@ -442,12 +402,7 @@ def put_leader_update(update: LeaderUpdate) -> pb.Told:
 def client_of(
     config: Config, driver: Driver, counting: Counting, stand_in: StandIn | None
 ) -> ReplicationClient | None:
-    """Return HAD's client for the replication daemon on this host, or None if this member has no
-    such daemon.
-
-    `counting` puts the daemon's counters into HAD's metrics. `stand_in`, if it is given, starts a
-    temporary daemon when the leader resigns and the real daemon does not answer.
-    """
+    """Return the client, or None if this member has no replication daemon."""
     spec = config.replication
     if spec is None:
         return None

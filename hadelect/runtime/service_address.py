@@ -69,26 +69,24 @@ def lifetime(left_ms: int, lease_ms: int) -> int:
 
 
 class KernelAddress:
-    """A KernelAddress adds, renews and announces the service address during one leadership.
+    """Adds, renews and announces the service address during one leadership.
 
     Its methods may block, so only the thread of AddressHolder calls them.
     """
 
     def __init__(self, address: ServiceAddress) -> None:
         self._address = address
-        self._read_at = 0  # _read_at is when the network device is next read again.
+        self._read_at = 0  # When the network device is next read again.
         self._expires_at = 0
         self._announce_at: list[int] = []
         self.place: Place | None = None
-        self.trouble = ""  # `trouble` says why the last renewal or announcement failed, or is "".
+        self.trouble = ""  # Why the last renewal or announcement failed, or "".
 
     def renew(self, authority: tuple[int, int], owner: str) -> None:
         """Add the service address, or postpone the time at which the kernel removes it.
 
-        `authority` holds the time until which this member may lead, and the lease, in milliseconds.
-        `owner` is normally "". Otherwise it names another member whose host has the same IP
-        address, and the address is then not taken here. Why a call has failed is stored in
-        `self.trouble`.
+        `authority` is as in AddressHolder. If `owner` names another member whose host has the same
+        IP address, the address is not taken. Why a call has failed is stored in `self.trouble`.
         """
         try:
             self._renew(authority, owner)
@@ -104,11 +102,9 @@ class KernelAddress:
         self._announce_at = [now + after for after in ANNOUNCE_AFTER_MS]
 
     def announce_if_due(self) -> None:
-        """Tell the machines on the network that the service address is here, if an announcement is
-        due.
+        """Tell the network that the service address is here, if an announcement is due.
 
-        Several announcements are planned whenever the address is added. Call this right after
-        `renew`, so that the network device is up to date.
+        Call this right after `renew`, so that the network device is up to date.
         """
         place = self.place
         if place is None or self.trouble or not self._is_announcement_due():
@@ -155,13 +151,9 @@ class KernelAddress:
             self.place = None
 
     def _extend(self, place: Place, authority: tuple[int, int]) -> None:
-        """Add the service address to the device in `place`, or postpone the time at which the
-        kernel removes it.
+        """Add the service address at `place`, or extend its lifetime.
 
-        That time is computed from `authority`, which holds the time until which this member may
-        lead, and the lease, in milliseconds. An address that somebody else has added permanently is
-        left alone. Raises OSError if the address cannot be added, for example because too little of
-        the lease is left.
+        Raises OSError if that fails, for example because too little of the lease is left.
         """
         if place.is_fixed:  # A renewal would give the machine's own address a lifetime.
             return
@@ -178,11 +170,7 @@ class KernelAddress:
 
 
 class NoOwner(Enum):
-    """A NoOwner is returned in place of a name, when asking which other member's host has the same
-    IP address as the service address.
-
-    It says that there is no such member, or that the host names have not been looked up yet.
-    """
+    """Why no other member is named as the owner of the service address."""
 
     NOBODY = auto()  # The service address is not the own address of another member.
     NOT_KNOWN_YET = auto()  # The members' host names have not been looked up yet.
@@ -193,33 +181,29 @@ def _name_or_empty(owner: str | NoOwner) -> str:
 
 
 class AddressHolder:
-    """An AddressHolder adds and removes the service address in a thread of its own.
+    """Adds and removes the service address in a thread of its own.
 
     The event loop gives orders, and the thread always carries out the newest order. So a removal
     that the kernel delays cannot take the address away from the next leadership.
     """
 
     def __init__(self, address: ServiceAddress, owner: Callable[[], str | NoOwner]) -> None:
-        """Prepare to add and remove the service address `address` on this machine.
+        """Take `owner`, which names another member whose host has the same IP address.
 
-        `owner` returns the name of another member whose host has the same IP address, or a NoOwner
-        if there is none or if that is not known yet. The address is added only when it is known
-        that there is none.
+        The address is added only when it is known that there is no such member.
         """
         self._address = address
         self._owner = owner
         self._changed = threading.Condition()  # Nobody calls the kernel while holding its lock.
-        self._wanted: KernelAddress | None = None  # _wanted is None if the address must be removed.
-        # _ordered is the number of the newest order. _done is the number of the last order that the
-        # thread has carried out.
+        self._wanted: KernelAddress | None = None  # None if the address must be removed.
+        # The numbers of the newest order, and of the last order that the thread has carried out.
         self._ordered = self._done = 0
         self._has_thread = False
-        self._no_thread = ""  # _no_thread says why the thread could not be started, or is "".
+        self._no_thread = ""  # Why the thread could not be started, or "".
         self._wants_announcement = False
-        # _busy_since is when the thread began its present order. It is None while the thread waits.
+        # When the thread began its present order, or None while the thread waits.
         self._busy_since: int | None = None
-        # `authority` holds the time until which this member may lead, and the lease, in
-        # milliseconds.
+        # The time until which this member may lead, and the lease, in milliseconds.
         self.authority = (0, 0)
 
     @property
@@ -251,10 +235,7 @@ class AddressHolder:
         self._wants_announcement = True
 
     def wake(self) -> None:
-        """Have the thread add or remove the service address again, whichever was asked for last.
-
-        Start the thread if it does not run. Do not wait for it.
-        """
+        """Have the thread carry out the last order again, and do not wait for it."""
         self._order(self._wanted, 0)
 
     def _order(self, wanted: KernelAddress | None, wait_seconds: float) -> None:
@@ -275,11 +256,7 @@ class AddressHolder:
         return self._has_thread
 
     def _work(self) -> None:
-        """Keep the service address on this machine while it is wanted, and then remove it.
-
-        This is the main function of a background thread. It renews the address every RENEW_SECONDS.
-        It returns after the removal, unless the address is wanted again by then.
-        """
+        """Renew the address while it is wanted, and then remove it. This runs in the thread."""
         while True:
             with self._changed:
                 wanted, number = self._wanted, self._ordered
@@ -312,36 +289,28 @@ class AddressHolder:
 
 @frozen_struct
 class AddressCheck:
-    """An AddressCheck is the result of one regular check of the service address.
+    """The result of one regular check of the service address."""
 
-    It says why this machine cannot take the address, whether somebody has added the address here
-    permanently, and which network cards answer for it if several machines have it.
-    """
-
-    trouble: str = ""  # `trouble` says why this machine cannot have the address, or is "".
-    is_fixed: bool = False  # `is_fixed` is true if this machine has the address as a fixed address.
-    # `rivals` holds the network cards that answer for the address, if several machines have it.
+    trouble: str = ""  # Why this machine cannot have the address, or "".
+    is_fixed: bool = False  # Somebody has added the address here permanently.
+    # The network cards that answer for the address, if several machines have it.
     rivals: tuple[str, ...] = ()
 
 
 @frozen_struct
 class AddressKeeperDeps:
-    """An AddressKeeperDeps holds what the code for the service address needs from the rest of HAD.
-
-    These are the core's driver, and functions that mark this member as not ready, hand over to
-    another head node, and log a warning.
-    """
+    """What AddressKeeper needs from the rest of HAD."""
 
     driver: Driver
-    # `unready` gets the reason why this member cannot take the address, or "" if it can.
+    # Gets the reason why this member cannot take the address, or "" if it can.
     unready: Callable[[str], None]
-    # `hand_over` gets a successor's name and a reason. It returns whether the core has agreed.
+    # Gets a successor's name and a reason, and returns whether the core has agreed.
     hand_over: Callable[[str, str], Awaitable[bool]]
     warn: Callable[[str], None]
 
 
 class AddressKeeper(Observer):
-    """An AddressKeeper gives this member the service address for as long as it leads.
+    """Gives this member the service address for as long as it leads.
 
     It also checks regularly whether this member could take the address, and whether several
     machines have it.
@@ -353,32 +322,24 @@ class AddressKeeper(Observer):
         self._deps = deps
         self._voters = VoterAddresses(lambda: deps.driver.rules.voters, replication_hosts(config))
         self._holder = AddressHolder(address, self._other_owner)
-        # _view holds the term and the reachable members while this member leads. The address is
-        # announced again when they change.
+        # The term and the reachable members while this member leads. The address is announced again
+        # when they change.
         self._view: object = None
         self._last_check = AddressCheck()
         self._conflict = ""
 
     @property
     def trouble(self) -> str:
-        """Return why this leader lacks the service address. Return "" if it has it, and on a
-        standby.
-        """
+        """Return why this leader lacks the service address, or "". A standby always returns ""."""
         return self._holder.trouble or (self._last_check.trouble if self._holder.is_taken else "")
 
     @property
     def warnings(self) -> list[str]:
-        """Return three warnings about the service address for `status`. Each is "" if it does not
-        apply.
-
-        They say that this leader lacks the address, that somebody has added it here permanently,
-        and that several machines answer for it.
-        """
+        """Return the warnings for `status`. A warning that does not apply is ""."""
         return [self.trouble, self._fixed_warning() if self._belongs_here() else "", self._conflict]
 
     def decided(self, event: Event, decision: Decision) -> None:
-        """Take the service address when a leadership begins, and release it after
-        the scheduler's end.
+        """Take the address when a leadership begins, and release it after the scheduler's end.
 
         This runs before the core's effects. So it comes before the scheduler is started, and before
         the other members are told of a resignation.
@@ -421,12 +382,7 @@ class AddressKeeper(Observer):
             await asyncio.sleep(LOOK_SECONDS)
 
     def _other_owner(self) -> str | NoOwner:
-        """Return the name of another member whose host has the same IP address as the service
-        address.
-
-        Return NoOwner.NOBODY if there is none, and NoOwner.NOT_KNOWN_YET until the members' host
-        names have been looked up. Any thread may call this.
-        """
+        """Name another member whose host has the service address. Any thread may call this."""
         known = self._voters.known
         if known is None:
             return NoOwner.NOT_KNOWN_YET
@@ -500,13 +456,11 @@ class AddressKeeper(Observer):
 def rivals_for(
     address: ServiceAddress, place: Place, leader: frozenset[Ip] | None
 ) -> tuple[str, ...]:
-    """Ask the network who has the service address, and return the answering cards if several
-    machines have it.
+    """Ask the network who has the service address, and return the cards if several machines do.
 
-    Return () if there is no such conflict, or if that cannot be told. The question is sent on the
-    device in `place`. `leader` is None if this machine has the address, so that any answer is a
-    conflict. Otherwise it holds the leader's own IP addresses, which are used to recognise several
-    cards of the leader as one machine.
+    Return () if there is no such conflict, or if that cannot be told. `leader` is None if this
+    machine has the address, so that any answer is a conflict. Otherwise it holds the leader's own
+    IP addresses.
     """
     cards = tuple(neighbours.who_has(address.packed, place.device))
     if leader is None:

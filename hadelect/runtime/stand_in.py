@@ -1,5 +1,4 @@
-"""Runs a stand-in, which is a temporary replication daemon, for the last copy of a
-leader that leaves.
+"""Runs a stand-in, which is a temporary replication daemon, for a leaving leader's last copy.
 
 A stand-in is started only if no replication daemon answers. Without it, a restart of both units
 could lose the scheduler's last writes. systemd may stop the replication daemon first, and starts
@@ -38,18 +37,13 @@ STOP_SECONDS = 2.0  # A stand-in that was asked to exit is killed after this tim
 
 
 def command_for(arguments: Arguments, member: str) -> tuple[str, ...]:
-    """Return the command line of a temporary replication daemon for a HAD with these arguments."""
     path = ("--config", str(arguments.config)) if arguments.config else ()
     sets = [word for setting in arguments.sets for word in ("--set", setting)]
     return (sys.executable, "-P", "-m", "hadelect.replication", "--member", member, *path, *sets)
 
 
 class StandIn:
-    """A StandIn starts and stops a temporary replication daemon.
-
-    That daemon copies the scheduler's last writes to a standby, if the leader resigns while the
-    real daemon does not answer. Create a StandIn inside a running event loop.
-    """
+    """Starts and stops the stand-in. Create it inside a running event loop."""
 
     def __init__(
         self, command: Sequence[str], note: Callable[[str], None], unready: Callable[[str], None]
@@ -58,27 +52,25 @@ class StandIn:
         self._note = note
         self._unready = unready
         self._loop = asyncio.get_running_loop()
-        # _needed is true while the leader is leaving and its last copy is not finished.
+        # True while the leader is leaving and its last copy is not finished.
         self._needed = False
-        self._answers = False  # _answers is true while some replication daemon answers HAD.
+        self._answers = False  # True while some replication daemon answers HAD.
         self._attempts_left = ATTEMPTS
-        # _run gets the exit code of the stand-in that is starting or running. It is None if there
-        # is no stand-in.
+        # Gets the exit code of the stand-in that is starting or running. None if there is none.
         self._run: asyncio.Future[int] | None = None
         self._process: subprocess.Popen[bytes] | None = None
         self._dismissal: asyncio.TimerHandle | None = None
 
     @property
     def is_coming(self) -> bool:
-        """Return whether a temporary replication daemon is starting or running."""
+        """Return whether a stand-in is starting or running."""
         return self._run is not None
 
     def follow(self, *, needed: bool, answers: bool) -> None:
-        """Start a temporary replication daemon if one is `needed`, and no daemon `answers` HAD.
+        """Start a stand-in if one is `needed`, and no daemon `answers` HAD.
 
-        `needed` says that the leader is resigning, and must still copy the scheduler's last writes.
-        The temporary daemon is stopped LINGER_SECONDS after that need has ended. Call this whenever
-        an argument may have changed.
+        The stand-in is stopped LINGER_SECONDS after the need has ended. Call this whenever an
+        argument may have changed.
         """
         if answers or not needed:
             self._attempts_left = ATTEMPTS
@@ -91,7 +83,7 @@ class StandIn:
         self._start_if_missing()
 
     async def close(self) -> None:
-        """Stop the temporary replication daemon, and wait at most STOP_SECONDS for its exit."""
+        """Stop the stand-in, and wait at most STOP_SECONDS for its exit."""
         self.follow(needed=False, answers=self._answers)
         self._end()
         if self._run is not None:
@@ -105,10 +97,9 @@ class StandIn:
             self._run.add_done_callback(self._ended)
 
     def _start_and_wait(self) -> int:
-        """Start the temporary replication daemon, wait for its exit, and return its exit code.
+        """Start the stand-in, wait for its exit, and return its exit code.
 
-        The calling thread must live that long, because the kernel kills the daemon when
-        the thread ends.
+        The calling thread must live that long: the kernel kills the stand-in when the thread ends.
         """
         hidden = set(NOT_FOR_CONTROLLEES) - {"JOURNAL_STREAM"}  # It logs to HAD's journal.
         environment = {name: value for name, value in os.environ.items() if name not in hidden}

@@ -52,23 +52,14 @@ class LogError(Exception):
 
 
 class Attempts:
-    """An Attempts runs steps of a daemon's start, and collects their errors instead of raising
-    them.
-
-    So an operator learns of all problems at once. It collects only the exception classes that are
-    given to its constructor.
-    """
+    """Collects the errors of a daemon's start, so that an operator learns of them all at once."""
 
     def __init__(self, *kinds: type[Exception]) -> None:
         self._kinds = kinds
         self.failed: list[Exception] = []
 
     def __call__(self, make: Callable[[], Made]) -> Made | None:
-        """Call `make`, which is one step of the daemon's start, and return its result.
-
-        If `make` raises one of the exception classes that were given to the constructor, append the
-        error to `self.failed` and return None.
-        """
+        """Call `make`. If it fails in an expected way, record the error and return None."""
         try:
             return make()
         except self._kinds as error:
@@ -83,10 +74,7 @@ class Attempts:
 
 
 def is_passing(error: Exception) -> bool:
-    """Return whether an error at the start is temporary, so that a later start may succeed.
-
-    Examples are a full disk, a port that is in use, and a certificate that is not valid yet.
-    """
+    """Return whether an error at the start is temporary, so that a later start may succeed."""
     cause = error.__cause__
     # A certificate seems not yet valid if this machine's clock has not been set yet.
     early = getattr(cause, "verify_code", 0) == NOT_YET
@@ -95,7 +83,7 @@ def is_passing(error: Exception) -> bool:
 
 @frozen_struct
 class Prepared:
-    """A Prepared holds the checked configuration of a member, and its opened files and sockets."""
+    """The checked configuration of a member, and its opened files and sockets."""
 
     config: Config
     rules: Rules
@@ -165,7 +153,7 @@ def _history(config: Config) -> History:
 
 
 def log_of(config: Config) -> Log:
-    """Open the log that the configuration names. Raises LogError if it cannot be opened."""
+    """Raise LogError if the log cannot be opened."""
     try:
         return Log(config.log, config.me.name)
     except OSError as error:
@@ -181,10 +169,6 @@ class UsageError(Exception):
 
 @frozen_struct
 class Arguments:
-    """An Arguments holds the options on a daemon's command line: --port, --config, --set and
-    --member.
-    """
-
     port: int | None = None
     config: Path | None = None
     sets: tuple[str, ...] = ()

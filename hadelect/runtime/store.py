@@ -1,7 +1,6 @@
 """Stores a member's record and the list of members in force, in a file on the member's own disk.
 
-The record is what a member must remember over a restart, such as its term,
-its vote and its promise.
+The record is what a member must remember over a restart, such as its term, vote and promise.
 
 1. If the file is missing, this is a new member. If the file is damaged, the start is refused. The
    file is never reset silently.
@@ -32,7 +31,7 @@ from hadelect.supervisor import double_slot_file
 from hadelect.supervisor.double_slot_file import Slot
 from hadelect.supervisor.linux import boot_id
 
-LAST_SECONDS = 5.0  # This is long enough to close a store whose thread has nothing to write.
+LAST_SECONDS = 5.0  # Long enough to close a store whose thread has nothing to write.
 LOCK = "opening.lock"
 
 
@@ -40,10 +39,9 @@ LOCK = "opening.lock"
 # not do: systemd may show it read-only, a container often has it on its disk, and an ordinary user
 # cannot write there.
 IN_MEMORY = "/dev/shm"  # noqa: S108 - LastWrite trusts only a file of its own user.
-PREFIX = "hadelect-record-"  # The names of LastWrite's files begin with this.
-SUM = 65  # A checksum has so many bytes: SHA-256 in hexadecimal, and a newline.
-# A Written is called in the writer's thread. It gets the record's serial number, and why the write
-# failed or "".
+PREFIX = "hadelect-record-"  # Of the names of LastWrite's files.
+SUM = 65  # The bytes of a checksum: SHA-256 in hexadecimal, and a newline.
+# Called in the writer's thread, with the record's serial number and why the write failed, or "".
 Written = Callable[[int, str], None]
 
 
@@ -52,8 +50,7 @@ class StoreError(Exception):
 
 
 class LastWrite:
-    """A LastWrite tells whether the record on disk is the last one that this member wrote since the
-    boot.
+    """Tells whether the record on disk is the last one that this member wrote since the boot.
 
     A record that was restored from a backup, or written before a reboot, is not. To tell this, a
     LastWrite keeps the checksum of the newest record in a file in /dev/shm, which a reboot erases.
@@ -62,17 +59,15 @@ class LastWrite:
     """
 
     def __init__(self, directory: Path, member_key: str = "") -> None:
-        """Open or create the file in /dev/shm that has the checksum of this member's newest record.
+        """Open or create the checksum file of the member whose HAD_STATE_DIR is `directory`.
 
-        `directory` is HAD_STATE_DIR. `member_key` is a string that identifies the member. It
-        selects the file, and `directory` does so if it is "". If the file cannot be used, no error
-        is raised, and the next start does not take its record for the newest.
+        If the file cannot be used, no error is raised, and the next start does not take its record
+        for the newest.
         """
         self.path = self.path_for(directory, member_key)
         self._fd = -1
-        # _told is the checksum of the last record that was reported as written. _begun is that of
-        # the record whose write has begun. A record on disk that matches neither is an older copy,
-        # or is from another boot.
+        # The checksums of the last record that was reported as written, and of the record whose
+        # write has begun. A record that matches neither is an older copy, or is from another boot.
         self._told = self._begun = b""
         try:
             if _is_in_memory(IN_MEMORY):
@@ -90,12 +85,7 @@ class LastWrite:
 
     @staticmethod
     def path_for(directory: Path, member_key: str = "") -> Path:
-        """Return the path of the file in /dev/shm that has the checksum of this member's newest
-        record.
-
-        The file's name is a hash of `member_key`, a string that identifies the member. If that is
-        "", the name is a hash of the path `directory`, which is HAD_STATE_DIR.
-        """
+        """Return the checksum file's path, named after `member_key` or else after `directory`."""
         # The name does not depend on the record's file, so a restored copy of that file is
         # recognised as old. The key has the member's network namespace, name and mode. So the
         # record is still the newest after HAD_STATE_DIR has moved, but a record from mode none is
@@ -104,26 +94,18 @@ class LastWrite:
         return Path(IN_MEMORY, PREFIX + name[:16])
 
     def is_newest(self, slot: Slot) -> bool:
-        """Return whether the record that was read from disk (`slot`) is the last one written since
-        the boot.
-
-        Return False for a record that was restored from a backup, or written before a reboot.
-        """
         return _sum(slot) in (self._told, self._begun)
 
     def forget(self) -> None:
-        """Erase the checksums of the last written record, so that no record is taken for the
-        newest.
+        """Erase the checksums, so that no record is taken for the newest. Raises OSError.
 
-        Call this if the record that was found on disk is not the newest of this boot. Raises
-        OSError.
+        Call this if the record that was found on disk is not the newest of this boot.
         """
         self._told = self._begun = b""
         self._put()
 
     def begin(self, slot: Slot) -> None:
-        """Store in /dev/shm the checksum of the encoded record `slot`, which is about to be written
-        to disk.
+        """Store the checksum of a record that is about to be written to disk.
 
         If the daemon dies during that write, its next start takes either this record or the
         previous one for the newest. Raises OSError.
@@ -132,8 +114,7 @@ class LastWrite:
         self._put()
 
     def finish(self, slot: Slot) -> None:
-        """Store in /dev/shm that the encoded record `slot` is on disk, so that the next start takes
-        no older record for the newest.
+        """Store that the record is on disk, so that no older record is taken for the newest.
 
         Call this after the write, and before the core is told of it. Raises OSError.
         """
@@ -164,7 +145,7 @@ class LastWrite:
 
 
 class Store:
-    """A Store is the open file with a member's record, and the thread that writes this file.
+    """The open file with a member's record, and the thread that writes this file.
 
     No other daemon can open the file at the same time. The attribute `found` has the file's content
     at the start. The attribute `current` is false if that content may be outdated, because it may
@@ -177,17 +158,15 @@ class Store:
         """Open or create the record's file in `directory`, and read it. Raises StoreError.
 
         `proposed` has the head nodes and witnesses in hadelect.conf. They replace the stored list
-        if this member has never voted or seen a leader, or if `reset_voters` is set. `member_key`
-        is a string that identifies the member. Under that key, a checksum of the newest record is
-        kept in /dev/shm, so that a restored backup is noticed.
+        if this member has never voted or seen a leader, or if `reset_voters` is set.
         """
         self.path = directory / FILE
-        # `warnings` holds the problems that were found at the start.
+        # The problems that were found at the start.
         self.warnings: tuple[str, ...] = ()
         self._boot_id = _boot_id()
         self._fd = -1
-        # _old_fd is the file that _overwrite_in_place has replaced. It stays locked, because
-        # another process may just have opened it.
+        # The file that _overwrite_in_place has replaced. It stays locked, because another process
+        # may just have opened it.
         self._old_fd = -1
         self._pending: queue.SimpleQueue[tuple[Record, Written] | None] = queue.SimpleQueue()
         self._busy_since: float | None = None
@@ -203,12 +182,9 @@ class Store:
         self._thread.start()
 
     def _begin(self, proposed: Voters, voters: Voters | None) -> None:
-        """Read the record's file, and set `self.voters` to the head nodes and witnesses that this
-        member uses.
+        """Read the record's file, and set `self.voters`. Raises OSError or StoreError.
 
-        That list is `voters` if it is given, and otherwise the list in the file. But a member that
-        has never voted or seen a leader uses `proposed`, the list in hadelect.conf, in place of the
-        file's. A changed list is written to the file. Raises OSError or StoreError.
+        If `voters` is given, it replaces the stored list. A changed list is written to the file.
         """
         try:
             self.found = self._read()
@@ -240,11 +216,7 @@ class Store:
                 os.close(fd)
 
     def persist(self, record: Record, written: Written) -> None:
-        """Queue a record to be written to disk.
-
-        After the write, `written` gets the record's serial number and an error text, which is ""
-        after a success. It is called in the writer's thread, in the order of the requests.
-        """
+        """Queue a record for the disk. The callbacks run in the order of the requests."""
         self._pending.put((record, written))
 
     def busy_for(self) -> float:
@@ -361,24 +333,19 @@ class Store:
 
 @frozen_struct
 class Preview:
-    """A Preview holds a member's record and list of members, as read from disk while HAD may be
-    running.
-
-    Its field `current` says that the record was written since the last boot. The record may still
-    be an older one that was restored from a backup.
-    """
+    """A member's record and list of members, as read from disk while HAD may be running."""
 
     found: Memory
     voters: Voters
+    # The record was written since the last boot. It may still be an older one from a backup.
     current: bool
 
 
 def preview(directory: Path, proposed: Voters) -> Preview:
-    """Read the member's record and list of members from `directory`, without locking or changing
-    their file.
+    """Read the member's record and list of members, without locking or changing their file.
 
-    The result has `proposed`, the list in hadelect.conf, if there is no file, or if the member has
-    never voted or seen a leader. Raises StoreError if the file is damaged or cannot be read.
+    A missing file gives the `proposed` list. Raises StoreError if the file is damaged or cannot be
+    read.
     """
     path, boot = directory / FILE, _boot_id()
     try:
@@ -392,8 +359,7 @@ def preview(directory: Path, proposed: Voters) -> Preview:
 
 
 def _voters_in_force(found: Memory, proposed: Voters) -> Voters:
-    """Return the stored voters' list, or the `proposed` one if the member never voted or
-    saw a leader.
+    """Return the stored list, or the `proposed` one if the member never voted or saw a leader.
 
     Before the first election, nobody relies on the stored list. So a corrected file takes effect.
     """
@@ -403,11 +369,7 @@ def _voters_in_force(found: Memory, proposed: Voters) -> Voters:
 
 
 def _decoded(path: Path, slot: Slot | None) -> Memory:
-    """Decode the member's record and list of members from the bytes in `slot`.
-
-    `slot` is the newest intact entry of the file `path`, or None if the file has none. Raises
-    StoreError if it is None, if it cannot be parsed, or if only a newer release can read it.
-    """
+    """Decode the file's newest intact entry. Raises StoreError if it is missing or unusable."""
     if slot is None:
         raise _damaged(path, "no whole record is in it")
     try:
@@ -433,7 +395,6 @@ def _unusable(directory: Path, error: OSError) -> StoreError:
 
 
 def _boot_id() -> str:
-    """Return the kernel's id of the present boot. Raises StoreError if it cannot be read."""
     try:
         return boot_id()
     except OSError as error:
@@ -445,8 +406,7 @@ def _boot_id() -> str:
 
 @contextlib.contextmanager
 def _locked(directory: Path) -> Iterator[None]:
-    """Lock the state directory, so that only one process opens,
-    creates or replaces the record's file.
+    """Lock the state directory, so that only one process opens, creates or replaces the record.
 
     The lock is a file of its own, because every user could lock the directory itself. Raises
     StoreError if another process has the lock.

@@ -16,8 +16,7 @@ SLACK_MS = 50
 
 
 def patience_ms(config: Config) -> int:
-    """Return how many milliseconds the supervisor may take to acknowledge a new deadline for
-    killing the scheduler.
+    """Return how long the supervisor may take to acknowledge a new deadline.
 
     After that time, the daemon kills the scheduler itself.
     """
@@ -26,8 +25,7 @@ def patience_ms(config: Config) -> int:
 
 
 def slack_ms(config: Config) -> int:
-    """Return how many milliseconds the supervisor may be late in killing the scheduler when the
-    lease runs out.
+    """Return how late the supervisor may be in killing the scheduler at the deadline.
 
     After that time, the daemon kills the scheduler itself. The time is shorter with a short lease,
     so that this kill still happens within the margin.
@@ -36,25 +34,16 @@ def slack_ms(config: Config) -> int:
 
 
 class AckTracker:
-    """An AckTracker tells when an answer of the supervisor is overdue.
-
-    The daemon sends the supervisor deadlines at which the scheduler must be killed. The tracker
-    holds the newest deadline, and those that are not acknowledged yet. All times are milliseconds
-    of CLOCK_BOOTTIME.
-    """
+    """Tells when an answer is overdue. All times are milliseconds of CLOCK_BOOTTIME."""
 
     def __init__(self) -> None:
         self.patience_ms, self.slack_ms = 1000, SLACK_MS
         self.deadline = 0
-        # _unacknowledged holds pairs of a deadline and the time at which it was sent, the oldest
-        # first.
+        # Pairs of a deadline and the time at which it was sent, the oldest first.
         self._unacknowledged: deque[tuple[int, int]] = deque()
 
     def expect(self, deadline: int) -> None:
-        """Set the scheduler's deadline, and begin to wait for the supervisor to acknowledge it.
-
-        Call this when `deadline` is sent to the supervisor. The answer is due within `patience_ms`.
-        """
+        """Wait for the acknowledgement of `deadline`. Call this when the deadline is sent."""
         self.deadline = deadline
         self._unacknowledged.append((deadline, boottime_ms()))
 
@@ -64,25 +53,16 @@ class AckTracker:
             self._unacknowledged.popleft()
 
     def clear(self) -> None:
-        """Stop waiting for all acknowledgements that are still missing."""
         self._unacknowledged.clear()
 
     @property
     def due(self) -> int:
-        """Return the time, in milliseconds since the boot, by which the supervisor must next
-        answer.
-
-        The supervisor must acknowledge each deadline for killing the scheduler soon after it was
-        sent. If the newest deadline passes, it must report that the scheduler is dead. The result
-        is the earlier of these two limits.
-        """
+        """Return the time by which the supervisor must next answer."""
         if self._unacknowledged:
             return min(self.end_due, self._unacknowledged[0][1] + self.patience_ms)
         return self.end_due
 
     @property
     def end_due(self) -> int:
-        """Return when the supervisor must have killed the scheduler,
-        unless its deadline is moved.
-        """
+        """Return when the supervisor must have killed the scheduler, unless the deadline moves."""
         return self.deadline + self.slack_ms

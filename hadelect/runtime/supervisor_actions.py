@@ -30,11 +30,7 @@ UNKNOWN_EXITS = (3, 126, 127)
 
 
 class Actions:
-    """An Actions object asks the supervisor to run hooks, probes and the fence command.
-
-    It reports the end of each command to the core exactly once, even if the supervisor is
-    silent or gone.
-    """
+    """Reports the end of each command exactly once, even if the supervisor is silent or gone."""
 
     def __init__(
         self,
@@ -46,10 +42,10 @@ class Actions:
         self._on_event = on_event
         self._on_output = on_output
         self._specs: dict[ActionKind, ActionSpec] = {}
-        self._environment: dict[str, str] = {}  # All commands get _environment.
+        self._environment: dict[str, str] = {}  # For all commands.
         self._probe_environment: list[list[str]] = []
-        self._user: Body | None = None  # The probe runs as _user, the scheduler's user.
-        self.probed_pid = 0  # probed_pid is the scheduler's pid, which the probe gets.
+        self._user: Body | None = None  # The scheduler's user, as whom the probe runs.
+        self.probed_pid = 0  # The scheduler's pid, which the probe gets.
         self._running: dict[int, tuple[Run, asyncio.TimerHandle]] = {}
         self._is_lost = False
 
@@ -65,17 +61,12 @@ class Actions:
         self._user = user_of(controllee) if runs else None
 
     def adjust(self, config: Config) -> None:
-        """Use the hooks and the probe of a reloaded configuration.
-        Running commands are unaffected.
-        """
+        """Use the hooks and the probe of a reloaded configuration. Running commands go on."""
         actions = with_built_in_probe(config).actions
         self._specs = {ActionKind(name): spec for name, spec in actions}
 
     def probe_as(self, program: Body) -> None:
-        """Run all later probes with `program["environment"]`, and as `program["user"]`.
-
-        `program` describes how the scheduler is started after a reload.
-        """
+        """Run later probes with the environment and the user of the scheduler's new `program`."""
         self._probe_environment, self._user = program["environment"], program["user"]  # type: ignore[assignment]
 
     def run(self, effect: Run) -> None:
@@ -103,11 +94,9 @@ class Actions:
         self._send({"do": "cancel", "id": effect.id})
 
     def hear(self, body: Body) -> None:
-        """Log the output of a hook, probe or fence command that has ended, and tell the core its
-        outcome.
+        """Log the output of a command that has ended, and tell the core its outcome.
 
-        `body` is the supervisor's report. It is ignored if the core has been told of that end
-        already. Raises JunkError if the report is invalid.
+        Raises JunkError if `body`, the supervisor's report, is invalid.
         """
         action, because = number(body, "id"), prose(body, "because")
         if action not in self._running:
@@ -140,29 +129,20 @@ class Actions:
         return [list(pair) for pair in variables.items()]
 
     def _arm(self, run: Run, seconds: float, act: Callable[[int], Any]) -> None:
-        """Add the action `run` to the running ones, with a timer.
-
-        The timer calls `act` with the action's id after `seconds`, unless the action ends before.
-        """
+        """Add `run` to the running actions. If it has not ended after `seconds`, call `act`."""
         timer = asyncio.get_running_loop().call_later(seconds, act, run.id)
         self._running[run.id] = (run, timer)
 
     def _on_overdue(self, action: int) -> None:
-        """Wait READ_FIRST_SECONDS more for the supervisor to report the end of an overdue hook,
-        probe or fence command.
-
-        `action` is its id. If no report comes, the core is told that the outcome is unknown.
-        """
+        """Wait READ_FIRST_SECONDS more for the report, and then report an unknown outcome."""
         run, _ = self._running[action]
         because = "the supervisor does not say how it ended"
         self._arm(run, READ_FIRST_SECONDS, lambda number: self._end_as_unknown(number, because))
 
     def _nothing_to_do(self, action: int) -> None:
-        """Tell the core that the hook or probe with the id `action` has succeeded, without running
-        it.
+        """Report success for a hook that has no command, for example after a reload.
 
-        This is for a hook that has no command, for example because a reload has removed it. Such a
-        hook must neither prevent a start nor delay a stop.
+        Such a hook must neither prevent a start nor delay a stop.
         """
         if self._running.pop(action, None):
             self._on_event(ActionFinished(action, Outcome.DONE, "no command is configured"))
@@ -174,12 +154,7 @@ class Actions:
 
 
 def outcome_of(end: str, code: int) -> Outcome:
-    """Return the Outcome of a hook, probe or fence command: DONE, FAILED or UNKNOWN.
-
-    `end` is the supervisor's word for how the command ended. After "exit", `code` is the exit code:
-    0 is DONE, 3, 126 and 127 are UNKNOWN, and any other code is FAILED. "limit" (the time limit) is
-    FAILED. Any other end is UNKNOWN.
-    """
+    """Turn the supervisor's word for how a command ended, and the exit code, into an Outcome."""
     if end == "exit" and code == 0:
         return Outcome.DONE
     if end == "limit" or (end == "exit" and code not in UNKNOWN_EXITS):

@@ -62,11 +62,7 @@ _STOP_FAILED = ControlleeState.STOP_FAILED
 
 
 class AsyncClock:
-    """An AsyncClock runs a function after a delay, on the asyncio event loop.
-
-    KillLoop, which repeats SIGKILL until the scheduler is dead, needs such a clock when it runs in
-    the daemon.
-    """
+    """The clock that KillLoop needs when it runs on the daemon's event loop."""
 
     def after(self, length_ms: int, act: Callable[[], None]) -> asyncio.TimerHandle:
         return asyncio.get_running_loop().call_later(length_ms / 1000, act)
@@ -93,12 +89,7 @@ def shut(sock: socket.socket) -> None:
 
 
 def fence_around(packet: Packet, external: "External | None") -> "Fence | None":
-    """Return an object with which the daemon itself can kill the scheduler's process tree.
-
-    `packet` is the supervisor's announcement of the init process that will start the scheduler.
-    Return None if it announces no init process. `external` has the commands for a scheduler that
-    another service manager runs, or is None.
-    """
+    """Return a fence around the init process that `packet` announces, or None if there is none."""
     if not packet.fds:
         return None
     kind, cgroup = text(packet.body, "fence"), text(packet.body, "cgroup")
@@ -107,10 +98,7 @@ def fence_around(packet: Packet, external: "External | None") -> "Fence | None":
 
 
 class SupervisorClient:
-    """A SupervisorClient starts and stops the scheduler through the supervisor.
-
-    If the supervisor does not answer in time or is gone, the client kills the scheduler itself.
-    """
+    """Starts and stops the scheduler through the supervisor."""
 
     def __init__(
         self,
@@ -122,13 +110,11 @@ class SupervisorClient:
     ) -> None:
         """Begin to read the supervisor's socket `fd`. Call this inside a running event loop.
 
-        - `on_event` gets the events for the core.
-        - `on_output(stream, line)` gets each line of output from the scheduler, a hook or the
-          supervisor.
         - `on_lost` is called if the supervisor is gone. It is also called if the supervisor does
           not answer, and has not told this client how to find the scheduler's processes. The daemon
           must then exit.
-        - `on_error` gets a problem that an operator must repair. The daemon must then exit with 78.
+        - `on_error` gets a problem that an operator must repair. The daemon must then exit with
+          the code `exits.CONFIGURATION`.
         """
         self._on_event = on_event
         self._on_output = on_output
@@ -138,44 +124,41 @@ class SupervisorClient:
         self._loop = asyncio.get_running_loop()
         self._loop.add_reader(fd, self._on_readable)
         self._pidfd = -1
-        # _external is set if another service manager runs the scheduler.
+        # Set if another service manager runs the scheduler.
         self._external: External | None = None
         self._fence: Fence | None = None
-        # _ending is set while the daemon itself is killing the process tree.
+        # Set while the daemon itself is killing the process tree.
         self._ending: KillLoop | None = None
-        # _term is the term of the process tree that may be running. It is 0 if none can be running.
+        # The term of the process tree that may be running, or 0 if none can be running.
         self._term = Term(0)
-        # _terms_of_tree holds all terms that this process tree has had, because a message from the
-        # supervisor may still name an earlier one.
+        # All terms that this process tree has had. The supervisor may still name an earlier one.
         self._terms_of_tree: set[int] = set()
         self._acks = AckTracker()
         self._watch: asyncio.TimerHandle | None = None
         self._woke_late = False
         self._secret_wait: asyncio.TimerHandle | None = None
-        # _in_doubt is true from a kill by the daemon that the supervisor did not confirm in time,
-        # until the supervisor answers a `stop`.
+        # True from a kill by the daemon that the supervisor did not confirm in time, until the
+        # supervisor answers a `stop`.
         self._in_doubt = False
         self._is_lost = False
-        # _refusal is the last refusal of `extend`. It is logged once, and not at every heartbeat.
+        # The last refusal of `extend`. It is logged once, and not at every heartbeat.
         self._refusal = ""
-        # _program is what the next start runs, if a reload has changed that.
+        # What the next start runs, if a reload has changed that.
         self._program: Body | None = None
-        self._hash = ""  # _hash is the hash of the secret of the next term that this member leads.
+        self._hash = ""  # The hash of the secret of the next term that this member leads.
         self._outputs: list[OutputReader] = []
-        # _was_ended is true if the daemon has asked for the scheduler's exit. The scheduler's
-        # stderr then explains nothing.
+        # The daemon has asked for the scheduler's exit, so the scheduler's stderr explains nothing.
         self._was_ended = False
-        # _stderr holds the last lines that the scheduler has written to stderr since its start.
+        # The last lines that the scheduler has written to stderr since its start.
         self._stderr: deque[str] = deque(maxlen=LINES_SHOWN)
         self.actions = Actions(self._send, on_event, on_output)
-        # fence_kind is "namespace", "cgroup" or "subreaper", or "none" on a witness. It is "" until
-        # the supervisor is ready.
+        # One of "namespace", "cgroup" and "subreaper", or "none" on a witness. It is "" until the
+        # supervisor is ready.
         self.fence_kind = ""
         self.init_pid = 0
-        # `prelude` is a command that the next start runs before the scheduler.
+        # A command that the next start runs before the scheduler.
         self.prelude: tuple[str, ...] = ()
-        # has_exited_cleanly is true if the scheduler's last run has exited by itself, with exit
-        # code 0.
+        # The scheduler's last run has exited by itself, with exit code 0.
         self.has_exited_cleanly = False
 
     # --- Commands to the supervisor ---
@@ -203,9 +186,7 @@ class SupervisorClient:
         self._program = program or self._program
 
     def set_peers(self, addresses: Iterable[tuple[str, int]]) -> None:
-        """Send the peers' addresses to the supervisor, which tells the peers if
-        this daemon dies.
-        """
+        """Send the peers' addresses to the supervisor, which tells the peers if we die."""
         self._send({"do": "peers", "peers": [list(address) for address in addresses]})
 
     def start(self, effect: Start) -> None:
@@ -223,10 +204,7 @@ class SupervisorClient:
         self._send({"do": "start", "term": effect.term, "deadline": effect.deadline, **prelude})
 
     def extend(self, effect: Extend) -> None:
-        """Tell the supervisor to postpone the killing of the scheduler to `effect.deadline`.
-
-        If the supervisor does not acknowledge this in time, this client kills the scheduler itself.
-        """
+        """Tell the supervisor to postpone the killing of the scheduler to `effect.deadline`."""
         if self._ending:
             return  # The daemon is killing the process tree.
         if effect.term == self._term:
@@ -315,9 +293,7 @@ class SupervisorClient:
             self._kill(f"no answer of the supervisor for {self._acks.patience_ms} ms")
 
     def _kill(self, because: str) -> None:
-        """Kill the scheduler's process tree from this process, and ask the supervisor to
-        kill it too.
-        """
+        """Kill the scheduler's process tree from here, and ask the supervisor to kill it too."""
         self._send(stop_body(self._term, because, kill=True))
         self._stop_watching()
         if self._fence is None:  # What may run is unknown, so the daemon cannot kill it.
@@ -335,7 +311,7 @@ class SupervisorClient:
         self._ending.check()
 
     def _on_killed(self, because: str) -> None:
-        """Go on after this daemon has killed the scheduler itself, for the reason `because`.
+        """Go on after this daemon has killed the scheduler itself.
 
         Wait at most SECRET_WAIT_S for the supervisor to confirm the death, before the core is told
         of it. If the supervisor is gone, tell the core at once, and make the daemon exit.
@@ -379,10 +355,7 @@ class SupervisorClient:
     # --- The loss of the supervisor ---
 
     def _lost(self) -> None:
-        """Kill the scheduler, because the supervisor is gone.
-
-        Running hooks and probes are reported to the core with an unknown outcome.
-        """
+        """Kill the scheduler, because the supervisor is gone."""
         self._is_lost = True
         self._loop.remove_reader(self._sock.fileno())
         self.actions.lose()
@@ -438,11 +411,7 @@ class SupervisorClient:
                 self._on_error(prose(body, "because"))
 
     def _hear_init(self, packet: Packet) -> None:
-        """Handle the supervisor's message that a new init process is ready to start the scheduler.
-
-        Store that process's pid, and how this daemon can kill its process tree, for example through
-        its PID namespace or cgroup. These replace the data of the previous init process.
-        """
+        """Take note of a new init process, which is ready to start the scheduler."""
         if self._ending:
             # Check the previous process tree a last time, while its pidfd is open.
             self._ending.check()
@@ -481,7 +450,7 @@ class SupervisorClient:
             self._hash = over.next_secret_hash
             if term in self._terms_of_tree:
                 self._report_stopped(over)
-            else:  # This is a repeated answer about an earlier term. Another term may run by now.
+            else:  # A repeated answer about an earlier term. Another term may run by now.
                 self._on_event(over)
             if self._in_doubt:
                 self._in_doubt = False

@@ -1,5 +1,6 @@
-"""Builds the daemon's commands to the supervisor, and turns the supervisor's
-answers into events.
+"""Builds the daemon's commands to the supervisor, and turns the supervisor's answers into events.
+
+The functions that read an answer raise JunkError if it is invalid.
 """
 
 import os
@@ -20,19 +21,15 @@ CHARACTERS_SHOWN = 150  # Each line of the scheduler's stderr is cut to this len
 
 
 def stop_body(term: int, because: str, *, kill: bool) -> Body:
-    """Build the command that makes the supervisor stop the scheduler, and forbids another start in
-    `term`.
+    """Build the command that stops the scheduler, and forbids another start in `term`.
 
-    With `kill`, the scheduler gets SIGKILL at once. `because` is the reason for the stop, in words.
+    With `kill`, the scheduler gets SIGKILL at once.
     """
     return {"do": "stop", "term": term, "kill": kill, "because": because}
 
 
 def ordered_stop_event(body: Body) -> ControlleeChanged:
-    """Turn the supervisor's answer to a `stop` command into an event for the core.
-
-    Raises JunkError if the answer is invalid.
-    """
+    """Return the event for the supervisor's answer to a `stop` command."""
     event = ControlleeChanged(
         Term(number(body, "term")),
         ControlleeState.STOPPED,
@@ -57,11 +54,7 @@ def _with_kill(event: ControlleeChanged, body: Body) -> ControlleeChanged:
 
 
 def exit_event(term: Term, body: Body) -> ControlleeChanged:
-    """Turn the supervisor's report that the scheduler has exited into an event for the core.
-
-    This is for an exit that no `stop` command has caused. Raises JunkError if the
-    report is invalid.
-    """
+    """Return the event for an exit of the scheduler that no `stop` command has caused."""
     event = ControlleeChanged(
         term,
         ControlleeState.STOPPED,
@@ -73,19 +66,12 @@ def exit_event(term: Term, body: Body) -> ControlleeChanged:
 
 
 def with_stderr(because: str, lines: Iterable[str]) -> str:
-    """Return `because`, the reason for the scheduler's exit, with its last lines of stderr added.
-
-    The lines are shortened and made printable, because they may contain any characters.
-    """
+    """Add the scheduler's last lines of stderr to the reason for its exit."""
     text = " / ".join(printable(line)[:CHARACTERS_SHOWN] for line in lines)
     return f"{because}; stderr: {text}" if text else because
 
 
 def failed_stop_event(body: Body) -> ControlleeChanged:
-    """Turn the supervisor's report that it cannot stop the scheduler into an event for the core.
-
-    Raises JunkError if the report is invalid.
-    """
     term, because = Term(number(body, "term")), prose(body, "because")
     return ControlleeChanged(term, ControlleeState.STOP_FAILED, because=because)
 
@@ -123,10 +109,7 @@ def next_program(config: Config) -> Body | None:
 
 
 def configure_body(config: Config) -> Body:
-    """Build the command that gives the supervisor its configuration.
-
-    Raises ValueError, with the remedy, if the scheduler's user does not exist.
-    """
+    """Raise ValueError, with the remedy, if the scheduler's user does not exist."""
     controllee = config.controllee
     return {
         "do": "configure",
@@ -145,12 +128,7 @@ def configure_body(config: Config) -> Body:
 
 
 def adjust_body(config: Config, program: Body | None) -> Body:
-    """Build the command that gives the supervisor its new settings after a reload.
-
-    These are the scheduler's stop signal, stop timeout and <X>_START_GRACE. `program` has the
-    command line, environment and user for the scheduler's next start, or is None if they have not
-    changed.
-    """
+    """Build the command for a reload. `program` is None if the program has not changed."""
     return {"do": "adjust", **_stop_settings(config.controllee), **(program or {})}
 
 
@@ -163,10 +141,7 @@ def _stop_settings(controllee: ControlleeSpec) -> Body:
 
 
 def _external(controllee: ControlleeSpec) -> Body | None:
-    """Return the commands and time limits for a scheduler that another service manager runs.
-
-    Return None if hadelect runs the scheduler itself.
-    """
+    """Describe a scheduler that another service manager runs. Return None if hadelect runs it."""
     external = controllee.external
     if external is None:
         return None
@@ -183,10 +158,7 @@ def _external(controllee: ControlleeSpec) -> Body | None:
 
 
 def user_of(controllee: ControlleeSpec) -> Body:
-    """Look up the scheduler's user, and return its name, home, uid, gid and groups.
-
-    Raises ValueError, with the remedy, if the user does not exist.
-    """
+    """Look up the scheduler's user. Raises ValueError, with the remedy, if there is none."""
     try:
         found = pwd.getpwnam(controllee.user)
     except KeyError:

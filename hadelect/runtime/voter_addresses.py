@@ -15,10 +15,7 @@ from hadelect.runtime.net.transport import AGAIN_SECONDS, Lookup, Resolver, Unre
 
 
 class VoterAddresses:
-    """A VoterAddresses holds the IP addresses of each voting member of the pool.
-
-    A host name keeps its last known addresses while the name server does not answer.
-    """
+    """Keeps the last known addresses of a host name while the name server does not answer."""
 
     def __init__(
         self,
@@ -26,21 +23,21 @@ class VoterAddresses:
         replication_hosts: Mapping[str, str],
         look: Lookup = lookup,
     ) -> None:
-        """Create the table of the members' IP addresses, which `refresh` fills.
+        """Create the table, which `refresh` fills.
 
-        `voters` returns the members' names. `replication_hosts` maps a member to its host in
-        REPLICATION_LIST, whose addresses are added to that member's. `look` resolves one host name.
+        `replication_hosts` maps a member to its host in REPLICATION_LIST, whose addresses are added
+        to that member's.
         """
         self._voters = voters
         self._replication_hosts = replication_hosts
         self._resolver = Resolver(look)
-        # _found maps a host name to its last known addresses.
+        # The last known addresses of each host name.
         self._found: dict[str, frozenset[Ip]] = {}
-        # _due_at says when a host name that has resolved is looked up again.
+        # When a host name that has resolved is looked up again.
         self._due_at: dict[str, int] = {}
-        # `known` holds the addresses of each voter, and any thread may read it. It is None until
-        # the first look-up has ended, which takes RESOLVE_SECONDS at most. A pool of one does not
-        # wait for that look-up, because its member leads at once.
+        # The addresses of each voter, which any thread may read. None until the first look-up has
+        # ended, which takes RESOLVE_SECONDS at most. A pool of one does not wait for that look-up,
+        # because its member leads at once.
         self.known: Mapping[str, frozenset[Ip]] | None = None
         if len(voters()) == 1 or not self._names():
             self._publish()

@@ -83,19 +83,14 @@ MAX_WAIT = 3600.0
 RESTART_SECONDS = 5.0  # A planned move waits this long for a replication daemon that restarts.
 LEASE = "HAD_LEASE_DURATION"
 AGREE_SECONDS = 2.0
-# This is long, because standbys report to each other only three times per lease.
+# This wait is long, because standbys report to each other only three times per lease.
 REPORT_SECONDS = 6.0
 HOLD_SECONDS = 1.0  # The holder checks this often whether the time limit of its hold has passed.
 
 
 @frozen_struct
 class CommandDeps:
-    """A CommandDeps holds what carrying out or forwarding an operator's command needs from the rest
-    of HAD.
-
-    The main fields are the core's driver, the peers' addresses, the TLS certificate, and the code
-    for a reload, a drill, a restore and the cut-over.
-    """
+    """What the operators' commands need from the rest of HAD."""
 
     driver: Driver
     config: Callable[[], Config]
@@ -103,7 +98,7 @@ class CommandDeps:
     book: AddressBook
     tls: Credentials | None
     status: Callable[[], StatusReply]
-    # `patience` returns the seconds that a command may take if the operator sets no limit.
+    # Returns the seconds that a command may take if the operator sets no limit.
     patience: Callable[[], float]
     reload: Callable[[str], Awaitable[Outcome]]
     drill: Callable[[DrillRequest], Awaitable[CommandReply]]
@@ -127,18 +122,14 @@ class CommandDeps:
 
 @frozen_struct
 class Leases:
-    """A Leases holds two durations of the lease: in this member's hadelect.conf, and in the
-    pool.
-    """
+    """The lease's duration in this member's hadelect.conf, and in the pool."""
 
-    # `file` is the lease as this member would use it: a lease that is too long is shortened.
+    # As this member would use it: a lease that is too long is shortened.
     file: Millis
     pool: Millis
 
 
 class Commands:
-    """A Commands object carries out operators' commands, or forwards them to the right member."""
-
     def __init__(self, deps: CommandDeps) -> None:
         self._deps = deps
         self._driver = deps.driver
@@ -203,12 +194,7 @@ class Commands:
         return await self._forward_to_leader(forwarded, self._deps.patience())
 
     async def hold(self, request: HoldRequest) -> CommandReply:
-        """Carry out `hadelect pause`, `disable`, `resume` or `enable`, and return the reply for the
-        operator.
-
-        The command is forwarded to the leader. Without a leader, it goes to `request.holder`, the
-        head node that shall run the scheduler. A command with --lost is never forwarded.
-        """
+        """Carry out or forward `hadelect pause`, `disable`, `resume` or `enable`."""
         if request.lost or self._leader == self.me:
             return await self._hold(request)
         # If there is no leader, the requested holder begins the hold.
@@ -264,9 +250,7 @@ class Commands:
     # --- Commands from another member ---
 
     async def operate(self, request: OperateRequest, context: Any) -> CommandReply:
-        """Carry out a command that another member has forwarded (the
-        gRPC call Election.Operate).
-        """
+        """Carry out a command that another member has forwarded."""
         refusal = self._refusal_of_caller(request, context)
         if refusal:
             await context.abort(grpc.StatusCode.PERMISSION_DENIED, refusal)
@@ -341,9 +325,7 @@ class Commands:
         return reply
 
     async def _move(self, request: HandoverRequest) -> CommandReply:
-        """Hand the scheduler over to another head node, and reply when the next term
-        has a leader.
-        """
+        """Hand the scheduler over, and reply when the next term has a leader."""
         if refusal := self._deps.restorer.unfinished:
             return self._reply(False, refusal)
         because = _reason_for_history(request.reason, request.operator, "handover")
@@ -381,8 +363,7 @@ class Commands:
         """Wait a few seconds while a replication daemon's problem would prevent a move to `to`.
 
         The daemon may just have been restarted. If `to` is None, the move goes to the head node
-        that the leader would choose. `wait` is the command's time limit in seconds, of which this
-        call uses at most half.
+        that the leader would choose. At most half of `wait`, the command's time limit, is used.
         """
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(min(RESTART_SECONDS, wait / 2)):
@@ -391,9 +372,8 @@ class Commands:
     async def _objection_to_successor(self, named: Name | None, override: str) -> str:
         """Ask the target of a planned move whether it could serve users. Return why not, or "".
 
-        `named` is the target that the operator chose. If it is None, the head node that the leader
-        would choose is asked. `override` is the option with which the operator can move anyway, and
-        is quoted in the result. The result is also "" if the target does not answer.
+        If `named` is None, the head node that the leader would choose is asked. `override` is the
+        option with which the operator can move anyway. A target that does not answer gives "".
         """
         state, service = self._driver.state, self._deps.service
         to = named or successor(self._rules, state)
@@ -434,11 +414,7 @@ class Commands:
         return self._answered(answer)
 
     async def _retry(self, request: RetryRequest) -> CommandReply:
-        """Carry out `hadelect retry`: reload the configuration, and then pass the command
-        to the core.
-
-        The reload comes first, because the operator may have repaired the configuration.
-        """
+        """Reload before the retry, because the operator may have repaired the configuration."""
         because = _reason_for_history(request.reason, request.operator, "no reason given")
         operator = request.operator[:LONGEST_NAME]
         read = await self._deps.reload(operator)
@@ -450,11 +426,7 @@ class Commands:
         return self._answered(answer)
 
     async def _restart(self, request: RestartRequest) -> CommandReply:
-        """Restart the scheduler on this member.
-
-        Reply when the scheduler runs again, when this member stops leading, or when the time limit
-        has passed.
-        """
+        """Restart the scheduler here, and reply when it runs again or this member stops leading."""
         if refusal := self._deps.restorer.unfinished:
             return self._reply(False, refusal)
         because = _reason_for_history(request.reason, request.operator, "no reason given")
@@ -526,32 +498,21 @@ class Commands:
         return self._answered(answer)
 
     def _dry_run_of_force(self, asked: ForcePool) -> CommandReply:
-        """Return the reply to a dry run of `hadelect member force`, and change nothing.
-
-        The reply says whether the pool would go on without the members in `asked.lost`, or why the
-        command would be refused.
-        """
+        """Say whether `hadelect member force` would succeed, and change nothing."""
         state = replace(self._driver.state, now=self._driver.now)
         if refusal := force_refusal(self._rules, state, asked):
             return self._reply(False, refusal)
         return self._reply(True, f"would go on without {' '.join(asked.lost)}")
 
     async def _hold(self, request: HoldRequest) -> CommandReply:
-        """Carry out `hadelect pause`, `disable`, `resume` or `enable` on this member, and return
-        the reply.
-
-        `resume` and `enable` are refused while a `hadelect state restore` is unfinished, unless
-        they have the option --lost.
-        """
         if not (request.begin or request.lost) and (refusal := self._deps.restorer.unfinished):
             return self._reply(False, refusal)
         return await self._hold_now(request)
 
     async def _hold_now(self, request: HoldRequest) -> CommandReply:
-        """Ask the core to begin or end a pause or a disable, and return the reply for the operator.
+        """Begin or end a hold, even while a `hadelect state restore` is unfinished.
 
-        This does not check for an unfinished `hadelect state restore`, because the restore itself
-        uses it to pause and resume the pool.
+        The restore itself uses this to pause and resume the pool.
         """
         because = _reason_for_history(request.reason, request.operator, "no reason given")
         patience, now = self._deps.patience(), int(time.time())
@@ -586,9 +547,7 @@ class Commands:
                 await self._driver.until(self._all_know)
 
     def _all_know(self, state: State) -> bool:
-        """Return whether all reachable peers report the same agreed configuration
-        as this member.
-        """
+        """Return whether all reachable peers report this member's agreed configuration."""
         config, there = state.record.config, reached(self._rules, state, self._driver.now)
         peer_states = [peer.peer_state for peer in state.peers if peer.name in there]
         return config is not None and all(one and one.config == config.id for one in peer_states)
@@ -599,11 +558,7 @@ class Commands:
         return [name for name in self._rules.others if name not in there]
 
     async def end_hold_in_time(self) -> None:
-        """End a pause or a disable when its time limit has passed. Run until the task is cancelled.
-
-        Only the leader ends it, and only if that leader is the head node on which the pause or
-        disable keeps the scheduler.
-        """
+        """Keep watching for a hold whose time is over, and end it if we are its holder and lead."""
         while True:
             await asyncio.sleep(HOLD_SECONDS)
             hold = self._rules.hold
@@ -615,11 +570,9 @@ class Commands:
         return Leases(self._driver.own.lease_ms, self._rules.lease_ms)
 
     async def agree_on_lease(self, reply: ReloadReply, before: Leases) -> None:
-        """After a reload, write into its `reply` whether the pool uses the HAD_LEASE_DURATION of
-        this member's file.
+        """Write into a reload's `reply` whether the pool uses the lease of this member's file.
 
-        `before` has the lease of the file and the lease of the pool, from before the reload. If the
-        reload has changed the file's lease, wait some seconds for the pool to agree on it.
+        If the reload has changed the file's lease, wait some seconds for the pool to agree on it.
         """
         if not reply.ok or self._driver.state.record.config is None:
             return
@@ -642,11 +595,7 @@ class Commands:
         )
 
     async def _wait_for_lease(self, lease: ReloadedVariable, wanted: Millis) -> None:
-        """Wait at most AGREE_SECONDS for the pool to agree on `wanted` as the lease's duration.
-
-        `lease` is the entry for the lease in the reply to `hadelect reload`. This call writes into
-        it how many members have agreed, or that the new duration is only proposed so far.
-        """
+        """Wait for the pool to agree on the lease `wanted`, and write the result into `lease`."""
 
         def is_agreed(state: State) -> bool:
             config = state.record.config
@@ -711,9 +660,7 @@ class Commands:
         return self._reply(False, text)
 
     def _late(self, waited: float) -> CommandReply:
-        """Return the reply for a command that has not finished after `waited` seconds,
-        and goes on.
-        """
+        """Return the reply for a command that is not over after `waited` seconds, and goes on."""
         return self._reply(
             False, f"not over after {waited:g} s, it goes on: see `status`", late=True
         )
@@ -727,19 +674,14 @@ class Commands:
 
 
 def _may_have_arrived(error: grpc.aio.AioRpcError | Unresolvable) -> bool:
-    """Return whether the other member may have begun a forwarded command although
-    the call failed.
-    """
+    """Return whether the other member may have begun a command whose forwarding has failed."""
     if isinstance(error, Unresolvable) or error.code() is grpc.StatusCode.PERMISSION_DENIED:
         return False
     return not (error.details() or "").startswith("failed to connect")
 
 
 def _reason_for_history(why: str, operator: str, otherwise: str) -> str:
-    """Return an operator's reason for a command, with the operator's name, for the history.
-
-    Use `otherwise` if `why` is empty. The text is shortened and made printable.
-    """
+    """Return `why`, or `otherwise` if `why` is empty, with the operator's name added."""
     text = shortened(why or otherwise, LONGEST_REASON)
     words = f"{text} ({operator[:100]})" if operator else text
     return printable(words)

@@ -1,5 +1,4 @@
-"""HAD's gRPC service for operators: anybody may read, but commands must come through
-the Unix socket.
+"""HAD's gRPC service for operators: anybody may read, but commands need the Unix socket.
 
 1. No command is accepted over TCP. The refusal says where to type the command.
 2. A command for another member is forwarded to that member, once (commands.py).
@@ -52,7 +51,7 @@ HISTORIES, OF_ONE_ADDRESS = 16, 4
 
 
 class ControlService(ControlServicer):
-    """A ControlService answers the gRPC calls that the `hadelect` command makes to a member."""
+    """Answers the gRPC calls that the `hadelect` command makes to a member."""
 
     def __init__(
         self,
@@ -65,7 +64,7 @@ class ControlService(ControlServicer):
         self._commands = commands
         self._watchers = watchers
         self._archive = archive
-        # _histories counts the history replies that are being sent, by the caller's address.
+        # The history replies that are being sent, counted by the caller's address.
         self._histories = Counter[str]()
 
     async def Status(self, request: StatusRequest, context: Any) -> StatusReply:  # noqa: N802
@@ -90,7 +89,7 @@ class ControlService(ControlServicer):
         if reply is None:
             words = stranger(request.member[:255] or self._commands.me)
             await context.abort(grpc.StatusCode.INVALID_ARGUMENT, words)
-            raise AssertionError  # This is not reached, because abort raises.
+            raise AssertionError  # Not reached, because abort raises.
         return reply
 
     async def History(self, request: HistoryRequest, context: Any) -> HistoryReply:  # noqa: N802
@@ -103,7 +102,7 @@ class ControlService(ControlServicer):
         except (Busy, OSError, transport.Unresolvable, grpc.aio.AioRpcError) as error:
             code = grpc.StatusCode.RESOURCE_EXHAUSTED
             await context.abort(code, f"the history cannot be read now: {transport.reason(error)}")
-            raise AssertionError from error  # This is not reached, because abort raises.
+            raise AssertionError from error  # Not reached, because abort raises.
         return HistoryReply(
             member=self._commands.me,
             lines=found.lines,
@@ -116,12 +115,7 @@ class ControlService(ControlServicer):
         )
 
     def _count_history(self, context: Any) -> None:
-        """Limit how many replies to `hadelect history` are being sent over TCP at the same time.
-
-        Raises Busy if the limit for this caller's address, or for all callers, is reached.
-        Otherwise the call in `context` takes up one place until it has ended. Calls through the
-        Unix socket have no limit.
-        """
+        """Count this call until it ends. Raises Busy if too many histories are being sent."""
         if is_local(context):
             return
         address = transport.caller(context)
@@ -203,7 +197,6 @@ def is_local(context: Any) -> bool:
 
 
 def reply_of(reload: Outcome) -> ReloadReply:
-    """Turn the result of a reload into the gRPC reply for `hadelect reload`."""
     variables = [
         ReloadedVariable(
             name=item.name,

@@ -37,38 +37,30 @@ RETRY_SECONDS = 1.0
 
 @frozen_struct
 class DrillDeps:
-    """A DrillDeps holds what a member's part in a drill needs from the rest of HAD.
-
-    The main fields are the core's driver, the configuration, the stored results of drills, and
-    functions that mark this member as not ready and that begin a planned move.
-    """
+    """What a member's part in a drill needs from the rest of HAD."""
 
     driver: Driver
     config: Callable[[], Config]
     drill_results: DrillResults
     unready: Callable[[str], None]
-    # `address_trouble` returns why the leader lacks the service address, or "".
+    # Returns why the leader lacks the service address, or "".
     address_trouble: Callable[[], str]
     hand_over: Callable[[HandoverRequest], Awaitable[CommandReply]]
 
 
 class Drill(Observer):
-    """A Drill answers on this member the requests of the command `hadelect drill`.
-
-    For example, it saves a copy of the state, or waits until the scheduler runs here and passes a
-    probe. It also observes the core, to notice if the scheduler exits or this member resigns.
-    """
+    """Answers the steps of a drill, and notices if the scheduler exits or this member resigns."""
 
     def __init__(self, deps: DrillDeps) -> None:
         self._deps = deps
         self._driver = deps.driver
-        self._drill = ""  # _drill is the id of the running drill, or "" if none runs.
-        # _last is the id of the previous drill. A late renewal must not begin that drill again.
+        self._drill = ""  # The id of the running drill, or "" if none runs.
+        # The id of the previous drill. A late renewal must not begin that drill again.
         self._last = ""
         self._expiry: asyncio.Task[None] | None = None
-        # _ended says how the scheduler has exited by itself during this drill, if it has.
+        # How the scheduler has exited by itself during this drill, if it has.
         self._ended = ""
-        # _left is the fault of this member because of which it has last resigned, if any.
+        # The fault of this member because of which it has last resigned, if any.
         self._left = ""
 
     def decided(self, event: Event, decision: Decision) -> None:
@@ -85,12 +77,6 @@ class Drill(Observer):
             self._expiry.cancel()
 
     async def step(self, request: DrillRequest) -> CommandReply:
-        """Carry out one request of the command `hadelect drill`, and return the reply.
-
-        `request.step` says what to do: join the drill, save a copy of the state, wait until the
-        scheduler runs or passes a probe, watch it for some seconds, or leave the drill and store
-        the results.
-        """
         if self._drill not in {"", request.id}:
             return CommandReply(ok=False, text="another drill is under way")
         if request.id == self._last and request.step != DrillRequest.LEAVE:
@@ -135,12 +121,10 @@ class Drill(Observer):
         self._expiry = asyncio.get_running_loop().create_task(self._expire(home, seconds))
 
     async def _expire(self, home: str, seconds: float) -> None:
-        """Wait `seconds`, and then end the drill on this member, because `hadelect drill` seems to
-        have died.
+        """End the drill here after `seconds`, because `hadelect drill` seems to have died.
 
-        While that command lives, it keeps renewing the drill, which cancels this task. `home` is
-        the head node that led before the drill. If that is this member, it then tries to get the
-        scheduler back.
+        Each renewal of the drill cancels this task. If this member is `home`, it then tries to get
+        the scheduler back.
         """
         await asyncio.sleep(seconds)
         self._leave()
@@ -182,11 +166,7 @@ class Drill(Observer):
         return (check.because if counts else "") or self._deps.address_trouble()
 
     def _interruption(self, state: State) -> str:
-        """Return why the drill cannot go on testing this member as the leader, or "" if it can.
-
-        It cannot if the pool is paused or disabled, if this member hands over, or if it does not
-        lead.
-        """
+        """Return why the drill cannot go on testing this member as the leader, or "" if it can."""
         if hold := self._driver.rules.hold:
             return held(hold)
         if state.leaving:
@@ -194,12 +174,7 @@ class Drill(Observer):
         return "" if state.leading else "it does not lead"
 
     def _early_end(self, state: State) -> CommandReply | None:
-        """Return a failed reply if this member has failed the drill or was interrupted in it, or
-        else None.
-
-        An interruption, such as a pause, is not this member's fault. The reply then has its field
-        `late` set, so that `hadelect drill` can tell the two cases apart.
-        """
+        """Return a failed reply if this member has failed or was interrupted, or else None."""
         failure = self._failure(state)
         text = failure or self._interruption(state)
         return CommandReply(ok=False, text=text, late=not failure) if text else None
@@ -220,11 +195,7 @@ class Drill(Observer):
         return CommandReply(ok=True) if reply is None else reply
 
     async def _watch(self, is_done: Callable[[State], bool], seconds: float) -> State:
-        """Wait until the core's state meets `is_done`, and return the state at the end of the wait.
-
-        The wait also ends after `seconds`, and when this member fails the drill or is interrupted
-        in it, for example by a pause.
-        """
+        """Wait until `is_done`, an early end or the end of `seconds`, and return the state then."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 return await self._driver.until(

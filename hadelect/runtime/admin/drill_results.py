@@ -15,14 +15,11 @@ from hadelect.runtime.threads import in_a_daemon_thread
 
 FILE = "drill.json"  # This file is in HAD_STATE_DIR.
 FORMAT = 1
-LATEST = 253_402_300_799  # This is the end of the year 9999, in seconds since 1970.
+LATEST = 253_402_300_799  # The end of the year 9999, in seconds since 1970.
 
 
 class DrillResults:
-    """A DrillResults holds when each head node last passed a drill, and when it last failed one."""
-
     def __init__(self, state_dir: Path) -> None:
-        """Read the stored results of earlier drills from `state_dir`."""
         self._path = state_dir / FILE
         # Both map a member's name to a time in seconds since 1970. A member that passes a drill is
         # removed from `failed`.
@@ -42,11 +39,7 @@ class DrillResults:
         ]
 
     async def add(self, passed: Mapping[str, int], failed: Mapping[str, int]) -> str:
-        """Store when members have passed or failed a drill.
-
-        Both arguments map a member's name to seconds since 1970. A pass erases the member's earlier
-        failure. Return why the file could not be written, or "" after a success.
-        """
+        """Store new results. Return why the file could not be written, or "" after a success."""
         if not (passed or failed):
             return ""
         self.passed = self.passed | _valid(passed)

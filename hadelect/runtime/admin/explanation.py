@@ -33,9 +33,7 @@ from hadelect.runtime.takeover import failures_survived
 
 
 def explain_reply(rules: Rules, state: State, name: Name, now: Millis) -> ExplainReply:
-    """Return the answer to `hadelect explain` for the member `name`, which is this member or one of
-    its peers.
-    """
+    """Answer `hadelect explain` for `name`, which is this member or one of its peers."""
     live = state.role is Role.LEADER or leader_lives(state, now)
     reply = ExplainReply(member=name, answered_by=rules.me)
     if name == rules.me:
@@ -54,10 +52,7 @@ def explain_reply(rules: Rules, state: State, name: Name, now: Millis) -> Explai
 
 
 def _redundancy(rules: Rules, left: int) -> ReasonLine:
-    """Return the last line of `hadelect explain`, which says what the pool guarantees.
-
-    `left` is how many more failures the pool survives at present.
-    """
+    """Return the last line of `explain`. `left` is how many more failures the pool survives."""
     text = f"promise: {promise_in_words(rules, left)}"
     return ReasonLine(topic="redundancy", text=text, facts=[_fact("count", left)])
 
@@ -87,10 +82,7 @@ def _fact(name: str, value: Value) -> Fact:
 
 
 def explain_dict(reply: ExplainReply) -> dict[str, Any]:
-    """Return an explanation as the JSON of `hadelect explain`.
-
-    An unknown value is None, never a missing key.
-    """
+    """Return the JSON of `hadelect explain`. An unknown value is None, never a missing key."""
     return {
         "member": reply.member,
         "answered_by": reply.answered_by,

@@ -1,4 +1,4 @@
-"""This is a member's HTTP server, for load balancers, probes, Prometheus and people.
+"""A member's HTTP server, for load balancers, probes, Prometheus and people.
 
 Requests are answered in threads of their own, from snapshots of the member's state. So an answer
 does not prove that the member works: /health says whether the event loop advances.
@@ -38,9 +38,7 @@ METHODS = "GET, HEAD, OPTIONS"
 
 @frozen_struct
 class WebView:
-    """A WebView holds the functions that make /explain.json and /timeline.json, which only the web
-    page needs.
-    """
+    """The functions that make /explain.json and /timeline.json, which only the web page needs."""
 
     explain: Callable[[], dict[str, Any]]
     timeline: Callable[[], dict[str, Any]]  # This asks other members, so it may take seconds.
@@ -48,11 +46,7 @@ class WebView:
 
 @frozen_struct
 class HttpView:
-    """An HttpView holds one function for each page of a member's HTTP server, such as /leader,
-    /health, /metrics and /status.json.
-
-    The server's threads call these functions to get the content of the pages.
-    """
+    """One function for each page of the HTTP server. The server's threads call these functions."""
 
     leads: Callable[[], bool]  # This member leads and its scheduler runs.
     alive: Callable[[], bool]  # The event loop advances.
@@ -64,7 +58,7 @@ class HttpView:
 
 
 class Server(ThreadingHTTPServer):
-    """A Server accepts HTTP connections, and serves each one in a thread.
+    """Accepts HTTP connections, and serves each one in a thread.
 
     It serves at most MAX_CLIENTS connections, so that many clients cannot starve the daemon. One
     more client replaces the oldest one, so that idle connections cannot block other clients.
@@ -95,10 +89,7 @@ class Server(ThreadingHTTPServer):
             raise
 
     def server_bind(self) -> None:
-        """Bind the socket.
-
-        Unlike the base class, do not look up this host's name, because a resolver may hang.
-        """
+        """Unlike the base class, do not look up this host's name, because a resolver may hang."""
         if self._everywhere:
             self.socket.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
         socketserver.TCPServer.server_bind(self)
@@ -137,7 +128,7 @@ class Server(ThreadingHTTPServer):
 
 
 class Pages(BaseHTTPRequestHandler):
-    """Pages answers the requests on one HTTP connection."""
+    """Answers the requests on one HTTP connection."""
 
     server: Server
     timeout = TIMEOUT_SECONDS
@@ -177,10 +168,7 @@ class Pages(BaseHTTPRequestHandler):
     do_OPTIONS = do_GET  # noqa: N815 - the same. HAProxy's usual check asks with this method.
 
     def send_error(self, code: int, message: str | None = None, explain: str | None = None) -> None:
-        """Send an error response.
-
-        For an unknown method, send 405 instead of the 501 of the base class.
-        """
+        """For an unknown method, send 405 instead of the 501 of the base class."""
         if code != HTTPStatus.NOT_IMPLEMENTED:
             super().send_error(code, message, explain)
             return
@@ -193,10 +181,7 @@ class Pages(BaseHTTPRequestHandler):
         self._answer(405, "text/plain; charset=utf-8", body, headers)
 
     def _page(self, view: HttpView) -> None:
-        """Answer a request for "/".
-
-        A browser gets the web page, and any other client gets plain text.
-        """
+        """Answer "/" with the web page for a browser, and with plain text for any other client."""
         lines = self._made(view.page).split("\n")
         text = "\n".join(map(printable, lines))  # curl may show it on a terminal.
         if view.web and wants_html(self.headers.get("Accept", "")):
@@ -233,13 +218,11 @@ class Pages(BaseHTTPRequestHandler):
             self.wfile.write(body)
 
     def log_message(self, format: str, *args: object) -> None:  # noqa: A002 - the base class's name
-        """Do nothing, so that HTTP requests are not logged. The base class would write each to
-        stderr.
-        """
+        """Do nothing. The base class would write each request to stderr."""
 
 
 class HttpServer:
-    """An HttpServer serves a member's pages in a background thread until it is closed.
+    """Serves a member's pages in a background thread until it is closed.
 
     Creating it raises OSError if the address cannot be used.
     """
@@ -251,10 +234,7 @@ class HttpServer:
         self._thread.start()
 
     def _serve(self) -> None:
-        """Handle requests until the server is closed.
-
-        Unlike serve_forever, this does not wake up twice a second.
-        """
+        """Handle requests. Unlike serve_forever, this does not wake up twice a second."""
         while not self._closing:
             self._server.handle_request()
 
@@ -301,10 +281,7 @@ TEXT = "{{text}}"  # The status in plain text replaces this, for browsers withou
 
 
 def _digest(tag: str) -> str:
-    """Return the Content-Security-Policy directive for the web page's own style or script.
-
-    `tag` is "style" or "script". The directive allows only that element of the page, by its hash.
-    """
+    """Return the policy's directive that allows only the page's own "style" or "script"."""
     found = re.search(f"<{tag}>(.*?)</{tag}>", TEMPLATE, re.DOTALL)
     assert found is not None
     digest = base64.b64encode(hashlib.sha256(found[1].encode()).digest()).decode()
@@ -325,10 +302,7 @@ POLICY = "; ".join(
 
 
 def web_page(text: str) -> str:
-    """Return the HTML of the web page.
-
-    A browser without scripts shows `text`, the status in plain text.
-    """
+    """Return the page's HTML. A browser without scripts shows `text`, the status in plain text."""
     page = TEMPLATE.replace("{{hadelect}}", str(HADELECT)).replace("{{unit}}", str(HAD_UNIT))
     return page.replace(TEXT, html.escape(text))
 

@@ -30,10 +30,7 @@ ONLY_STATES = (FaultName.SCHEDULER_STOPPED, FaultName.SCHEDULER_STARTING)
 
 
 class Situation(StrEnum):
-    """A Situation is the pool's overall condition, such as running, paused or without a leader.
-
-    It selects the headline of the web page.
-    """
+    """The pool's overall condition, which selects the headline of the web page."""
 
     TWO_LEADERS = auto()
     NO_LEADER = auto()
@@ -45,15 +42,11 @@ class Situation(StrEnum):
 
 @frozen_struct
 class BannerLine:
-    """A BannerLine is one line below the headline of the web page, which states a problem or gives
-    advice.
-
-    It may end with a command for the operator to type.
-    """
+    """One line below the headline of the web page, which states a problem or gives advice."""
 
     text: str
     fault: Fault | None = None  # The page says since when this fault lasts.
-    command: str = ""  # The page shows `command` after `text`, and shortens no name in it.
+    command: str = ""  # For the operator to type. The page shortens no name in it.
 
 
 def page_dict(reply: StatusReply, health: Health) -> dict[str, Any]:

@@ -1,7 +1,7 @@
 """Collects what a running member reports about itself: its status, its metrics, its HTTP answers.
 
-status.py has the pure functions that build the replies. This file feeds them with the present
-values of the member's parts. It changes none of these parts except the metrics.
+status.py has the pure functions that build the replies. They are fed here with the present values
+of the member's parts. None of these parts is changed, except the metrics.
 """
 
 import asyncio
@@ -42,11 +42,7 @@ from hadelect.runtime.telemetry.recorder import FlightRecorder
 
 @frozen_struct
 class StatusSources:
-    """A StatusSources holds the objects from which a member's reply to `hadelect status` is made.
-
-    The main ones are the core's driver, the configuration and the connections to the peers. Most
-    others add warnings, for example about the certificate, the log or the service address.
-    """
+    """The objects from which a member's reply to `hadelect status` is made."""
 
     driver: Driver
     in_force: ConfigInForce
@@ -59,14 +55,14 @@ class StatusSources:
     address: AddressKeeper | None
     service: ServiceWatch | None
     splits: SplitWatch
-    # replication is the address of this member's replication daemon, or "" if it has none.
+    # The address of this member's replication daemon, or "" if it has none.
     replication: str
-    # is_unfenced returns whether the scheduler has neither a PID namespace nor a cgroup around it.
+    # Returns whether the scheduler has neither a PID namespace nor a cgroup around it.
     is_unfenced: Callable[[], bool]
 
 
 class StatusReporter:
-    """A StatusReporter builds the reply to `hadelect status`, and logs a summary regularly."""
+    """Builds the reply to `hadelect status`, and logs a summary regularly."""
 
     def __init__(self, sources: StatusSources) -> None:
         self._sources = sources
@@ -142,11 +138,7 @@ class StatusReporter:
 
 @frozen_struct
 class HttpSources:
-    """An HttpSources holds the objects from which a member's HTTP pages are made.
-
-    The main ones are the core's driver, the metrics, and the functions that return the status and
-    the web page's timeline.
-    """
+    """The objects from which a member's HTTP pages are made."""
 
     driver: Driver
     in_force: ConfigInForce
@@ -162,7 +154,7 @@ class HttpSources:
 
 
 class HttpAnswers:
-    """An HttpAnswers computes the content of each HTTP page. The server's threads call it."""
+    """Computes the content of each HTTP page, in the server's threads."""
 
     def __init__(self, sources: HttpSources) -> None:
         self._sources = sources
@@ -170,7 +162,6 @@ class HttpAnswers:
         self._in_force = sources.in_force
 
     def view(self) -> HttpView:
-        """Return the functions that make the HTTP server's pages, such as /leader and /metrics."""
         sources = self._sources
         return HttpView(
             leads=self._leads,

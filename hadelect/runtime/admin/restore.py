@@ -39,7 +39,7 @@ from hadelect.runtime.service.ledger import Ledger
 from hadelect.runtime.threads import in_a_daemon_thread
 from hadelect.schedulers.table import service_of
 
-# This is the time limit of each call to the replication daemon, which may copy a whole state.
+# The time limit of each call to the replication daemon, which may copy a whole state.
 DAEMON_SECONDS = 900.0
 WATCH_SECONDS = 1.0
 PAUSE_REASON = "for a restore of the state, which must be finished first"
@@ -49,24 +49,20 @@ ChangeHold = Callable[[HoldRequest], Awaitable[CommandReply]]
 
 @frozen_struct
 class Outcome:
-    """An Outcome is the result of `hadelect state restore`, with the text for the operator."""
+    """The result of a restore, with the text for the operator."""
 
     ok: bool
     text: str
-    late: bool = False  # `late` is true if the command has failed after a part of it was done.
+    late: bool = False  # The command has failed after a part of it was done.
     needs_consent: bool = False
 
 
 @frozen_struct
 class Order:
-    """An Order is one `hadelect state restore` command that is being carried out.
-
-    It has the operator's request, the reason for the history, and the function that pauses or
-    resumes the pool.
-    """
+    """One `hadelect state restore` command that is being carried out."""
 
     request: RestoreStateRequest
-    because: str  # `because` is the reason and the operator's name, for the history.
+    because: str  # The reason and the operator's name, for the history.
     change_hold: ChangeHold
     ids: RestoredIds
 
@@ -80,9 +76,7 @@ class StepFailed(Exception):
 
 
 def is_unknown_call(error: BaseException | None) -> bool:
-    """Return whether a gRPC call has failed in the way it does at a daemon too old to
-    know the call.
-    """
+    """Return whether a gRPC call has failed as it does at a daemon too old to know the call."""
     unknown = (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.CANCELLED)
     return isinstance(error, grpc.aio.AioRpcError) and error.code() in unknown
 
@@ -92,7 +86,7 @@ def _joined(*sentences: str) -> str:
 
 
 class Restorer:
-    """A Restorer runs the steps of `hadelect state restore`, and tracks an unfinished restore."""
+    """Runs the steps of a restore, and tracks an unfinished restore."""
 
     def __init__(
         self,
@@ -101,11 +95,10 @@ class Restorer:
         unready: Callable[[str], None],
         patience: Callable[[], float],
     ) -> None:
-        """Create the restorer, and read from the disk whether an earlier restore is unfinished.
+        """Read from the disk whether an earlier restore is unfinished.
 
-        An unfinished restore makes this member not ready. The restorer calls `unready` with that
-        reason, or with "" when there is none. `patience` returns how many seconds a stop or a start
-        of the scheduler may take.
+        `unready` gets the text of `unfinished`. `patience` returns how many seconds a stop or a
+        start of the scheduler may take.
         """
         self._driver = driver
         self._config = config
@@ -134,11 +127,7 @@ class Restorer:
     async def obey(
         self, request: RestoreStateRequest, because: str, hold: ChangeHold, ledger: Ledger | None
     ) -> Outcome:
-        """Restore the state, or cancel an unfinished restore, and return the result.
-
-        `because` is the operator's reason, for the history. `hold` pauses or resumes the pool. The
-        work goes on even if this call is cancelled.
-        """
+        """Restore the state, or give up an unfinished restore. Cancelling this stops no work."""
         if self._config.replication is None:
             return Outcome(False, "this pool does not replicate its state, so it has no copies")
         if self._driver.state.leading is None:
@@ -203,13 +192,7 @@ class Restorer:
         return copy
 
     async def _keep_others_out(self, order: Order) -> UnfinishedRestore:
-        """Keep all members from starting a scheduler during the restore, and return what was stored
-        about it.
-
-        Write the file that marks the restore as unfinished, which prevents a start on this member.
-        Then pause the pool, unless it is paused or disabled already. In mode none, the pool is not
-        paused if a member does not answer. Raises StepFailed if the write or the pause fails.
-        """
+        """Note the restore on disk and pause the pool, so that no member starts a scheduler."""
         rules, before = self._driver.rules, self._noted
         there = reached(rules, self._driver.state, self._driver.now)
         absent: list[Name] = [name for name in rules.others if name not in there]
@@ -244,12 +227,9 @@ class Restorer:
         )
 
     async def _go_on(self, order: Order, noted: UnfinishedRestore, done: str) -> Outcome:
-        """Finish a restore: delete the file that marks it as unfinished, and start the scheduler.
+        """Delete the note of the restore, and start the scheduler unless an operator has paused.
 
-        Return the result for the operator. Its text begins with `done`, which says what has
-        happened to the state. `noted` is the content of the deleted file, which says whether the
-        restore has paused the pool. If an operator has paused the pool instead, the scheduler is
-        not started.
+        The result's text begins with `done`, which says what has happened to the state.
         """
         await self._note(None)
         rules = self._driver.rules
@@ -285,11 +265,7 @@ class Restorer:
             raise StepFailed(answer.text)
 
     async def _wait(self, condition: Callable[[State], bool], late: str) -> None:
-        """Wait until the core's state meets `condition`.
-
-        Raises StepFailed if this member stops leading, or with the text `late` if the
-        time limit passes.
-        """
+        """Wait for `condition`. Fail if this member stops leading, or with `late` on a timeout."""
 
         def has_left(state: State) -> bool:
             return state.leading is None or state.leaving is not None
@@ -318,12 +294,7 @@ class Restorer:
     # --- The note on disk ---
 
     async def _note(self, restore: UnfinishedRestore | None) -> None:
-        """Write `restore` to the file that marks a restore as unfinished, or delete that file if
-        `restore` is None.
-
-        While the file exists, no scheduler starts on this member. Raises StepFailed if the disk
-        cannot be written.
-        """
+        """Write the note of an unfinished restore, or delete the note if `restore` is None."""
         home = self._config.state_dir
 
         def store() -> None:
@@ -351,9 +322,8 @@ class Restorer:
     async def _drop_outdated_note(self) -> None:
         """Stop treating a restore as unfinished if it cannot matter any more.
 
-        If another head node leads, delete the file that marks the restore as unfinished, because
-        that leader's state will replace the files here. If the replication daemon has finished the
-        restore and has deleted that file, just forget the restore.
+        If another head node leads, its state will replace the files here. If the note is gone, the
+        replication daemon has finished the restore.
         """
         home, state, before = self._config.state_dir, self._driver.state, self._running
         if state.leading is None and leader_lives(state, self._driver.now):

@@ -21,7 +21,7 @@ from hadelect.runtime.telemetry.leaders import CLOCK_SLACK, Answers, scheduler_r
 from hadelect.runtime.telemetry.splits import Split, splits
 from hadelect.runtime.threads import NoThreadError, in_a_daemon_thread
 
-# A failover is over before the read, and each member has written its lines.
+# Long enough for a failover to end, and for each member to write its lines, before the read.
 SETTLE_SECONDS = CLOCK_SLACK + 1
 RETRY_SECONDS = (10.0, 60.0, 600.0)  # If a reachable member has not sent its history.
 
@@ -39,7 +39,8 @@ def last_split(known: Mapping[Name, ReadHistory], leader: Leader, now: float) ->
     if leader.name in answered and leader.runs_since is not None:
         active[str(leader.name)] = leader.runs_since - known[leader.name].ahead
     ordered = milestones_of_the_day(known, now)
-    # Only the leader's run can still last. If another has no end, its disk has not taken the line.
+    # Only the leader's run can still last. Another run lacks an end only if its member's disk has
+    # not stored that line.
     runs = scheduler_runs(ordered, Answers(now, answered & {leader.name}, active))
     ended = (split for split in splits(runs, ordered, answered) if not split.lasts)
     return max(ended, key=lambda split: split.end, default=None)
@@ -59,11 +60,11 @@ class SplitWatch:
         self._driver = driver
         self._changed = asyncio.Event()
         self._term: tuple[Name, int] | None = None
-        self._peers: dict[Name, str] = {}  # The life of each reachable peer.
+        self._peers: dict[Name, str] = {}  # The id of each reachable peer's present run of HAD.
         self._last: Split | None = None
 
     def notes(self, now: float) -> list[str]:
-        """Any thread may call this."""
+        """Return the note about the last split, if any. Any thread may call this."""
         return notes(self._last, now)
 
     def look(self) -> None:
@@ -99,7 +100,7 @@ class SplitWatch:
         if self._leader() != leader:
             return False
         found = await in_a_daemon_thread("splits", lambda: last_split(known, leader, now))
-        # A split stays known when its proof goes out of reach.
+        # A split stays known even if the member whose history shows it becomes unreachable.
         if found and (self._last is None or found.end > self._last.end - CLOCK_SLACK):
             self._last = found
         reachable = {self._driver.rules.me, *self._peers}

@@ -61,33 +61,24 @@ from hadelect.runtime.takeover import failures_survived
 
 NOBODY_FIT = "no leader: no member that is reachable is fit and undrained"
 
-Digests = Mapping[Name, str]  # These are the configuration digests that the peers have sent.
+Digests = Mapping[Name, str]  # The hash of its configuration that each peer has sent.
 
 
 @frozen_struct
 class Facts:
-    """A Facts holds the inputs of a member's status that are not in the core's state.
-
-    These are the rules, hadelect's version, the hash of the configuration, the members and the
-    lease in hadelect.conf, and warnings from outside the core, such as that the certificate expires
-    soon.
-    """
+    """The inputs of a member's status that are not in the core's state."""
 
     rules: Rules
     version: str
     config_digest: str
-    file: PoolSettings  # These are the lists and the lease in this member's hadelect.conf.
+    file: PoolSettings  # The lists and the lease in this member's hadelect.conf.
     notices: tuple[Notice, ...] = ()
-    # `other_files` has, for each peer, its own words on how its file differs from the agreed lists.
+    # Each peer's own words on how its file differs from the agreed lists.
     other_files: tuple[tuple[Name, str], ...] = ()
 
 
 def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> StatusReply:
-    """Return the status of the pool as this member sees it, with one row for each member.
-
-    `facts` has this member's rules, version and warnings. `digests` maps each peer to the hash of
-    its configuration, as the peer has sent it.
-    """
+    """Return the status of the pool as this member sees it, with one row for each member."""
     rules, hold = facts.rules, _shown_hold(facts.rules, state, now)
     leader = state.leader if leads_or_follows(state, now) else None
     rows = {peer.name: _peer_row(facts, digests, state, peer, now) for peer in state.peers}
@@ -128,9 +119,7 @@ def _put_takeover(rules: Rules, state: State, now: Millis, rows: dict[Name, Memb
 def _shown_hold(rules: Rules, state: State, now: Millis) -> vocabulary.Hold | None:
     """Return the pause or `disable` that the status shows, or None if there is none.
 
-    Even after its time limit, it is returned while the leader has not ended it. That applies only
-    if the leader is alive, and is the head node on which the pause or `disable` keeps the
-    scheduler.
+    Even after its time limit, a hold is shown while its holder leads and has not ended it.
     """
     agreed = state.record.config.hold if state.record.config else None
     is_kept = agreed and agreed.holder == state.leader and leader_lives(state, now)
@@ -138,9 +127,7 @@ def _shown_hold(rules: Rules, state: State, now: Millis) -> vocabulary.Hold | No
 
 
 def held_in_words(rules: Rules, state: State, now: Millis) -> str:
-    """Return a warning that says since when the pool is paused or disabled, why, and how to end
-    that. Return "" if it is not.
-    """
+    """Return the warning that the pool is paused or disabled, or "" if it is not."""
     known = _shown_hold(rules, state, now)
     if known is None:
         return ""
@@ -183,11 +170,7 @@ def _proposal(settings: PoolSettings) -> PoolProposal:
 
 
 def file_difference(file: PoolProposal, now: PoolProposal) -> str:
-    """Return in a few words how a member's hadelect.conf differs from what the pool agreed on.
-
-    `file` and `now` hold the head nodes, the witnesses and the lease: those of the file, and the
-    agreed ones. Return "" if they are equal.
-    """
+    """Return in a few words how `file` differs from the agreed settings (`now`), or ""."""
     ours, theirs = ([*one.members, *one.witnesses] for one in (file, now))
     lacks = [name for name in theirs if name not in ours]
     more = [name for name in ours if name not in theirs]
@@ -201,21 +184,13 @@ def file_difference(file: PoolProposal, now: PoolProposal) -> str:
 
 
 def own_file_difference(facts: Facts, state: State) -> str:
-    """Return in a few words how this member's hadelect.conf differs from what the pool agreed on.
-
-    The members and the lease in the file (`facts.file`) are compared with the agreed ones in
-    `state`. An example is "lacks cm3:51450". Return "" if they are equal, or if the pool has not
-    agreed on any yet.
-    """
+    """Return `file_difference` for this member, or "" if the pool has agreed on nothing yet."""
     agreed = _agreement(facts, state)
     return file_difference(agreed.file, agreed.now) if agreed else ""
 
 
 def file_warning(names: Iterable[Name], differs: str, rules: Rules) -> str:
-    """Return the warning that hadelect.conf on these members differs from what the pool agreed on.
-
-    `differs` says how the lists of members or the lease differ.
-    """
+    """Return the warning that hadelect.conf on these members differs from the agreed settings."""
     return (
         f"the file of {', '.join(names)} differs from the lists and the lease"
         f" ({seconds(rules.lease_ms):g} s) that the pool agreed on: {differs}; correct it and type"
@@ -240,15 +215,7 @@ def _own_row(facts: Facts, state: State, now: Millis) -> MemberStatus:
 
 
 def _check(rules: Rules, check: Check) -> CheckStatus:
-    """Return the result of the scheduler's probes on this member, for the status.
-
-    The result's field `state` is one of these:
-
-    - "none" if no probe is configured, or if none is due or running.
-    - "failing" if a probe has failed, and none has passed since.
-    - "passing" if the last probe has passed.
-    - "unknown" otherwise, for example while no probe has passed yet during <X>_START_GRACE.
-    """
+    """Return the result of the scheduler's probes on this member, for the status."""
     if ActionKind.CHECK not in rules.actions or (check.due is None and not check.id):
         return CheckStatus(state="none")
     if check.failures:
@@ -275,18 +242,13 @@ def _peer_row(
 
 
 def _put_lasting(row: MemberStatus, peer_state: PeerState) -> None:
-    """Copy a member's term, and whether and why it is drained, from its last report into `row`.
-
-    The status shows these values even if the member is unreachable.
-    """
+    """Copy the parts of a member's last report that are shown even while it is unreachable."""
     row.drained, row.drained_because = peer_state.drained, peer_state.drained_because
     row.term = peer_state.term
 
 
 def _put_peer_state(rules: Rules, row: MemberStatus, peer_state: PeerState) -> None:
-    """Copy into `row` the parts of a member's report that are valid only while it is reachable,
-    such as its role.
-    """
+    """Copy the parts of a member's report that are valid only while it is reachable."""
     row.role = peer_state.role.value
     row.reachable = True
     row.fit = peer_state.fit
@@ -371,12 +333,7 @@ def _exits(rules: Rules, state: State, now: Millis) -> Iterator[str]:
 def _other_configurations(
     facts: Facts, digests: Digests, state: State, now: Millis
 ) -> Iterator[Notice]:
-    """Yield warnings about reachable members whose configurations differ. There are two kinds.
-
-    One names the members whose hadelect.conf has other members, or another lease, than the pool has
-    agreed on. The other names the members that differ from the rest in other variables. That is
-    seen from `digests`, which maps each peer to the hash of its configuration.
-    """
+    """Yield warnings about reachable members whose lists, lease or other variables differ."""
     rules = facts.rules
     there = {rules.me, *reached(rules, state, now)}
     files = {**dict(facts.other_files), rules.me: own_file_difference(facts, state)}
@@ -395,11 +352,7 @@ def _other_configurations(
 
 
 def _other_digests(names: list[Name], digests: Digests) -> Iterator[str]:
-    """Yield one warning if the members in `names` do not all have the same configuration.
-
-    `digests` maps a member to the hash of its configuration. The warning names the members whose
-    hash differs from the most common one.
-    """
+    """Yield one warning that names the members whose hash differs from the most common one."""
     groups: dict[str, list[Name]] = {}
     for name in names:
         if digest := digests.get(name):
@@ -415,9 +368,7 @@ def _other_digests(names: list[Name], digests: Digests) -> Iterator[str]:
 
 
 def outdated_program(rules: Rules, controllee: Controllee) -> Iterator[str]:
-    """Yield a warning if the running scheduler's program file was deleted, as happens in an upgrade
-    of its package.
-    """
+    """Yield a warning if the running scheduler's program file was deleted, as by an upgrade."""
     if controllee.state is not ControlleeState.RUNNING:
         return
     with contextlib.suppress(OSError):
@@ -429,10 +380,7 @@ def outdated_program(rules: Rules, controllee: Controllee) -> Iterator[str]:
 
 
 def _probe_warning(rules: Rules, check: Check) -> Iterator[str]:
-    """Yield a warning if the last probe of the scheduler has not passed.
-
-    Yield nothing if it has passed, or if no probe has ended yet.
-    """
+    """Yield a warning if a probe of the scheduler has ended, and the last one has not passed."""
     # The core does not store a failure during <X>_START_GRACE. Such a failure is recognised by the
     # next probe being due later than the first.
     first_due = check.grace_until - rules.start_grace_ms

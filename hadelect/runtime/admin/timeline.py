@@ -1,5 +1,4 @@
-"""This file makes /timeline.json for the web page: who led in the last 24 hours, why that changed,
-and what else happened.
+"""Makes /timeline.json for the web page: who led in the last day, why, and what else happened.
 
 1. The timeline is made from the histories of all members that answer, and only while somebody asks
    for it. What the other members wrote also shows when a dead member led.
@@ -51,36 +50,27 @@ Entry = Mapping[str, Any]
 
 @frozen_struct
 class ReadHistory:
-    """A ReadHistory caches the newest lines of one member's history, for the web page's timeline.
-
-    It also has the position at which the next read goes on, how far that member's clock is ahead,
-    and why the last read has failed.
-    """
+    """The cached newest lines of one member's history."""
 
     lines: tuple[str, ...] = ()
-    cursor: str = ""
+    cursor: str = ""  # Where the next read goes on.
     ahead: float = 0.0  # The member's clock is this many seconds ahead of ours.
-    trouble: str = ""  # `trouble` says why the last read has failed, or is empty.
+    trouble: str = ""  # Why the last read has failed, or "".
 
 
 @frozen_struct
 class SilentPeer:
-    """A SilentPeer describes an unreachable member: its name, when its last message came, and
-    whether it was the leader then.
-    """
+    """An unreachable member."""
 
     member: str
-    # `since` is the time of its last message, in seconds since 1970. If this member has received no
-    # message from that peer, `since` is the start of this member.
+    # The time of its last message, in seconds since 1970. If none has arrived, the time at which
+    # this member started.
     since: float
     was_leading: bool  # In its last message, the peer said that it leads.
 
 
 def silent_peers(rules: Rules, state: State, now: Millis, wall_clock: float) -> list[SilentPeer]:
-    """Return the peers that this member does not reach.
-
-    `wall_clock` is the time `now` in seconds since 1970.
-    """
+    """Return the peers that we do not reach. `wall_clock` is `now` in seconds since 1970."""
     found = []
     for peer in state.peers:
         if not reaches(rules, peer, now):
@@ -96,11 +86,7 @@ def timeline_dict(
     now: float,
     silent: Sequence[SilentPeer] = (),
 ) -> dict[str, Any]:
-    """Return the document /timeline.json for the 24 hours before `now`, from these histories.
-
-    `leader` is the present leader, or None. `silent` has the members that this member does not
-    reach. An unknown value in the document is None.
-    """
+    """Return /timeline.json for the day before `now`. An unknown value in it is None."""
     entries = sorted(_of_the_day(known, now), key=lambda one: one[0])
     found = (milestone_of(entry, source) for _, entry, source in entries)
     answered = frozenset(name for name, one in known.items() if not one.trouble)
@@ -142,10 +128,9 @@ def milestones_of_the_day(known: Mapping[Name, ReadHistory], now: float) -> list
 def _of_the_day(
     known: Mapping[Name, ReadHistory], now: float
 ) -> Iterator[tuple[float, Entry, Source]]:
-    """Yield (time, entry, source) for each entry of the last 24 hours in the members' histories.
+    """Yield (time, entry, source) for each entry of the last day in the members' histories.
 
-    The time is in seconds since 1970, corrected to this machine's clock. The source names the
-    member that wrote the entry.
+    The time is in seconds since 1970, corrected to this machine's clock.
     """
     for name, one in known.items():
         source = Source(name, now, one.ahead)
@@ -156,11 +141,7 @@ def _of_the_day(
 
 
 def _is_shown(entry: Entry) -> bool:
-    """Return whether the web page's timeline lists this entry of a history among its changes.
-
-    It lists the entries that an operator's command caused, or that a leader wrote. It leaves out
-    changes of a member's role, and routine events such as the steps of the scheduler's start.
-    """
+    """Return whether the timeline lists this entry of a history among its changes."""
     is_notable = entry.get("operator") or entry["role"] == Role.LEADER.value
     return entry.get("was") is None and bool(is_notable) and event_of(entry)[0] not in ROUTINE
 
@@ -201,9 +182,7 @@ ANSWER_SECONDS = 1.5
 
 
 class PoolHistory:
-    """A PoolHistory caches the histories of all members, and reads their new lines whenever
-    somebody asks for the timeline, or looks for a split.
-    """
+    """Caches the histories of all members, for the timeline and for the search for splits."""
 
     def __init__(self, deps: CommandDeps, archive: HistoryReader) -> None:
         self._deps = deps
@@ -275,7 +254,6 @@ class PoolHistory:
         """Read the next lines of the history of the member `name`.
 
         Return them, and by how many seconds that member's clock is ahead of this machine's.
-        `cursor` is where the previous read ended. `since` is the time of the oldest wanted line.
         Raises Unresolvable if that member is not reachable.
         """
         deps, rules = self._deps, self._deps.driver.rules

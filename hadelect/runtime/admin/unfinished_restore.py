@@ -22,15 +22,11 @@ LONGEST_NAME = 300
 
 @frozen_struct
 class UnfinishedRestore:
-    """An UnfinishedRestore describes a `hadelect state restore` that has begun and is not finished.
+    """What is stored, so that the operator can be told how to finish even after a reboot."""
 
-    It says which copy is being restored, and whether the restore has paused the pool. It is stored
-    on disk, so that the operator can be told how to finish the restore even after a reboot.
-    """
-
-    name: str = "NAME"  # `name` is the name or path of the copy that is being restored.
-    member: str = ""  # `member` is the head node whose copy the operator chose with --from, if any.
-    # `has_paused` is true if the restore has paused the pool. The restore then also ends the pause.
+    name: str = "NAME"  # The name or path of the copy that is being restored.
+    member: str = ""  # The head node whose copy the operator chose with --from, if any.
+    # The restore has paused the pool, and so must also end the pause.
     has_paused: bool = False
 
     @property
@@ -43,10 +39,7 @@ class UnfinishedRestore:
 
 
 def restore_command(name: str, member: str = "") -> str:
-    """Return the `hadelect state restore` command for the copy `name`, quoted for a shell.
-
-    If `member` is not "", the command takes the copy from that head node (--from).
-    """
+    """Return the command that restores the copy `name`, quoted for a shell."""
     origin = f" --from {shlex.quote(member)}" if member else ""
     return printable(f"{HADELECT} state restore {shlex.quote(name)} --reason WHY{origin}")
 

@@ -29,7 +29,7 @@ class TooManyWatchers(Exception):
 
 
 class Watcher:
-    """A Watcher holds the newest status that one watching client has not read yet."""
+    """Holds the newest status that one client has not read yet."""
 
     def __init__(self, first: StatusReply) -> None:
         self._news: StatusReply | None = first
@@ -50,11 +50,7 @@ class Watcher:
 
 
 class Watchers(Observer):
-    """A Watchers object sends a new status to all clients of the gRPC call Watch when the pool
-    changes.
-
-    A new leader or an unreachable member is such a change. A growing lag is not.
-    """
+    """Sends a new status to all watchers when the pool changes."""
 
     def __init__(self, rules: Rules, reply: Callable[[], StatusReply]) -> None:
         self.rules = rules
@@ -101,13 +97,7 @@ class Watchers(Observer):
                     await asyncio.sleep(0)
 
     def _visible(self, state: State) -> object:
-        """Return the values in `state` whose change makes this member send a new status to watching
-        clients.
-
-        Examples are the role, the term, the leader and the reachable members. The result is only
-        for comparing with an earlier one. Values that change all the time, such as the lag, are
-        left out.
-        """
+        """Return the values whose change makes us send a new status. They are only compared."""
         own = peer_state_of(self.rules, state, state.now)
         return (
             state.leader,
@@ -122,11 +112,6 @@ class Watchers(Observer):
 
 
 def _shown_of_member(report: PeerState | None) -> object:
-    """Return the values in a member's report whose change sends a new status to watching clients.
-
-    Examples are the member's role and term, and whether it is fit. The result is only for comparing
-    with an earlier one.
-    """
     if report is None:
         return None
     return (
@@ -145,10 +130,5 @@ def _shown_of_member(report: PeerState | None) -> object:
 
 
 def _shown_of_copy(replica: Replica | None) -> object:
-    """Return the version, readiness, problem and warnings of a head node's copy, or None without a
-    report.
-
-    If these change, watching clients get a new status. The lag is left out, because it changes all
-    the time.
-    """
+    """Leave out the lag, because it changes all the time."""
     return replica and (replica.version, replica.ready, replica.problem, replica.warnings)
