@@ -1,1 +1,1 @@
-"""This package connects to the other replication daemons, and transfers versions between them."""
+"""Connects to the other replication daemons, and transfers versions between them."""

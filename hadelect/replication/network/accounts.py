@@ -1,4 +1,4 @@
-"""This file checks that users and groups have the same numbers on all members.
+"""Checks that users and groups have the same numbers on all members.
 
 The check is needed because a version stores the owners of files by number.
 """
@@ -37,9 +37,7 @@ def own_accounts(user: str, roots: Sequence[Path]) -> tuple[Account, ...]:
 
 
 def account_faults(peer: Name, theirs: Iterable[Account]) -> Iterator[str]:
-    """Yield a warning for each of the peer's users and groups (`theirs`) that has another uid or
-    gid on this member.
-    """
+    """Yield a warning for each account of the peer that has another uid or gid on this member."""
     for account in theirs:
         here = _number_here(account)
         if here not in {None, account.number}:

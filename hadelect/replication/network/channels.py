@@ -8,7 +8,7 @@ import grpc.aio
 
 from hadelect.core.vocabulary import Name
 
-# A connection that was idle for longer may have died without a word.
+# A connection that was idle for longer may have died unnoticed.
 REUSE_SECONDS = 2.0
 
 

@@ -1,5 +1,4 @@
-"""This file lets `hadelect state restore NAME` use a stored version or a saved copy that is on
-another member.
+"""Lets `hadelect state restore NAME` use a version or a saved copy that is on another member.
 
 A replication daemon first asks a peer to describe its copy of that name, and then downloads the
 copy.
@@ -56,17 +55,13 @@ LATEST_TIME = 1 << 36  # This many seconds after 1970 is a time in the year 4147
 
 @frozen_struct
 class Description:
-    """A Description is what one member reports about one of its versions or saved copies.
-
-    It has a hash of the content, the number of files and their size, and when and why the copy was
-    made.
-    """
+    """What one member reports about one of its versions or saved copies."""
 
     member: Name
     content: Content
     taken_at: float
     because: str
-    # `altered` means that this saved copy of a version no longer has that version's digest.
+    # True if this saved copy of a version no longer has that version's digest.
     altered: bool = False
 
 
@@ -74,7 +69,7 @@ Forgotten = pb.ForgetCopyReply
 
 
 class CopyExchange:
-    """A CopyExchange describes, sends and downloads versions and saved copies for a restore."""
+    """Describes, sends and downloads versions and saved copies for a restore."""
 
     def __init__(
         self,
@@ -109,11 +104,9 @@ class CopyExchange:
         return await self._deps.worker.do(look)
 
     async def describe_own(self, source: Version | SavedCopy) -> Description:
-        """Describe one of this member's versions or saved copies: the hash of its content, its
-        size, and when and why it was made.
+        """Describe one of this member's versions or saved copies.
 
-        A saved copy is read whole for this. Raises StoreError if `source` is gone or cannot be
-        read.
+        A saved copy is read whole. Raises StoreError if `source` is gone or cannot be read.
         """
         me = self._local.me
         if isinstance(source, SavedCopy):
@@ -127,11 +120,7 @@ class CopyExchange:
         raise GoneError(f"version {source} is not kept here any more")
 
     async def read_through(self, source: Version | SavedCopy) -> Content:
-        """Read all of a version or saved copy. Return the hash of its content, the number of its
-        files, directories and links, and its size in bytes.
-
-        Raises StoreError if it cannot be read.
-        """
+        """Read all of a version or saved copy, and return its summary. Raises StoreError."""
         tally = Tally()
 
         def read_some(items: Iterator[Item]) -> bool:
@@ -165,11 +154,9 @@ class CopyExchange:
 
     @contextlib.asynccontextmanager
     async def opened(self, source: Version | SavedCopy) -> AsyncIterator[Iterator[Item]]:
-        """Give the `with` block an iterator over the entries (files, directories and links) of a
-        version or saved copy, and over the files' content.
+        """Give an iterator over the entries and the file content of a version or saved copy.
 
-        A version is protected from deletion meanwhile. Use the iterator only in the thread that
-        reads for uploads (`upload_worker`).
+        A version is protected from deletion meanwhile. Use the iterator only in `upload_worker`.
         """
         store, worker = self._deps.store, self._deps.upload_worker
         opened, items = contextlib.ExitStack(), named_copy.items_of(store, source)
@@ -246,15 +233,15 @@ class CopyExchange:
         """Run the `with` block that answers a peer's request for a version or saved copy.
 
         Abort the gRPC call instead if the peer's credentials are wrong, or if the peer already has
-        UPLOADS (2) such requests running. Also abort the call if the block raises StoreError, or
-        takes longer than MAX_TRANSFER_LIFETIME.
+        UPLOADS such requests running. Also abort the call if the block raises StoreError, or takes
+        longer than MAX_TRANSFER_LIFETIME.
         """
         try:
             peer = self._local.answerable(request.asker)
             self._local.admit(peer, context, self._host(peer))
         except HandshakeRefused as error:
             await context.abort(grpc.StatusCode.PERMISSION_DENIED, str(error))
-            raise AssertionError from error  # This is not reached, because abort() raises.
+            raise AssertionError from error  # Not reached, because abort() raises.
         if self._running[peer] >= UPLOADS:
             await context.abort(grpc.StatusCode.RESOURCE_EXHAUSTED, f"{peer} is reading already")
         self._running[peer] += 1
@@ -283,7 +270,7 @@ class CopyExchange:
             return _take_description(peer, message) if message.digest else None
 
     async def forget(self, peer: Name, name: str, digest: str, because: str) -> int:
-        """Ask a peer to delete its saved copy if that has this content. Raises PeerError.
+        """Ask a peer to delete its saved copy if the copy has this digest. Raises PeerError.
 
         Return an outcome of ForgetCopyReply.
         """
@@ -327,11 +314,9 @@ class CopyExchange:
                 await asyncio.gather(writing, return_exceptions=True)
 
     async def _next(self, call: Any) -> bytes:
-        """Return the next message of the gRPC `call` that downloads a version or saved copy from a
-        peer.
+        """Return the next message of a download, or b"" if the download is finished or cancelled.
 
-        Return b"" if the download is finished or cancelled. Raises PeerError if the peer sends
-        nothing for IDLE_SECONDS.
+        Raises PeerError if the peer sends nothing for IDLE_SECONDS.
         """
         while True:
             try:
@@ -390,7 +375,6 @@ def _put_description(copy: Description) -> pb.CopyDescription:
 
 
 def _take_description(peer: Name, message: pb.CopyDescription) -> Description:
-    """Decode a peer's description of a copy. Raises ProtocolError if it is invalid."""
     if not HEX_256.fullmatch(message.digest):
         raise ProtocolError("a digest is 64 hexadecimal digits")
     content = Content(message.digest, message.entries, message.bytes)
@@ -415,11 +399,7 @@ def _put_item(item: Item) -> pb.CopyItem:
 
 
 def _take_item(message: pb.CopyItem) -> Item:
-    """Decode one item of a downloaded copy. An item describes a file, directory or link, or has a
-    piece of a file's content.
-
-    Raises Refused or ProtocolError if the item is invalid.
-    """
+    """Decode an entry or a piece of a file's content. Raises Refused or ProtocolError."""
     if message.HasField("entry"):
         return wire.take_entry(message.entry)
     return message.content or bytes(bounded(message.zeros, "zeros", PIECE))

@@ -1,4 +1,4 @@
-"""This file maintains one gRPC stream between this replication daemon and each other one.
+"""Maintains one gRPC stream between this replication daemon and each other one.
 
 A stream begins with a greeting from each daemon, in which the two compare their settings. Then the
 daemons send adverts: status messages that say, for example, which version of the state the sender
@@ -55,12 +55,10 @@ from hadelect.runtime.telemetry.log import RateLimited, and_more
 # mix-ups, but not forgery.
 
 CONTEXT = "hadelect 2026-11-25 replication seals"
-SIZE = 32  # A seal has so many bytes.
+SIZE = 32  # Bytes in a seal.
 
 
 class Seal:
-    """A Seal computes the keyed hashes (seals) that prove that a message comes from this pool."""
-
     def __init__(self, pool: str, secret: bytes = b"") -> None:
         material = secret.strip() or pool.encode()
         self._key = blake3(material, derive_key_context=CONTEXT).digest()
@@ -68,12 +66,7 @@ class Seal:
         self.is_secret = bool(secret.strip())
 
     def of_lineage(self, lineage: Lineage) -> bytes:
-        """Return a hash of `lineage` that is made with the pool's key, and proves that this version
-        comes from this pool.
-
-        The hash covers the version's number (such as 64.42), the hash of its content, and the
-        numbers of its ancestors.
-        """
+        """Return the seal of a version's number, its digest, and the numbers of its ancestors."""
         version = lineage.version
         # The ids of the stores that wrote the versions are left out, because peers of earlier
         # releases do not have them.
@@ -81,31 +74,22 @@ class Seal:
         return self._of(b"line", f"{version} {version.digest}".encode(), ends.encode())
 
     def of_word(self, stream: bytes, sender: Name, number: int, message: bytes) -> bytes:
-        """Return the keyed hash of a message that `sender` sends on a stream.
+        """Return the seal of a message that `sender` sends at position `number` in a stream.
 
-        `stream` has the first messages of both daemons, which identify the stream. `number` is the
-        message's position in the stream.
+        `stream` is the `transcript` of the greetings. So the message cannot be replayed elsewhere.
         """
         return self._of(b"word", stream, sender.encode(), str(number).encode(), message)
 
     def of_asker(self, sender: Name, life: bytes) -> bytes:
-        """Return the keyed hash that authenticates a request from `sender`.
-
-        `life` is the random id of the daemon process that receives the request.
-        """
+        """Return the seal of a request to the daemon process with the random id `life`."""
         return self._of(b"asker", sender.encode(), life)
 
     def of_copy(self, name: str, facts: str) -> bytes:
-        """Return a hash that is made with the pool's key, and proves that a description of the
-        version or saved copy `name` comes from this pool.
-
-        `facts` is that description as a string. It includes the hash of the copy's content, the
-        number of its files and their size.
-        """
+        """Return the seal of `facts`, the description of the version or saved copy `name`."""
         return self._of(b"copy", name.encode(), facts.encode())
 
     def of_deletion(self, life: bytes, request: pb.ForgetCopyRequest) -> bytes:
-        """Return the keyed hash of a request to the daemon process with the random id `life`."""
+        """Return the seal of a request to the daemon process with the random id `life`."""
         texts = (request.asker.sender, request.name, request.digest, request.because)
         return self._of(b"forget", life, *(text.encode() for text in texts))
 
@@ -128,25 +112,18 @@ def read_key(path: Path | None) -> bytes:
 
 
 class HandshakeRefused(Exception):
-    """This error says that a peer's connection or request is not admitted, and why."""
+    """A peer's connection or request is not admitted."""
 
 
 @dataclasses.dataclass
 class LocalMember:
-    """A LocalMember has what this replication daemon needs to identify itself and to check its
-    peers.
-
-    That is mainly the pool's name, this member's name, the list of members, the pool's key, the TLS
-    certificate, and the random id of this process (`life`).
-    """
+    """What this replication daemon needs to identify itself and to check its peers."""
 
     pool: str
     me: Name
-    # `members` comes from REPLICATION_LIST, until HAD sends its own list.
-    members: tuple[Name, ...]
-    # `roots` is the number of paths in STATE_FILE.
-    roots: int
-    life: bytes
+    members: tuple[Name, ...]  # From REPLICATION_LIST, until HAD sends its own list.
+    roots: int  # The number of paths in STATE_FILE.
+    life: bytes  # The random id of this process.
     seal: Seal
     tls: Credentials | None
     connection_timeout: float
@@ -157,11 +134,7 @@ class LocalMember:
         return tuple(name for name in self.members if name != self.me)
 
     def admit(self, sender: Name, context: Any, host: str) -> None:
-        """Raise HandshakeRefused if TLS is on and the caller's certificate is not for `host`.
-
-        `sender` is the member that the caller claims to be, and `host` is that member's host.
-        `context` is the gRPC context of the call.
-        """
+        """Raise HandshakeRefused if TLS is on and the caller's certificate is not for `host`."""
         if self.tls is None:
             return
         names = transport.certified_names(context.auth_context())
@@ -175,10 +148,7 @@ class LocalMember:
         return pb.Asker(pool=self.pool, sender=self.me, protocol=PROTOCOL, seal=seal)
 
     def answerable(self, asker: pb.Asker) -> Name:
-        """Check the credentials of a peer's request, and return the peer's name.
-
-        Raises HandshakeRefused if the request must not be answered.
-        """
+        """Return the name of a peer if its credentials are valid, or raise HandshakeRefused."""
         name = Name(asker.sender)
         if asker.pool != self.pool or name not in self.peers:
             raise HandshakeRefused(
@@ -197,10 +167,9 @@ class LocalMember:
 
 
 def check_protocol(opened: Envelope, where: str) -> None:
-    """Raise HandshakeRefused if the peer's message `opened` has another protocol version than ours.
+    """Raise HandshakeRefused if the peer's message has another protocol version than ours.
 
-    `where` is the peer's address, for the error message. Call this before parsing the message's
-    content, whose format depends on the protocol.
+    Call this before parsing the message's content, whose format depends on the protocol.
     """
     if opened.protocol != PROTOCOL:
         age = "a newer" if opened.protocol > PROTOCOL else "an older"
@@ -211,12 +180,7 @@ def check_protocol(opened: Envelope, where: str) -> None:
 
 
 def check_greeting(ours: LocalMember, opened: Envelope, greeting: Greeting, where: str) -> None:
-    """Raise HandshakeRefused if the peer's first message does not fit this member's configuration.
-
-    This checks the pool's name, the members and their order, and the entries of STATE_FILE.
-    `opened` is the message's envelope, and `greeting` is its content. `where` is the peer's
-    address, for the error message.
-    """
+    """Raise HandshakeRefused if the peer's greeting does not fit this member's configuration."""
     because = _greeting_error(ours, opened, greeting, where)
     if because:
         raise HandshakeRefused(because)
@@ -272,46 +236,31 @@ SILENT_SECONDS = 10.0
 
 @frozen_struct
 class MessageSealer:
-    """A MessageSealer adds a keyed hash to outgoing messages, and checks that of incoming ones."""
+    """Seals outgoing messages, and checks the seals of incoming messages."""
 
     pool: str
     me: Name
     seal: Seal
 
     def word(self, message: bytes, stream: bytes, number: int) -> bytes:
-        """Return the bytes to send to a peer for `message`: the message with our name and a keyed
-        hash.
-
-        `stream` identifies the stream, by the first messages of both daemons. `number` is the
-        message's position in that stream. The hash covers both, so the message cannot be replayed
-        elsewhere.
-        """
+        """Return `message` in a sealed Word. See `Seal.of_word` for `stream` and `number`."""
         seal = self.seal.of_word(stream, self.me, number, message)
         word = pb.Word(pool=self.pool, sender=self.me, protocol=PROTOCOL, seal=seal, said=message)
         return word.SerializeToString()
 
     def sealed(self, opened: Envelope, stream: bytes, number: int) -> bool:
-        """Return whether the received message `opened` has the right keyed hash.
-
-        The hash is valid for only one place in one stream. `stream` has the first messages of both
-        daemons, which identify the stream. `number` is the message's position in the stream.
-        """
+        """Return whether `opened` has the right seal for position `number` in `stream`."""
         expected = self.seal.of_word(stream, opened.sender, number, opened.payload)
         return secrets.compare_digest(opened.seal, expected)
 
 
 def transcript(greetings: tuple[bytes, bytes]) -> bytes:
-    """Join the first messages (greetings) of two daemons, the caller's first, into the bytes that
-    identify their stream.
-
-    The keyed hash of every later message on the stream covers these bytes.
-    """
+    """Join the two greetings, the caller's first, into the bytes that identify their stream."""
     return b"".join(len(greeting).to_bytes(4, "big") + greeting for greeting in greetings)
 
 
 async def read_word(stream: Any) -> Envelope:
-    """Read the next message from a peer's stream, and return it with its sender and its keyed hash.
-    The caller must still check that hash.
+    """Read the next message from a peer's stream. The caller must still check its seal.
 
     Raises StreamEnded if the stream has ended, and ProtocolError if the message is malformed.
     """
@@ -319,23 +268,20 @@ async def read_word(stream: Any) -> Envelope:
 
 
 class SetupCheck(Protocol):
-    """A SetupCheck is the interface through which a connection finds faults of the set-up: a peer
-    with other uids or gids, or with the same STATE_FILE on a shared disk.
+    """Finds faults of the set-up: a peer with other uids or gids, or with a shared STATE_FILE.
 
     daemon/setup_watch.py implements it.
     """
 
-    accounts: tuple[Account, ...]  # These are this member's accounts.
+    accounts: tuple[Account, ...]  # This member's accounts.
 
     def heard_accounts(self, peer: Name, accounts: tuple[Account, ...]) -> None: ...
 
     async def compare_files(self, peer: Name, connection: bytes, exchange: Exchange | None) -> None:
-        """Test whether `peer` and this member have their STATE_FILE on one shared disk, and
-        remember the result. A member that shares its files keeps no copy of the state.
+        """Test whether `peer` shares our STATE_FILE, and remember the result.
 
-        `connection` is an id of the stream that both daemons know. `exchange` sends our yes or no
-        for one step of the test, and returns the peer's. It is None if the peer's release is too
-        old for this test.
+        A member that shares its files keeps no copy of the state. `connection` is an id of the
+        stream that both daemons know. `exchange` is None if the peer's release lacks this test.
         """
 
 
@@ -354,9 +300,9 @@ class KnownRestores:
 
 
 class PeerStream:
-    """A PeerStream is the stream to one peer, after both daemons have sent their greetings.
+    """The stream to one peer, after the greetings.
 
-    The daemons first test whether they share a disk, and then send each other status messages.
+    The daemons first test whether they share a disk, and then send each other adverts.
     """
 
     def __init__(
@@ -381,10 +327,7 @@ class PeerStream:
             self._ended.set_result(because)
 
     async def run(self, heard: Callable[[Advert], None], restores: KnownRestores) -> str:
-        """Send and receive status messages until the stream closes, and return why it closed.
-
-        `heard` is called for each received message.
-        """
+        """Send and receive adverts until the stream closes, and return why it closed."""
         loop = asyncio.get_running_loop()
         reader = loop.create_task(self._read_all(heard, restores))
         writer = loop.create_task(self._write_all(restores))
@@ -408,7 +351,6 @@ class PeerStream:
     async def compare_files(self, greeting: Greeting) -> None:
         """Test together with the peer whether both have their STATE_FILE on one shared disk.
 
-        `greeting` is the peer's first message, which says whether the peer takes part in this test.
         Call this before run(). Raises StreamEnded and ProtocolError.
         """
 
@@ -494,15 +436,11 @@ LOOKAHEAD = 4 << 20
 
 
 class Unreachable(Exception):
-    """This error says why the stream to a peer could not be opened, or why it closed right after it
-    was opened.
-    """
+    """The stream to a peer could not be opened, or has closed right after it was opened."""
 
 
 class StreamListener(Protocol):
-    """A StreamListener is the object that is called when another replication daemon connects,
-    disconnects, sends a status message or is refused. It also gets the lines for the log.
-    """
+    """Learns what happens on the streams to the peers, and gets the lines for the log."""
 
     def peer_up(self, name: Name) -> None: ...
     def peer_down(self, name: Name, because: str) -> None: ...
@@ -513,18 +451,14 @@ class StreamListener(Protocol):
 
 @dataclasses.dataclass
 class Link:
-    """A Link is what this daemon knows about one other replication daemon.
-
-    It has the open stream to that peer, or the reason why there is none. It also has the random id
-    of the peer's process, and the peer's last status message.
-    """
+    """What this daemon knows about one other replication daemon."""
 
     name: Name
     log: "RateLimited[str]"
     peer_stream: PeerStream | None = None
-    life: bytes = b""
-    trouble: str = "not reached yet"
-    advert: Advert | None = None  # `advert` is the last advert on the peer's latest stream.
+    life: bytes = b""  # The random id of the peer's process.
+    trouble: str = "not reached yet"  # Why there is no stream.
+    advert: Advert | None = None  # The last advert on the peer's latest stream.
 
 
 def options() -> Options:
@@ -536,7 +470,7 @@ def options() -> Options:
 
 
 class Peers:
-    """Peers dials and accepts the streams to the other replication daemons, one for each peer."""
+    """Dials and accepts the streams to the other replication daemons."""
 
     def __init__(
         self, ours: LocalMember, book: AddressBook, listener: StreamListener, setup: SetupCheck
@@ -564,7 +498,7 @@ class Peers:
     # --- Used by the rest of the daemon ---
 
     def announce(self, to: Name, advert: Advert) -> None:
-        """Send our status message to the peer `to`, or drop it if that peer is not connected."""
+        """Send our advert to the peer, or drop the advert if the peer is not connected."""
         peer_stream = self._links[to].peer_stream
         if peer_stream is not None:
             peer_stream.put(advert)
@@ -577,7 +511,7 @@ class Peers:
         return "" if self.connected(name) else self._links[name].trouble
 
     def advert(self, name: Name) -> Advert | None:
-        """Return the peer's last status message, even if the peer has disconnected since."""
+        """Return the peer's last advert, even if the peer has disconnected since."""
         return self._links[name].advert
 
     def life(self, name: Name) -> bytes:
@@ -619,11 +553,7 @@ class Peers:
     # --- Dialling ---
 
     async def run(self) -> None:
-        """Dial the replication daemon of each senior member, and dial again whenever its stream
-        ends, until cancelled.
-
-        Junior members are not dialled, because they dial this member.
-        """
+        """Stay connected to each senior member (earlier in the list than we), until cancelled."""
         async with self._tasks:
             self._runs = True
             self._dial()
@@ -642,11 +572,7 @@ class Peers:
         return members[: members.index(self._local.me)]
 
     async def _keep_connected(self, link: Link) -> None:
-        """Dial the peer of `link`, and dial again whenever the attempt fails or the stream ends.
-
-        Return when this daemon closes, or when the peer is not a senior member any more. Only
-        senior members are dialled.
-        """
+        """Dial again and again, until this daemon closes or the peer is not senior any more."""
 
         def pause(state: RetryCallState) -> float:
             refused = isinstance(failure_of(state), HandshakeRefused)
@@ -706,11 +632,7 @@ class Peers:
     # --- Accepting ---
 
     async def accept(self, _requests: Any, context: Any) -> None:
-        """Accept the stream that another replication daemon opens with the gRPC call Watch. Check
-        the caller's settings and credentials, and exchange status messages until the stream closes.
-
-        The messages of the call are raw bytes.
-        """
+        """Accept or refuse a call of Watch, whose messages are raw bytes, and run its stream."""
         address = transport.caller(context)
         if not address or self._closing:
             await context.abort(grpc.StatusCode.UNAVAILABLE, "not accepting peers")
@@ -737,8 +659,7 @@ class Peers:
         await self._run_stream(self._links[opened.sender], context, greeting, stream)
 
     async def _exchange_greetings(self, context: Any) -> tuple[bytes, Envelope]:
-        """Read the first message (the greeting) of a daemon that has called us, and send ours.
-        Return both greetings, ours first.
+        """Read a caller's greeting, and send ours. Return both greetings, ours first.
 
         The caller's greeting is not authenticated yet. Raises ProtocolError if it is malformed, and
         StreamEnded if the stream ends.
@@ -753,13 +674,10 @@ class Peers:
     async def _check_proof(
         self, context: Any, sender: Name, greeting: Greeting, stream: bytes
     ) -> None:
-        """Read the second message of the calling daemon `sender`, which must prove that the caller
-        has the pool's key.
+        """Read the caller's second message, which must prove that the caller has the pool's key.
 
-        The proof is a keyed hash of `stream`, the first messages of both daemons, so it cannot be
-        copied from an earlier connection. Raises ProtocolError if the proof is wrong, and
-        StreamEnded if the stream ends. `greeting` only supplies the caller's release for the error
-        message.
+        The proof is a seal of both greetings, so it cannot be copied from an earlier connection.
+        Raises ProtocolError if the proof is wrong, and StreamEnded if the stream ends.
         """
         proof = await read_word(context)
         if proof.sender != sender or not self._sealer.sealed(proof, stream, 0):
@@ -787,11 +705,10 @@ class Peers:
         return wire.put_greeting(greeting)
 
     def _verify_greeting(self, opened: Envelope, where: str) -> Greeting:
-        """Check `opened`, the first message of a peer, and return its content.
+        """Check the first message of a peer, and return its content.
 
-        Raises HandshakeRefused if the peer has another protocol version, pool or key, or if its
-        list of members or its STATE_FILE does not fit ours. Raises ProtocolError if the message is
-        malformed. `where` is the peer's address, for the error message.
+        Raises HandshakeRefused if the peer's protocol, key or configuration does not fit ours, and
+        ProtocolError if the message is malformed.
         """
         check_protocol(opened, where)
         greeting = wire.take_greeting(opened.payload)
@@ -804,12 +721,10 @@ class Peers:
         return greeting
 
     async def _run_stream(self, link: Link, call: Any, greeting: Greeting, stream: bytes) -> float:
-        """Test whether the peer of `link` shares a disk with us. Then exchange status messages with
-        that peer over the gRPC `call`, until the call ends.
+        """Test for a shared disk, and then exchange adverts until the call ends.
 
-        Return for how many seconds status messages were exchanged, or 0 if that never began.
-        `greeting` is the peer's first message, which is already checked. `stream` is the id of the
-        stream, made of the first messages of both daemons.
+        Return for how many seconds adverts were exchanged, or 0 if that never began. `greeting`
+        must already be checked.
         """
         peer_stream = PeerStream(call, self._sealer, link.name, stream, self._setup)
         try:
@@ -842,22 +757,17 @@ class Peers:
         self._listener.heard(link.name, advert)
 
     def _report_down(self, link: Link, because: str) -> None:
-        """Log that the peer of `link` is not connected, with the reason `because`, and tell the
-        rest of the replication daemon.
-
-        Do nothing if the reason is the same as the last time, or if this daemon is closing.
-        """
+        """Report that the peer is not connected, if the reason is new and we are not closing."""
         if because != link.trouble and not self._closing:
             link.trouble = because
             link.log(f"the replication daemon of {link.name} is not connected: {because}")
             self._listener.peer_down(link.name, because)
 
     def _refuse(self, error: HandshakeRefused, link: Link | None) -> None:
-        """Log that a peer's connection was refused, and add it to the metric of refusals.
+        """Log and count a refused connection.
 
         `link` belongs to the member that the peer claims to be, or is None if there is no such
-        member. If that member has an open stream, the stream stays open. Otherwise the member is
-        reported as not connected, with `error` as the reason.
+        member. If that member has an open stream, the stream stays open.
         """
         self._listener.refused("unwelcome")
         if link is not None and link.peer_stream is None:

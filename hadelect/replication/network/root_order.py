@@ -1,8 +1,8 @@
 """Finds out whether two head nodes list the entries of STATE_FILE in different orders.
 
-A version refers to an entry by its position, so each entry would get the files of another one. The
-daemons exchange digests of the paths, because a caller gets our greeting before it has proved
-anything.
+A version refers to an entry by its position, so in another order an entry would get the files of
+another entry. The daemons exchange only digests of the paths, because a caller gets our greeting
+before it has proved who it is.
 """
 
 import os
@@ -37,7 +37,7 @@ def misplaced_among(
     """Do as `misplaced`, given the digests of the other side's paths and of their last names.
 
     One equal name in other directories may be chance. So names are compared only if the peer has
-    all of ours, and only at positions where the paths differ.
+    all of our names, and only at positions where the paths differ.
     """
     names = name_digests(roots)
     has_our_names = sorted(names) == sorted(their_names)

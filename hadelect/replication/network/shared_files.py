@@ -1,4 +1,4 @@
-"""This file finds out whether another member shares our STATE_FILE, and remembers the answer.
+"""Finds out whether another member shares our STATE_FILE, and remembers the answer.
 
 Paths, devices and inodes prove nothing between two machines. So whenever two daemons connect, each
 daemon puts an empty marker file beside each of its roots, which are the paths in STATE_FILE. It
@@ -32,33 +32,18 @@ def _short(data: bytes) -> str:
 
 
 def _prefix(member: Name, connection: bytes | None = None) -> str:
-    """Return the beginning of the names of the member's marker files for this connection. Without a
-    connection, return the beginning that all its marker files share.
-
-    A marker file is an empty file that a daemon creates to test whether a peer sees the same disk.
-    """
+    """Return how the names of the member's markers begin, for one connection or for all."""
     prefix = f".hadelect-{_short(member.encode())}-"
     return prefix if connection is None else f"{prefix}{_short(connection)}-"
 
 
 def _marker(root: Path, prefix: str) -> Path:
-    """Return the path of the empty file with which a daemon tests whether a peer sees the same
-    disk.
-
-    The file lies beside `root`, which is a path in STATE_FILE. Its name is `prefix`, followed by a
-    hash of the name of `root`.
-    """
     # With the hash, two members may use different roots side by side in one shared directory.
     return root.parent / f"{prefix}{_short(os.fsencode(root.name))}"
 
 
 def place_markers(roots: Sequence[Path], prefix: str) -> bool:
-    """Create an empty file beside each path in STATE_FILE (`roots`), and return whether all were
-    created.
-
-    The names of the files begin with `prefix`. A peer that can see such a marker file shares the
-    disk. Creating a file fails if the disk is full or read-only, for example.
-    """
+    """Return whether all markers were created. A full or read-only disk can prevent that."""
     placed = 0
     for root in roots:
         with contextlib.suppress(OSError):
@@ -74,11 +59,7 @@ def remove_markers(roots: Sequence[Path], prefix: str) -> None:
 
 
 def remove_old_markers(roots: Sequence[Path], member: Name) -> None:
-    """Remove this member's marker files that a crash has left beside the paths in STATE_FILE
-    (`roots`).
-
-    A marker file is an empty file that a daemon creates to test whether a peer sees the same disk.
-    """
+    """Remove the member's markers that a crash has left."""
     for directory in {root.parent for root in roots}:
         for marker in directory.glob(f"{_prefix(member)}*"):
             with contextlib.suppress(OSError):
@@ -86,11 +67,9 @@ def remove_old_markers(roots: Sequence[Path], member: Name) -> None:
 
 
 def finds_marker(root: Path, prefix: str) -> bool:
-    """Return whether a marker file of a peer is visible here, which shows that the peer uses the
-    same files as `root`, a path in our STATE_FILE.
+    """Return whether a peer's marker shows that the peer uses the same files as `root`.
 
-    The peer has created an empty file beside each of its own paths, with a name that begins with
-    `prefix`. The peer's path may be `root`, may contain it, or may lie within it.
+    The peer's root may be `root`, may contain it, or may lie within it.
     """
     real = Path(os.path.realpath(root))
     if any(os.path.lexists(_marker(path, prefix)) for path in (real, *real.parents)):
@@ -122,11 +101,7 @@ Exchange = Callable[[bool], Awaitable[bool]]
 
 
 class FileComparison:
-    """A FileComparison tests whether a peer's STATE_FILE is on a disk that it shares with this
-    member. Each of the two creates empty marker files, and looks for those of the other.
-
-    It accesses the disk in a thread of its own, in the order of the calls.
-    """
+    """Runs the test with markers, in a thread of its own, in the order of the calls."""
 
     def __init__(self, me: Name, roots: Sequence[Path]) -> None:
         self._me, self._roots = me, roots
@@ -134,12 +109,10 @@ class FileComparison:
         self._thread.submit(remove_old_markers, roots, me)
 
     async def compare(self, peer: Name, connection: bytes, exchange: Exchange) -> Sharing:
-        """Test whether this member and `peer` see the same files through their STATE_FILE. Return
-        SHARED or APART, or UNKNOWN if one of the two could not create the files for the test.
+        """Test whether this member and `peer` see the same files through their STATE_FILE.
 
         Both daemons call this method with the same `connection`, which identifies their stream, and
-        both get the same result. `exchange` sends our yes or no for one step of the test, and
-        returns the peer's.
+        both get the same result.
         """
         roots, ours, theirs = self._roots, _prefix(self._me, connection), _prefix(peer, connection)
         try:
@@ -158,9 +131,7 @@ class FileComparison:
         return await asyncio.wrap_future(self._thread.submit(work))
 
     def close(self) -> None:
-        """Shut down the thread that accesses the disk. Do not wait for it, because the disk may
-        hang.
-        """
+        """Shut the thread down without waiting for it, because the disk may hang."""
         self._thread.shutdown(wait=False)
 
 
@@ -172,20 +143,13 @@ SHARED_FILE = "replication.shared"
 
 
 class SharingMembers:
-    """SharingMembers remembers on disk which members share their STATE_FILE with this member."""
-
     def __init__(self, directory: Path, warn: Callable[[str], None]) -> None:
-        """Store the members' names in the file replication.shared in `directory`, which is
-        HAD_STATE_DIR. The file is not read until `read` is called.
-        """
+        """`directory` is HAD_STATE_DIR. The file is not read until `read` is called."""
         self._file = JsonFile(directory / SHARED_FILE, warn)
         self._names: frozenset[Name] = frozenset()
 
     def read(self) -> None:
-        """Load from disk the names of the members that share our STATE_FILE.
-
-        Raises NewerError if a newer release wrote the list.
-        """
+        """Load the names. Raises NewerError if a newer release wrote the file."""
         self._names = self._file.read(_take_names) or frozenset()
 
     def among(self, peers: Iterable[Name]) -> tuple[Name, ...]:

@@ -1,4 +1,4 @@
-"""This file sends and receives versions between replication daemons, within the rate limit."""
+"""Sends and receives versions between replication daemons, within the rate limit."""
 
 import asyncio
 import contextlib
@@ -42,15 +42,12 @@ MAX_BACKLOG = 4 << 20  # If more bytes than this are waiting, small pieces wait 
 
 
 class RateLimit:
-    """A RateLimit delays either what this daemon sends or what it receives, so that the bytes per
-    second stay within REPLICATION_RATE_LIMIT.
-    """
+    """Delays either what this daemon sends or what it receives."""
 
     def __init__(self, limit: Callable[[], int]) -> None:
-        """Use `limit`, which returns the current limit in bytes per second, or 0 for no limit."""
+        """`limit` returns the current limit in bytes per second, or 0 for no limit."""
         self._limit = limit
-        # `_asked` counts the bytes that were requested, and `_paid` the bytes that the limit has
-        # allowed.
+        # The bytes that were requested, and the bytes that the limit has allowed.
         self._asked = self._paid = 0.0
         self._at = 0.0  # `_paid` includes the allowance up to this time.
 
@@ -97,50 +94,43 @@ LIST_BYTES = 64 << 10
 # Each piece is counted with so many more bytes, because opening a file takes as long as reading so
 # many bytes.
 OPEN_COST = 16 << 10
-MAX_WANTED = 256  # One request names at most so many pieces, which is at most 256 MiB.
+MAX_WANTED = 256  # One request names at most so many pieces.
 
 Item = TypeVar("Item")
 
 
 class Busy(Exception):
-    """This error says that too many transfers to the requesting peer are running already."""
+    """Too many transfers to the requesting peer are running already."""
 
 
 @frozen_struct
 class TransferDeps:
-    """TransferDeps bundles what is needed to send and receive versions: the store, the threads that
-    access it, the rate limits, the time limit and the metrics.
-    """
+    """The parts of the daemon that are needed to send and receive versions."""
 
     store: Store
-    worker: Worker  # `worker` is the store's thread.
-    # `upload_worker` is the thread of the read-only store, so that no peer waits for a snapshot.
+    worker: Worker  # The store's thread.
+    # The thread of the read-only store, so that no peer waits for a snapshot.
     upload_worker: Worker
     rate: RateLimit
     rate_in: RateLimit
     metrics: Metrics
-    packed: Callable[[], bool]  # `packed` returns REPLICATION_COMPRESSION.
-    lifetime: Callable[[], float]  # `lifetime` returns MAX_TRANSFER_LIFETIME.
+    packed: Callable[[], bool]  # Returns REPLICATION_COMPRESSION.
+    lifetime: Callable[[], float]  # Returns MAX_TRANSFER_LIFETIME.
 
 
 class Uploads:
-    """Uploads answers the gRPC calls with which peers fetch a version: first the list of its files,
-    and then the blocks of their content.
-    """
+    """Answers the calls with which peers fetch a version: first its entries, then its blocks."""
 
     def __init__(self, ours: LocalMember, deps: TransferDeps, host: Callable[[Name], str]) -> None:
         self._local = ours
         self._deps = deps
         self._host = host
         self._running: Counter[Name] = Counter()
-        # `_held` has the last version whose entries each peer has requested. It stays pinned.
+        # The pin of the last version whose entries each peer has requested.
         self._held: dict[Name, int | None] = {}
 
     async def changes(self, request: pb.ChangesRequest, context: Any) -> AsyncIterator[bytes]:
-        """Answer a peer's gRPC call Changes. Yield serialized messages that list the files,
-        directories and links in which the requested version differs from the version that the peer
-        has.
-        """
+        """Yield messages with the entries in which the requested version differs from the base."""
         # The version stays pinned, because the peer's next list of files will be the difference
         # from this version.
         async with self._admitted(
@@ -152,10 +142,9 @@ class Uploads:
                     yield part
 
     def _entries(self, version: Version, asked: Version | None) -> Iterator[bytes]:
-        """Yield serialized messages that list the files, directories and links of `version` that
-        differ from `asked`, the version that the peer has.
+        """Yield messages with the entries of `version` that differ from the peer's version `asked`.
 
-        If `asked` is None or is not stored here, list all of them. Raises GoneError if `version` is
+        If `asked` is None or is not stored here, list all entries. Raises GoneError if `version` is
         not stored here.
         """
         read_only = self._deps.store.read_only
@@ -189,8 +178,7 @@ class Uploads:
     def _pieces(
         self, version: Version, refs: Sequence[BlockRef], *, packed: bool
     ) -> Iterator[bytes]:
-        """Yield serialized messages with the parts of the files of `version` that a peer has
-        requested in `refs`.
+        """Yield messages with the requested blocks of `version`.
 
         `packed` allows compression. Raises GoneError if the store does not have `version`, and
         StoreError if the store cannot be read.
@@ -203,8 +191,7 @@ class Uploads:
     async def _admitted(
         self, asker: pb.Asker, asked: pb.Version, context: Any, *, keep_pin: bool = False
     ) -> AsyncIterator[Version]:
-        """Check the credentials `asker` of a peer that wants to fetch the version `asked`, and give
-        the `with` block that version.
+        """Check a peer's credentials, and give the `with` block the version that the peer wants.
 
         The gRPC call is aborted if the peer is refused, or if the transfer in the block fails. The
         version is protected from deletion during the block. With `keep_pin`, it stays protected
@@ -260,7 +247,7 @@ class Uploads:
 
 
 class PartsAhead:
-    """PartsAhead reads ahead while a version or saved copy is sent to a peer.
+    """Reads ahead while a version or saved copy is sent to a peer.
 
     `async with` gives an iterator over the messages to send. Each next message is read from the
     disk while the previous one is being sent.
@@ -286,11 +273,7 @@ class PartsAhead:
         return self._next
 
     async def _make_part(self) -> bytes | None:
-        """Read the next message for the downloading peer from the disk, and return it once the rate
-        limit allows it to be sent.
-
-        Return None if there are no more messages.
-        """
+        """Read the next message, and wait for the rate limit. Return None at the end."""
         part = await self._deps.upload_worker.do(lambda: next(self._source, None))
         self._throttled = True
         if part is not None:
@@ -320,10 +303,9 @@ class PartsAhead:
 
 
 def next_batch(source: Iterator[Item], size: int, weigh: Callable[[Item], int]) -> list[Item]:
-    """Take items from `source` until they have `size` bytes together, or until BATCH_SECONDS (1 s)
-    have passed, and return them.
+    """Take items until they weigh `size` bytes together, or until BATCH_SECONDS have passed.
 
-    `weigh` returns the size of an item in bytes. The list is empty if `source` is exhausted.
+    The list is empty if `source` is exhausted.
     """
     batch: list[Item] = []
     total, until = 0, time.monotonic() + BATCH_SECONDS
@@ -355,16 +337,16 @@ Blocks = list[tuple[BlockRef, bytes | memoryview]]
 
 
 class PeerError(Exception):
-    """This error says that a peer does not answer, or has sent invalid data."""
+    """A peer does not answer, or has sent invalid data."""
 
 
 @dataclasses.dataclass(slots=True)
 class Progress:
     source: Name
     version: Version
-    began: float  # `began` is a time on the event loop's clock.
-    got: int = 0  # `got` counts the bytes of content that were received.
-    of: int = 0  # `of` counts the bytes to receive in all. It is 0 until that is known.
+    began: float  # On the event loop's clock.
+    got: int = 0  # The bytes of content that were received.
+    of: int = 0  # The bytes to receive in all, or 0 until that is known.
 
     @property
     def percent(self) -> int:
@@ -372,7 +354,7 @@ class Progress:
 
 
 class Downloads:
-    """Downloads fetches versions from peers into the store, one version at a time."""
+    """Fetches versions from peers into the store, one version at a time."""
 
     def __init__(self, ours: LocalMember, peers: Peers, deps: TransferDeps) -> None:
         self._local = ours
@@ -383,8 +365,7 @@ class Downloads:
         self.changed: Callable[[], None] = lambda: None
 
     async def fetch(self, source: Name, lineage: Lineage) -> None:
-        """Download the version of `lineage` from the peer `source` into the store, verify it, and
-        sync it to disk. The live files do not change.
+        """Download a version into the store, verify it, and sync it. The live files do not change.
 
         Raises GoneError if the peer does not have the version any more, PeerError if the peer fails
         or sends invalid data, and StoreError if this member cannot store the version.
@@ -515,11 +496,9 @@ class Downloads:
     async def _blocks(
         self, channel: grpc.aio.Channel, request: pb.BlocksRequest, wanted: "BlockRequests"
     ) -> AsyncGenerator[Blocks, None]:
-        """Request the parts of a version's files that this member lacks from the peer, and yield
-        the parts in each received message.
+        """Request the missing blocks in batches, and yield the blocks in each received message.
 
-        `wanted` lists the missing parts in batches. `request` names the version, and is sent once
-        for each batch. Raises Refused if the peer's answer is invalid or incomplete.
+        Raises Refused if the peer's answer is invalid or incomplete.
         """
         following = await self._deps.worker.do(wanted.next)
         while refs := following:
@@ -594,16 +573,15 @@ async def _next_of(call: Any) -> Any:
 
 
 class BlockRequests:
-    """BlockRequests lists the blocks (64 KiB parts of files) that must be downloaded for a version,
-    in batches that each fit into one request.
+    """Lists the blocks that must be downloaded, in batches that each fit into one request.
 
     It accesses the disk, so use it only in the thread that works on the store.
     """
 
     def __init__(self, incoming: IncomingVersion) -> None:
-        """Find out which parts of the files of the version `incoming` must be downloaded.
+        """Find out which blocks are missing.
 
-        This may take long, because the parts that this member already has are copied first. Raises
+        This may take long, because the blocks that this member already has are copied first. Raises
         Refused if the peer's list of files does not match the version's hash, and StoreError if the
         disk fails or is full.
         """

@@ -1,4 +1,4 @@
-"""This file encodes, decodes and checks the messages between replication daemons, and from HAD.
+"""Encodes, decodes and checks the messages between replication daemons, and from HAD.
 
 A function `put_x` encodes a value, and `take_x` decodes and checks it. A Word is the protobuf
 envelope of each message on a stream between daemons. Its seal is a keyed hash (peers.py).
@@ -42,9 +42,9 @@ from hadelect.runtime.net.wire import (
     text,
 )
 
-# PROTOCOL is the version of the protocol between daemons, and with the local HAD. It stays 1 as
-# long as members that run commit 438c4c2 must be upgraded one by one, because that release refuses
-# any other number. That release treats a later release as follows
+# The version of the protocol between daemons, and with the local HAD. It stays 1 as long as members
+# that run commit 438c4c2 must be upgraded one by one, because that release refuses any other
+# number. That release treats a later release as follows
 # (tests/formats/test_stream_samples.py runs its code):
 # - It ignores unknown fields, and answers an unknown method with UNIMPLEMENTED. It does not read
 #   the field `said` of the message that proves the key. HAD and its daemon also ignore unknown
@@ -57,26 +57,22 @@ from hadelect.runtime.net.wire import (
 # So change the order, the seals or the meaning of a field only towards a peer that announces
 # support in a new field of its Greeting.
 PROTOCOL = 1
-MAX_BYTES = 64 * 1024  # One Word or one FromHad has at most so many bytes.
-NONCE = 16  # A nonce has so many bytes, and so has `life`, the random id of a process.
+MAX_BYTES = 64 * 1024  # The limit for one Word or one FromHad.
+NONCE = 16  # Bytes in a nonce, and in `life`, the random id of a process.
 MAX_ACCOUNTS = 32  # At most so many accounts are compared.
 MAX_RESTORATIONS = 16  # The daemons remember so many restores.
 
 
 @frozen_struct
 class Greeting:
-    """A Greeting is the first message that a replication daemon sends on a stream to another one.
-    It has the settings that must be equal on both, such as the list of members.
-    """
+    """A daemon's first message on a stream, with the settings that both daemons must share."""
 
-    version: str  # `version` is the release of hadelect.
+    version: str  # The release of hadelect.
     members: tuple[str, ...]
-    # `roots` is the number of paths in the sender's STATE_FILE.
-    roots: int
-    # `life` is the random id of the sender's process.
-    life: bytes
+    roots: int  # The number of paths in the sender's STATE_FILE.
+    life: bytes  # The random id of the sender's process.
     nonce: bytes = b""
-    # `compares_files` means that the sender tests for a shared disk. 0.2.0 and earlier do not.
+    # True if the sender tests for a shared disk. 0.2.0 and earlier do not.
     compares_files: bool = False
     # See root_order.py. Both are empty before 0.5.0.
     root_paths: tuple[int, ...] = ()
@@ -85,7 +81,7 @@ class Greeting:
 
 @frozen_struct
 class Account:
-    """An Account is a user or a group of one machine, with its uid or gid."""
+    """A user or a group of one machine, with its uid or gid."""
 
     name: str
     number: int
@@ -94,10 +90,7 @@ class Account:
 
 @frozen_struct
 class Envelope:
-    """An Envelope is one received message from another daemon, with its sender and its seal.
-
-    The seal, a keyed hash, is not checked yet, because the check depends on the stream.
-    """
+    """A received message. Its seal is not checked yet, because the check depends on the stream."""
 
     pool: str
     sender: Name
@@ -110,10 +103,7 @@ Parsed = TypeVar("Parsed", bound=Message)
 
 
 def parsed(kind: type[Parsed], data: bytes, limit: int = MAX_BYTES) -> Parsed:
-    """Parse `data` as a protobuf message of this kind.
-
-    Raises ProtocolError if `data` is malformed or is longer than `limit`.
-    """
+    """Parse a protobuf message. Raises ProtocolError if `data` is malformed or too long."""
     if len(data) > limit:
         raise ProtocolError(f"{len(data)} bytes, at most {limit} are allowed")
     try:
@@ -182,15 +172,14 @@ def take_break(message: pb.Break) -> Break:
 
 @frozen_struct
 class Members:
-    """Members lists the members of the pool, and where their replication daemons listen."""
+    """The members of the pool, and where their replication daemons listen."""
 
-    # `daemons` has each address under the name of its member, in the order of the members.
+    # Each address has the name of its member. The order is the order of the members.
     daemons: tuple[Address, ...]
     term_offsets: tuple[int, ...]
 
 
 def take_daemons(message: pb.Daemons) -> Members:
-    """Decode HAD's list of the replication daemons. Raises ProtocolError if it is invalid."""
     term_offsets = tuple([bounded(one.seat, "seat", TERM_STRIDE - 1) for one in message.daemons])
     daemons = tuple([take_daemon(one) for one in message.daemons])
     if len(set(term_offsets)) < len(term_offsets) or len({one.name for one in daemons}) < len(
@@ -212,12 +201,7 @@ def take_daemon(message: pb.Daemon) -> Address:
 
 
 def open_word(data: object) -> Envelope:
-    """Split the bytes of a message from another replication daemon into its sender, pool, protocol
-    version, keyed hash and content.
-
-    The hash is not checked, and the content is not decoded. Raises ProtocolError if the bytes are
-    malformed.
-    """
+    """Decode a Word, without checking its seal or decoding its content."""
     assert isinstance(data, bytes)
     word = parsed(pb.Word, data)
     sender = Name(text(word.sender, "sender"))
@@ -239,7 +223,6 @@ def put_greeting(greeting: Greeting) -> bytes:
 
 
 def take_greeting(message: bytes) -> Greeting:
-    """Decode the first message of a stream. Raises ProtocolError unless it is a valid greeting."""
     spoken = parsed(pb.Spoken, message)
     if spoken.WhichOneof("words") != "greeting":
         raise ProtocolError("the first message is not a greeting")
@@ -258,10 +241,10 @@ def put_markers(*, answer: bool) -> bytes:
 
 
 def take_markers(message: bytes) -> bool:
-    """Decode the peer's yes or no in the test for a shared disk. The first answer says whether the
-    peer has created its test files, and the second whether it can see ours.
+    """Decode the peer's yes or no in the test for a shared disk (shared_files.py).
 
-    Raises ProtocolError if the message is of another kind.
+    The first answer says whether the peer has created its markers, and the second says whether it
+    can see our markers.
     """
     spoken = parsed(pb.Spoken, message)
     if spoken.WhichOneof("words") != "markers":
@@ -270,7 +253,7 @@ def take_markers(message: bytes) -> bool:
 
 
 def put_accounts(accounts: Sequence[Account]) -> bytes:
-    """Encode a list of users and groups, to be appended to an encoded status message (advert).
+    """Encode these accounts, to be appended to an encoded advert.
 
     Protobuf reads the two concatenated parts as one message.
     """
@@ -283,10 +266,7 @@ def put_accounts(accounts: Sequence[Account]) -> bytes:
 
 
 def take_accounts(message: bytes) -> tuple[Account, ...] | None:
-    """Return the users and groups that a peer has appended to its status message (advert).
-
-    Return None if the message has no such list. Raises ProtocolError if it is malformed.
-    """
+    """Return the accounts that a peer has appended to its advert, or None if there is no list."""
     spoken = parsed(pb.Spoken, message)
     if not spoken.HasField("accounts"):
         return None
@@ -310,7 +290,7 @@ def put_restorations(restorations: Sequence[Restoration]) -> bytes:
 
 
 def take_restorations(message: bytes) -> list[Restoration]:
-    """Return the restores that a peer has appended to its advert. Raises ProtocolError."""
+    """Return the restores that a peer has appended to its advert."""
     return [
         Restoration(
             take_version(one.result),
@@ -348,11 +328,6 @@ def sent_at(advert: pb.Advert) -> Millis | None:
 
 
 def take_advert(message: bytes) -> Advert:
-    """Decode the status message of another replication daemon, which says, for example, which
-    version of the state that daemon has.
-
-    Raises ProtocolError if the message is invalid or of another kind.
-    """
     spoken = parsed(pb.Spoken, message)
     if spoken.WhichOneof("words") != "advert":
         raise ProtocolError("neither a greeting nor an advert")
@@ -383,7 +358,7 @@ def take_advert(message: bytes) -> Advert:
 # 2. Blocks are copied as rarely as possible. Protobuf would copy them three times in each daemon.
 
 PART_BYTES = 2 << 20  # One message carries about so many bytes.
-PIECES = b"\x0a"  # This is the protobuf tag of the field `pieces` of a BlocksPart.
+PIECES = b"\x0a"  # The protobuf tag of the field `pieces` of a BlocksPart.
 MAX_UNPACKED = PART_BYTES + RUN * BLOCK  # A message can exceed PART_BYTES by its last piece.
 TOO_LONG = 1 << 60  # No message can have so many bytes.
 LEVEL = 1  # At this level, zstd is faster than most disks and networks.
@@ -407,10 +382,7 @@ def put_entry(change: EntryChange) -> pb.EntryChange:
 
 
 def take_entry(message: pb.EntryChange) -> EntryChange:
-    """Decode the description of one file, directory or link that differs between two versions.
-
-    Raises Refused if its kind is unknown. The other values are checked later, by the store.
-    """
+    """Raise Refused if the entry's kind is unknown. The store checks the other values later."""
     try:
         kind = Kind(message.kind)
     except ValueError:
@@ -436,18 +408,14 @@ def put_ref(ref: BlockRef) -> pb.BlockRef:
 
 
 def take_ref(message: pb.BlockRef) -> BlockRef:
-    """Decode a peer's request for a part of one file, which is given as consecutive blocks of 64
-    KiB.
-
-    Raises Refused unless it asks for 1 to 16 blocks.
-    """
+    """Decode a request for consecutive blocks. Raises Refused unless it asks for 1 to RUN."""
     if not 1 <= message.count <= RUN:
         raise Refused(f"{message.count} blocks at once; 1 to {RUN} are allowed")
     return BlockRef(message.root, message.path, message.index, message.count)
 
 
 def weight(change: EntryChange) -> int:
-    """Return about how many bytes this description of a changed file takes in a message."""
+    """Return about how many bytes this entry takes in a message."""
     return 64 + len(change.path) + len(change.blocks) + len(change.target)
 
 
@@ -474,8 +442,7 @@ def _varint(number: int) -> bytes:
 
 
 def take_pieces(data: bytes, asked: Sequence[BlockRef]) -> Sequence[bytes | memoryview]:
-    """Decode a peer's message with file content (a BlocksPart), and return the pieces of content in
-    it.
+    """Return the pieces of file content in a peer's BlocksPart.
 
     `asked` has our requests that are not answered yet. The first piece answers the first request,
     and so on. Raises Refused if the message is malformed, is empty, or has more than was requested.
@@ -495,11 +462,9 @@ def take_pieces(data: bytes, asked: Sequence[BlockRef]) -> Sequence[bytes | memo
 
 
 def _plain(data: bytes) -> list[bytes | memoryview] | None:
-    """Return the pieces of file content in a peer's serialized message (a BlocksPart), without
-    copying their bytes.
+    """Return the pieces in a serialized BlocksPart, without copying their bytes.
 
-    Return None if the message has anything but uncompressed pieces, so that protobuf must decode
-    it.
+    Return None if the message has anything but uncompressed pieces. Protobuf must then decode it.
     """
     view, at = memoryview(data), 0
     found: list[bytes | memoryview] = []
@@ -511,11 +476,9 @@ def _plain(data: bytes) -> list[bytes | memoryview] | None:
 
 
 def _length(varint: bytes) -> tuple[int, int]:
-    """Decode the protobuf varint at the start of these bytes. Return its value, and the number of
-    bytes that it takes.
+    """Return the value of the protobuf varint at the start of these bytes, and its length.
 
-    If the varint does not end within these bytes, return a value that is larger than any message
-    (TOO_LONG), and 0.
+    If the varint does not end within these bytes, return TOO_LONG and 0.
     """
     number = 0
     for used, byte in enumerate(varint):

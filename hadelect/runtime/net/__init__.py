@@ -1,1 +1,1 @@
-"""This package connects the members: their ports, gRPC streams, TLS and the format of messages."""
+"""The connections between members: their ports, gRPC streams, TLS and the format of messages."""

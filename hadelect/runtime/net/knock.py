@@ -1,4 +1,4 @@
-"""This module finds out what answers at a member's port, without joining that member's pool.
+"""Finds out what answers at a member's port, without joining that member's pool.
 
 A failed TLS handshake looks the same for a hadelect with another certificate authority and for a
 machine that is going down. To tell them apart, `knock` connects without a client certificate, first
@@ -26,11 +26,7 @@ OPTIONS = (("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1))
 
 
 class Found(Enum):
-    """A Found says what answers at a member's port.
-
-    That is no hadelect, a hadelect without TLS, or a hadelect whose certificate is from this
-    member's certificate authority or from another one.
-    """
+    """What answers at a member's port."""
 
     NOBODY = auto()  # The port is closed or silent, or another program uses it.
     WITHOUT_TLS = auto()
@@ -40,12 +36,10 @@ class Found(Enum):
 
 
 def knock(endpoint: Endpoint, authority: bytes | None, seconds: float) -> Found:
-    """Connect to a member's port, and return what answers there, as a Found.
+    """Find out what answers at a member's port.
 
-    The result tells whether that is a hadelect, whether it uses TLS, and whether `authority` has
-    signed its certificate. `authority` is the content of HAD_TLS_CA, or None if this member uses no
-    TLS. The function makes up to three attempts with a timeout of `seconds` each, and blocks
-    meanwhile.
+    `authority` is the content of HAD_TLS_CA, or None if this member uses no TLS. The call blocks
+    for up to three attempts of `seconds` each.
     """
     try:
         if _speaks_grpc_with_tls(endpoint, None, seconds):
@@ -103,9 +97,7 @@ def _serves_election(endpoint: Endpoint, seconds: float) -> bool:
 
 @frozen_struct
 class InForce:
-    """An InForce holds the settings that a running member reports: its name, its pool, its mode,
-    its scheduler, and whether it replicates the state.
-    """
+    """The settings that a running member reports."""
 
     member: str
     pool: str
@@ -115,10 +107,9 @@ class InForce:
 
 
 def ask_at(target: str, seconds: float) -> InForce | None:
-    """Ask the member at `target` for the settings that it runs with, such as its pool and its mode,
-    without TLS.
+    """Ask a member for its settings, without TLS.
 
-    `target` is a gRPC address of a TCP port, or `unix:PATH`. Return None if the member does not
+    `target` is the gRPC address of a TCP port, or `unix:PATH`. Return None if the member does not
     answer within `seconds`.
     """
     with grpc.insecure_channel(target, OPTIONS) as channel:
@@ -126,12 +117,10 @@ def ask_at(target: str, seconds: float) -> InForce | None:
 
 
 def ask_with_tls(endpoint: Endpoint, host: str, pair: KeyPair, seconds: float) -> InForce | None:
-    """Ask the member at `endpoint` for the settings that it runs with, such as its pool and its
-    mode.
+    """Ask a member for its settings, with TLS.
 
-    The call uses TLS with our certificate in `pair`, and the member's certificate must be valid for
-    `host`. Return None if the member does not answer within `seconds`, or if one side rejects the
-    other side's certificate.
+    The member's certificate must be valid for `host`. Return None if the member does not answer
+    within `seconds`, or if one side rejects the other side's certificate.
     """
     credentials = grpc.ssl_channel_credentials(pair.ca, pair.key, pair.cert)
     with grpc.secure_channel(endpoint.target, credentials, [*OPTIONS, *expecting(host)]) as channel:

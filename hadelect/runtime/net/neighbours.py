@@ -1,4 +1,4 @@
-"""This module announces an IP address on the local network, and asks which machines have one.
+"""Announces an IP address on the local network, and asks which machines have an address.
 
 It uses ARP for IPv4 (RFC 5227), and neighbour discovery for IPv6 (RFC 4861). Both need the
 capability CAP_NET_RAW. Failures are raised as OSError.
@@ -17,17 +17,14 @@ ETH_P_IP, ETH_P_ARP = 0x0800, 0x0806
 REQUEST, REPLY = 1, 2
 SOLICITATION, ADVERTISEMENT = 135, 136
 OVERRIDE = 0x20
-SOURCE_HARDWARE, TARGET_HARDWARE = 1, 2  # These are option types of neighbour discovery.
+SOURCE_HARDWARE, TARGET_HARDWARE = 1, 2  # Option types of neighbour discovery.
 ALL_NODES = "ff02::1"
 SOLICITED_NODES = socket.inet_pton(socket.AF_INET6, "ff02::1:ff00:0")[:13]
 ANSWER_SECONDS = 0.5
 
 
 def announce(ip: bytes, device: Device) -> None:
-    """Tell the machines on the local network that the address `ip` is on this network device.
-
-    Machines that have cached another hardware address for `ip` then update their cache.
-    """
+    """Tell the machines on the local network that `ip` is on `device`, to update their caches."""
     if len(ip) == 4:
         with _arp_socket(device) as link:
             for operation in (REQUEST, REPLY):  # Some switches react to only one of the two.
@@ -42,8 +39,7 @@ def announce(ip: bytes, device: Device) -> None:
 def who_has(ip: bytes, device: Device) -> list[str]:
     """Return the hardware addresses of the other machines on the local network that have `ip`.
 
-    The function blocks for ANSWER_SECONDS while it collects the answers. Other network cards of
-    this machine on the same switch may answer, too. They are left out of the result.
+    Blocks for ANSWER_SECONDS. Answers from other network cards of this machine are left out.
     """
     own = {one.hardware for one in (device, *devices())}
     answers = _ask_by_arp(ip, device) if len(ip) == 4 else _ask_by_icmp(ip, device)
@@ -66,8 +62,8 @@ def _send_arp(
     size = len(device.hardware)
     head = struct.pack("!HHBBH", device.kind, ETH_P_IP, size, 4, operation)
     target_hardware = device.hardware if operation == REPLY else bytes(size)
-    # This is a struct sockaddr_ll. Python's socket module allows only 8 bytes for a hardware
-    # address, but InfiniBand's addresses have 20.
+    # A struct sockaddr_ll. Python's socket module allows only 8 bytes for a hardware address, but
+    # InfiniBand's addresses have 20.
     to = struct.pack("HHiHBB", socket.AF_PACKET, socket.htons(ETH_P_ARP), device.index, 0, 0, size)
     packet = head + device.hardware + sender + target_hardware + target
     send_to(link.fileno(), packet, to + device.broadcast.ljust(8, b"\0"))
@@ -112,8 +108,7 @@ def _ask_by_icmp(ip: bytes, device: Device) -> Iterator[bytes]:
 def _option(kind: int, hardware: bytes) -> bytes:
     """Return an option of a neighbour discovery message that carries a hardware address.
 
-    The option states its length in units of 8 bytes. An InfiniBand address is padded in front (RFC
-    4391).
+    The length is in units of 8 bytes. An InfiniBand address is padded in front (RFC 4391).
     """
     units = (len(hardware) + 2 + 7) // 8
     return bytes([kind, units]) + hardware.rjust(8 * units - 2, b"\0")

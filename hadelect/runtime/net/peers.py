@@ -1,8 +1,7 @@
-"""This module maintains one gRPC stream between this member's HAD and the HAD of each other member.
+"""Maintains one gRPC stream between this member's HAD and the HAD of each other member.
 
 `Peers` has one `Link` for each other member. A Link dials its peer or takes over the peer's call,
-passes the peer's messages to the core, and connects again if the stream ends or falls silent. A
-peer that is down costs only repeated attempts to connect.
+passes the peer's messages to the core, and connects again if the stream ends or falls silent.
 """
 
 import asyncio
@@ -72,8 +71,8 @@ from hadelect.schedulers.table import rival_at
 
 CONNECT = "/hadelect.v1.Election/Connect"
 HELLO_SECONDS = 5.0  # A caller must send its Hello within this time.
-# QUICK_SECONDS limits the check for a foreign failover daemon at a peer's port. It is also the
-# usual limit for a connection that is tried beside a silent stream.
+# The limit for the check for a foreign failover daemon at a peer's port. Also the usual limit for a
+# connection that is tried beside a silent stream.
 QUICK_SECONDS = 0.25
 # Two attempts to connect are at most this many seconds apart. A member that knows no peers becomes
 # the leader if nobody calls it for CALL_MS, so we must call sooner than that.
@@ -102,10 +101,7 @@ OTHER_TLS = {
 
 
 class Trouble(Enum):
-    """A Trouble is the kind of reason why a peer is not connected, such as a failure of TLS.
-
-    A new reason is logged only if its kind differs from the last one.
-    """
+    """Why a peer is not connected. A new reason is logged only if it is of another kind."""
 
     DOWN = auto()
     UNRESOLVABLE = auto()
@@ -114,7 +110,7 @@ class Trouble(Enum):
 
 
 class Unreachable(Exception):
-    """Unreachable is raised if a dial fails before both sides have sent their Hello message."""
+    """A dial has failed before both sides have sent their Hello."""
 
     def __init__(self, because: str, trouble: Trouble = Trouble.DOWN) -> None:
         super().__init__(because)
@@ -122,15 +118,15 @@ class Unreachable(Exception):
 
 
 class ShortLived(Exception):
-    """ShortLived is raised if a new connection to a peer ends or falls silent within STEADY_SECONDS
-    (1 s), so that the next attempt comes only after a pause.
+    """A new connection has ended or fallen silent within STEADY_SECONDS.
 
-    The peer may have refused the connection, or another connection may have replaced it.
+    The peer may have refused the connection, or another connection may have replaced it. The next
+    attempt comes only after a pause.
     """
 
 
 class Link:
-    """A Link dials one peer, serves the stream to that peer, and replaces the stream when it fails.
+    """Dials one peer, serves the stream to that peer, and replaces the stream when it fails.
 
     Other classes may read the attributes of a Link, but must not change them.
     """
@@ -140,36 +136,30 @@ class Link:
         self._local = local
         self._handshake = handshake
         self.session: Session | None = None
-        # `wanted` is set while the peer has no stream, or only a silent one.
+        # Set while the peer has no stream, or only a silent one.
         self.wanted = asyncio.Event()
         self.wanted.set()
-        self._hurry = asyncio.Event()  # Setting `_hurry` ends the pause before the next dial.
-        # The next fields describe the peer's process, as it was last connected. `life` is the
-        # random id of that process, and `machine` is the id of its machine.
-        self.life = ""
-        self.machine = ""
-        self.address = ""  # `address` is an IP address, without the port.
-        self.config_digest = ""  # `config_digest` is "" until the peer has sent a message.
-        # `file_differs` is the peer's own text on how its configuration file differs from the
-        # agreed lists and lease.
+        self._hurry = asyncio.Event()  # Set to end the pause before the next dial.
+        # The next fields describe the peer's process, as it was last connected.
+        self.life = ""  # The random id of the process.
+        self.machine = ""  # The id of its machine.
+        self.address = ""  # An IP address, without the port.
+        self.config_digest = ""  # Empty until the peer has sent a message.
+        # The peer's own text on how its configuration file differs from the agreed lists and lease.
         self.file_differs = ""
-        # The next fields detect silence. Their times are on the event loop's clock. `_heard_at` is
-        # when the peer's last message arrived.
-        self._heard_at = 0.0
-        self._last_was_beat = False  # The last message received was an Alive or an AliveAck.
-        self._beat_at = 0.0  # The last Alive or AliveAck arrived at this time.
-        # `_pace` is the time between the last two Alives or AliveAcks. It is measured because the
-        # peer's heartbeat interval may differ from ours.
+        # The next fields detect silence. Their times are on the event loop's clock.
+        self._heard_at = 0.0  # When the peer's last message arrived.
+        self._last_was_beat = False  # A beat is an Alive or an AliveAck from the peer.
+        self._beat_at = 0.0
+        # The time between the last two beats. The peer's heartbeat interval may differ from ours.
         self._pace = 0.0
-        # `_asked_at` is when we sent the first Alive after the peer's last message.
-        self._asked_at = 0.0
+        self._asked_at = 0.0  # When we sent the first Alive after the peer's last message.
         self._was_silent = False  # The last call of `look` found the stream silent for a lease.
         # The next fields serve the log and `status`.
         self.trouble: Trouble | None = None  # This kind of problem was logged last.
-        # `_last_knock` holds the time until which the last knock's result is reused, and that
-        # result.
+        # The time until which the last knock's result is reused, and that result.
         self._last_knock = (0.0, "")
-        self.because = ""  # `because` says why the last stream ended, or the last dial failed.
+        self.because = ""  # Why the last stream ended, or the last dial failed.
         self._note = RateLimited[tuple[str, bool]](
             lambda line, more: local.listener.note(and_more(line[0], more), warning=line[1])
         )
@@ -198,19 +188,11 @@ class Link:
 
     @property
     def _dial_delay(self) -> float:
-        """Return how many seconds this member waits for the peer to dial, before it dials itself.
-
-        Of two members, only the one that comes earlier in the list of voters waits.
-        """
+        """Return how many seconds the member with the higher priority lets its peer dial first."""
         return min(self._local.rules.lease_ms / 2000, LONGEST_PAUSE)
 
     async def _wait_to_dial(self) -> None:
-        """Wait until this member should dial the peer, because the stream to that peer is missing
-        or has fallen silent.
-
-        If the stream is missing and this member is the senior of the two, wait a little longer, so
-        that the peer can dial first.
-        """
+        """Wait until the stream is missing or silent, and it is this member's turn to dial."""
         await self.wanted.wait()
         while self._has_higher_priority and self.session is None:
             await self.sleep(self._dial_delay)
@@ -219,12 +201,7 @@ class Link:
             await self.wanted.wait()
 
     def _pause(self) -> Callable[[RetryCallState], float]:
-        """Return a function that gives the seconds to wait after a failed attempt to connect to the
-        peer.
-
-        The pauses grow with each failure, up to a limit. After a refusal, or if this member was
-        removed from the pool, the pause is half a lease, but at most 5 s.
-        """
+        """Return a function that gives the seconds to wait after a failed attempt to connect."""
         delay = self._dial_delay if self._has_higher_priority else 0.0
         growing = backoff(min(self._heartbeat, LONGEST_PAUSE))
 
@@ -238,9 +215,7 @@ class Link:
         return pause
 
     async def sleep(self, seconds: float) -> None:
-        """Wait for `seconds` between two attempts to connect. Return sooner if `Link.refresh` is
-        called to get a new connection at once.
-        """
+        """Wait for `seconds` between two attempts to connect, or until `refresh` is called."""
         try:
             async with asyncio.timeout(seconds):
                 await self._hurry.wait()
@@ -249,11 +224,9 @@ class Link:
         self._hurry.clear()
 
     async def _dial(self, tasks: asyncio.TaskGroup) -> None:
-        """Connect to the peer once, and start a task in `tasks` that exchanges messages on the new
-        stream.
+        """Connect to the peer once, and return when the new stream has ended or fallen silent.
 
-        Return when the stream has ended or fallen silent, so that another connection is needed.
-        Raises ShortLived if that happens within a second. Raises Unresolvable, Unreachable or
+        Raises ShortLived if that happens within STEADY_SECONDS. Raises Unresolvable, Unreachable or
         HandshakeRefused if no stream comes about.
         """
         local = self._local
@@ -304,8 +277,7 @@ class Link:
     # --- 2. exchange Hellos --------------------------------------------------------------------
 
     async def _exchange_hellos(self, call: Any, endpoint: Endpoint) -> Opened:
-        """Send our first message (Hello) on the gRPC `call` that we have opened to `endpoint`. Then
-        read, check and return the peer's Hello.
+        """Send our Hello on a call that we have opened. Then check and return the peer's Hello.
 
         Raises Unreachable if the expected peer does not answer. Raises HandshakeRefused if the peer
         must not take part in the pool.
@@ -336,8 +308,7 @@ class Link:
         return opened
 
     async def _knock_after_tls_failure(self, endpoint: Endpoint) -> str:
-        """Find out whether the TLS handshake with `endpoint` failed because a hadelect with other
-        TLS settings runs there.
+        """Find out whether a hadelect with other TLS settings runs at `endpoint`.
 
         If so, tell the core, and return a sentence about that hadelect for the log. Otherwise
         return "". The result of an earlier call may be reused for KNOCK_AGAIN_SECONDS.
@@ -365,11 +336,7 @@ class Link:
         return self._last_knock[1]
 
     def check_certificate(self, context: Any) -> None:
-        """Raise HandshakeRefused if the caller's certificate is not valid for
-        this peer's host name.
-
-        Do nothing if this member uses no TLS.
-        """
+        """Raise HandshakeRefused if we use TLS and the caller's certificate is for another host."""
         if self._local.tls is None:
             return
         names = transport.certified_names(context.auth_context())
@@ -378,8 +345,7 @@ class Link:
             raise HandshakeRefused(self.name, f"its certificate is for {shown}")
 
     async def is_double(self, hello: Hello) -> bool:
-        """Return whether a caller's first message `hello` comes from a second process that uses
-        this peer's name, while the first process is still connected.
+        """Return whether `hello` comes from a second process under the connected peer's name.
 
         This waits up to OLD_STREAM_SECONDS for the first process's stream to end, because the peer
         may just have restarted.
@@ -396,18 +362,12 @@ class Link:
         return False
 
     def refuse_double(self, hello: Hello, address: str) -> NoReturn:
-        """Raise TwinRefused for a second process that calls from `address`
-        under this peer's name.
-        """
         where = f"at {self.address} (heard) and at {address} (refused)"
         why = f"two HADs run under the name {self.name}, {where}; stop the wrong one"
         raise TwinRefused(self.name, why, hello)
 
     def drop_if_uncounted(self) -> None:
-        """Close the stream if it leads to the wrong one of two machines that use this peer's name.
-
-        The pool's agreed configuration says which of the machines may take part.
-        """
+        """Close the stream if the pool has agreed on another machine under this peer's name."""
         if self.session is not None and not self._local.rules.counts_machine(
             self.name, self.machine
         ):
@@ -416,14 +376,10 @@ class Link:
     # --- 3. serve the stream, dialled or accepted ----------------------------------------------
 
     async def serve(self, stream: Any, hello: Opened, address: str, *, is_dialled: bool) -> None:
-        """Use `stream` as the connection to this peer, and exchange messages between the peer and
-        the core until the stream ends.
+        """Exchange messages between the peer and the core on `stream`, until the stream ends.
 
-        `hello` is the peer's first message, which is already checked. `address` is the peer's IP
-        address. `is_dialled` is true if this member opened `stream`.
-
-        `stream` replaces an older stream to the peer. But if both members dialled at the same time,
-        the stream that the junior member dialled is kept, so this may return at once.
+        `hello` must already be checked. `address` is the peer's IP address. The stream replaces an
+        older stream, but this returns at once if the new stream loses a simultaneous dial.
         """
         local = self._local
         if self._loses_simultaneous_dial(is_dialled=is_dialled):
@@ -449,22 +405,18 @@ class Link:
                 self._report_down(Trouble.DOWN, why)
 
     def _loses_simultaneous_dial(self, *, is_dialled: bool) -> bool:
-        """Return whether a new stream must be dropped, because the two members dialled each other
-        within STEADY_SECONDS.
+        """Return whether a new stream must be dropped, because both members dialled at once.
 
-        Of two such streams, the one that the senior member dialled is dropped. `is_dialled` is true
-        if this member opened the new stream.
+        The stream that the member with the higher priority dialled is dropped.
         """
         if self.session is None or self.session.is_dialled == is_dialled:
             return False
         return self.session.age < STEADY_SECONDS and is_dialled == self._has_higher_priority
 
     def hear(self, session: Session, opened: Opened) -> None:
-        """Pass a message of the peer to the core, and store its time, from which silence is
-        measured.
+        """Pass a message of the peer to the core, and store when it arrived.
 
-        The message is ignored if a newer stream has replaced `session`. Raises ProtocolError if the
-        message names another sender than this peer.
+        Raises ProtocolError if the message names another sender than this peer.
         """
         if opened.sender != self.name:
             raise ProtocolError(f"{opened.sender} speaks on the stream of {self.name}")
@@ -485,10 +437,9 @@ class Link:
     # --- 4. notice silence ---------------------------------------------------------------------
 
     def check_silence(self, sent: Message) -> None:
-        """Arrange for a second connection to the peer if its heartbeats, or its answers to our
-        heartbeats, are overdue. The present stream stays open.
+        """Arrange for a second connection if the peer's heartbeats or answers are overdue.
 
-        Call this after each message that is queued for the peer, and pass that message as `sent`.
+        The present stream stays open. Call this with each message that is queued for the peer.
         """
         loop = asyncio.get_running_loop()
         now, heartbeat = loop.time(), self._heartbeat
@@ -520,11 +471,7 @@ class Link:
         self._was_silent = silence >= patience
 
     def refresh(self) -> None:
-        """Close the present stream, and dial the peer again at once, even during a pause between
-        attempts.
-
-        Do nothing if the present stream is younger than FRESH_SECONDS.
-        """
+        """Close the stream and dial again at once, unless it is younger than FRESH_SECONDS."""
         if self.session is None:
             self._hurry.set()
         elif self.session.age > FRESH_SECONDS:
@@ -551,10 +498,7 @@ class Link:
 
 
 class Peers:
-    """Peers holds one Link for each other member of the pool.
-
-    It passes each outgoing message and each incoming call to the Link of the member concerned.
-    """
+    """Passes each outgoing message and each incoming call to the Link of the member concerned."""
 
     def __init__(self, local: LocalMember) -> None:
         self._local = local
@@ -574,8 +518,7 @@ class Peers:
             await asyncio.Event().wait()
 
     def follow(self, rules: Rules, former: Iterable[Name] = ()) -> None:
-        """Adapt the connections to the members in `rules`: dial new members, and disconnect removed
-        ones.
+        """Dial the new members in `rules`, and disconnect the removed members.
 
         The removed members in `former` are still dialled. Mode `none` needs that, so that two
         leaders that have removed each other during a network split find each other again.
@@ -601,9 +544,7 @@ class Peers:
         await asyncio.gather(*ends)
 
     def send(self, to: Name, message: Message) -> None:
-        """Queue a message for the peer `to`.
-        The message is dropped if that peer is not connected.
-        """
+        """Queue a message for the peer, or drop the message if the peer is not connected."""
         link = self._links.get(to)
         if link is None or link.session is None:
             self._local.metrics.message(public_name(type(message)), "out", "dropped")
@@ -622,27 +563,21 @@ class Peers:
             link.look(lease_ms / 1000)
 
     def reloaded(self, connection_timeout: float) -> None:
-        """Use the timeout of a reloaded configuration for new connections.
-        Open streams stay open.
-        """
+        """Use the timeout of a reloaded configuration for new connections."""
         self._local.connection_timeout = connection_timeout
 
     def link(self, name: Name) -> Link:
         return self._links[name]
 
     def rivals(self) -> dict[Name, str]:
-        """Return a warning for each peer at whose port the batch system's own failover daemon, such
-        as HTCondor's condor_had, answers instead of hadelect.
-        """
+        """Return a warning for each peer at whose port a foreign failover daemon answers."""
         links = self._links.values()
         return {link.name: link.because for link in links if link.trouble is Trouble.RIVAL}
 
     async def accept(self, _requests: Any, context: Any) -> None:
-        """Accept a peer's incoming gRPC call, and pass its messages to the core until the stream
-        ends.
+        """Accept or refuse a peer's call, and serve its stream until the stream ends.
 
-        Both sides first exchange Hello messages, after which the caller may be refused. This
-        implements the method Connect of the Election service, whose messages are undecoded bytes.
+        This implements the method Connect of the Election service, with undecoded messages.
         """
         address = transport.caller(context)
         if not address or self._local.is_closing:
@@ -662,8 +597,7 @@ class Peers:
         await self._links[hello.sender].serve(context, hello, address, is_dialled=False)
 
     async def _answer_hello(self, context: Any, address: str) -> Opened:
-        """Read a caller's Hello message, answer with ours,
-        then check and return the caller's Hello.
+        """Read a caller's Hello, answer with ours, and then check and return the caller's Hello.
 
         Raises StreamEnded, ProtocolError or HandshakeRefused.
         """

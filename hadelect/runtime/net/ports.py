@@ -1,4 +1,4 @@
-"""This module opens a member's TCP port, UDP port and Unix socket, and serves the UDP port.
+"""Opens a member's TCP port, UDP port and Unix socket, and serves the UDP port.
 
 The TCP port and the UDP port are those of the member's entry in HAD_LIST.
 
@@ -44,12 +44,12 @@ TRY_SECONDS = 1.0
 
 
 class PortError(Exception):
-    """A PortError says that a port or socket cannot be opened. Its text names the remedy."""
+    """A port or socket cannot be opened. The text names the remedy."""
 
 
 @frozen_struct
 class Place:
-    """A Place is an IP address and a port on which a daemon listens."""
+    """An IP address and a port on which a daemon listens."""
 
     ip: str
     port: int
@@ -61,13 +61,7 @@ class Place:
 
 
 def place_of(me: Address) -> Place:
-    """Return the IP address and the port on which this member must listen, given its entry `me` in
-    HAD_LIST.
-
-    If the entry has an IP address of this host, or a loopback name such as localhost, the result
-    has that one address. Otherwise it has the wildcard address, which stands for every address of
-    this host.
-    """
+    """Return where this member must listen, given its entry `me` in HAD_LIST."""
     if is_literal(me.host):
         return Place(me.host if _is_local_address(me.host) else _wildcard_address(), me.port)
     if is_loopback(me.host):
@@ -78,10 +72,7 @@ def place_of(me: Address) -> Place:
 
 
 def udp_socket(place: Place) -> socket.socket:
-    """Return a non-blocking UDP socket that is bound to the IP address and port in `place`.
-
-    Raises PortError if the socket cannot be bound, for example because the port is in use.
-    """
+    """Return a bound, non-blocking UDP socket, or raise PortError."""
     return _bind_with_retries(place, socket.SOCK_DGRAM)
 
 
@@ -94,11 +85,7 @@ def check_tcp(place: Place) -> None:
 
 
 def add_port(server: grpc.aio.Server, place: Place, tls: Credentials | None) -> None:
-    """Make the gRPC server listen on the IP address and TCP port in `place`, with TLS unless `tls`
-    is None.
-
-    Raises PortError if the port cannot be opened.
-    """
+    """Make the gRPC server listen at `place`, with TLS unless `tls` is None. Raises PortError."""
     try:
         if tls is None:
             server.add_insecure_port(place.text)
@@ -109,7 +96,7 @@ def add_port(server: grpc.aio.Server, place: Place, tls: Credentials | None) -> 
 
 
 def add_socket(server: grpc.aio.Server, path: Path, variable: str = "HAD_CONTROL_SOCKET") -> None:
-    """Make the gRPC server listen on the Unix socket `path`, with the permissions 0660.
+    """Make the gRPC server listen on the Unix socket `path`.
 
     Raises PortError if another daemon listens there, or if the socket cannot be created. The error
     names `variable` as the setting to change.
@@ -133,8 +120,7 @@ def _somebody_listens(path: Path) -> bool:
 
 
 def _bind_with_retries(place: Place, kind: socket.SocketKind) -> socket.socket:
-    """Return a socket that is bound to the IP address and port in `place`. While the port is in
-    use, retry for TRY_SECONDS.
+    """Return a socket that is bound to `place`, and retry for TRY_SECONDS while the port is in use.
 
     Raises PortError if the socket cannot be bound. That error has a `__cause__` only if no server
     listens on the port, which tells the caller that the problem may pass by itself.
@@ -189,7 +175,6 @@ def _in_use(place: Place, protocol: str, why: str) -> PortError:
 
 
 def _is_local_address(ip: str) -> bool:
-    """Return whether this host has the IP address. The test is to bind a socket to it."""
     try:
         _bind(Place(ip, 0), socket.SOCK_DGRAM).close()
     except OSError:
@@ -217,7 +202,7 @@ KINDS = {"probe": "Probe", "probe_reply": "ProbeReply", "released": "Released"}
 
 
 class Datagrams(asyncio.DatagramProtocol):
-    """A Datagrams object serves a member's UDP port.
+    """The server of a member's UDP port.
 
     It sends and receives the Probes that ask a silent leader whether it lives, and their replies.
     It also receives the death notices that prove the end of a leader's scheduler.
@@ -241,9 +226,7 @@ class Datagrams(asyncio.DatagramProtocol):
         self._transport, _ = await loop.create_datagram_endpoint(lambda: self, sock=sock)
 
     def follow(self, rules: Rules) -> None:
-        """Accept datagrams from the members in `rules`.
-        Call this when the pool's members change.
-        """
+        """Accept datagrams from the members in `rules`. Call this when the members change."""
         self._rules = rules
 
     def close(self) -> None:
@@ -291,19 +274,10 @@ class Datagrams(asyncio.DatagramProtocol):
         self._listener.hear(event_of(heard))
 
     def error_received(self, exc: Exception) -> None:
-        """Ignore an error of the UDP socket.
-
-        Such an error means that a peer's port is closed. The core learns that from the peer's
-        silence.
-        """
+        """Ignore that a peer's port is closed. The core learns this from the peer's silence."""
 
 
 def event_of(heard: death_notice.Datagram) -> DeathNotice | Received:
-    """Convert a UDP datagram from another member into an event for the core.
-
-    The datagram is a death notice, a question whether this member still leads (Probe), or the reply
-    to such a question.
-    """
     if heard.kind == "released":
         return DeathNotice(DeathProof(Term(heard.term), Name(heard.leader), heard.secret))
     sender, sent_at = Name(heard.sender), Millis(heard.sent_at)

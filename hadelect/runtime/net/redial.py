@@ -1,8 +1,4 @@
-"""This module retries a connection, with growing pauses.
-
-The loop is used between HADs, between replication daemons, and between a HAD and its replication
-daemon.
-"""
+"""Retries a connection between two daemons, with growing pauses."""
 
 import asyncio
 import random
@@ -10,7 +6,7 @@ from collections.abc import Awaitable, Callable
 
 from tenacity import AsyncRetrying, RetryCallState, retry_if_exception_type, wait_random_exponential
 
-FIRST_BACKOFF = 0.05  # This is in seconds.
+FIRST_BACKOFF = 0.05  # In seconds.
 
 
 def backoff(longest: float) -> Callable[[RetryCallState], float]:

@@ -1,4 +1,4 @@
-"""This module handles one stream between two members.
+"""Handles one stream between two members.
 
 It checks the Hello message that begins the stream, queues outgoing messages, and reads and writes.
 peers.py decides when a stream begins and ends.
@@ -33,10 +33,7 @@ from hadelect.runtime.telemetry.metrics import Metrics
 
 
 class StreamListener(Protocol):
-    """A StreamListener is the object to which the connections to peers pass what has happened.
-
-    `hear` gets the events for the core, and `note` gets the lines for the log.
-    """
+    """Receives events for the core, and lines for the log, from the connections to peers."""
 
     def hear(self, event: Event) -> None: ...
     def note(self, text: str, *, warning: bool = False) -> None: ...
@@ -44,15 +41,11 @@ class StreamListener(Protocol):
 
 @dataclass(slots=True)
 class LocalMember:
-    """A LocalMember holds what all connections of this member's HAD share, such as the rules, the
-    TLS certificate, the peers' IP addresses and the metrics.
-
-    Only the class `Peers` changes its fields.
-    """
+    """What all connections of this member's HAD share. Only `Peers` changes the fields."""
 
     rules: Rules
     wire: Wire
-    # `hello` returns this member's Hello, with its present role and the agreed configuration.
+    # Returns this member's Hello, with its present role and the agreed configuration.
     hello: Callable[[], Hello]
     connection_timeout: float
     tls: Credentials | None
@@ -75,9 +68,9 @@ REFUSALS_KEPT = 256
 
 
 class HandshakeRefused(Exception):
-    """HandshakeRefused is raised if a peer that begins a stream must not take part in the pool.
+    """A peer that begins a stream must not take part in the pool.
 
-    `sender` is the name that the peer gave. `hello` is the peer's Hello message, if it is known.
+    `sender` is the name that the peer gave. `hello` is None if the peer's Hello is not known.
     """
 
     def __init__(self, sender: Name, because: str, hello: Hello | None = None) -> None:
@@ -88,19 +81,19 @@ class HandshakeRefused(Exception):
 
 
 class TwinRefused(HandshakeRefused):
-    """TwinRefused is raised if a second machine calls under the name of a peer.
+    """A second machine calls under the name of a peer.
 
     Only the second machine is refused. The real peer may be connected and healthy.
     """
 
 
 class Handshake:
-    """A Handshake checks the Hello message that begins every stream, and reports refused peers."""
+    """Checks the Hello that begins every stream, and reports refused peers."""
 
     def __init__(self, local: LocalMember) -> None:
         self._local = local
         self._callers: set[Name] = set()  # These refused callers are not in HAD_LIST.
-        # `_reported` has the reason that was reported last for each name that HAD_LIST lacks.
+        # The reason that was reported last for each name that HAD_LIST lacks.
         self._reported: dict[Name, str] = {}
         self._report_seldom = RateLimited(self._report_unlisted)
 
@@ -114,11 +107,10 @@ class Handshake:
         await transport.write(stream, self._local.wire.encode(hello))
 
     def judge(self, opened: Opened, address: str) -> Hello:
-        """Check the first message of a stream,
-        and return it if its sender may take part in the pool.
+        """Return the first message of a stream, if its sender may take part in the pool.
 
         Raises ProtocolError if the message is not a Hello, and HandshakeRefused if the sender must
-        not take part. `address` is the peer's address, which the reason for a refusal may name.
+        not take part.
         """
         hello = opened.message
         if not isinstance(hello, Hello):
@@ -134,8 +126,7 @@ class Handshake:
         return hello
 
     def refuse_dialled(self, name: Name, error: HandshakeRefused) -> None:
-        """Report to the core that we have refused the peer that we dialled as `name`, for the
-        reason in `error`.
+        """Report to the core that we have refused the peer that we dialled as `name`.
 
         The peer may give itself a name that our HAD_LIST lacks, such as localhost for 127.0.0.1.
         The report uses `name` if that peer has also called us, and otherwise the name that the peer
@@ -147,7 +138,7 @@ class Handshake:
         self._report(HandshakeRefused(name, error.because, error.hello) if is_ours else error)
 
     def refuse_caller(self, error: HandshakeRefused) -> None:
-        """Report to the core that we have refused a peer that called us, for the reason in `error`.
+        """Report to the core that we have refused a peer that called us.
 
         If our HAD_LIST lacks the caller's name, remember that name, because the caller may be a
         member that we list under another name.
@@ -159,13 +150,7 @@ class Handshake:
         self._report(error)
 
     def _objection(self, opened: Opened, hello: Hello, address: str) -> str:
-        """Return why the sender of the first message `hello` must be refused, or "" if it may
-        connect.
-
-        Reasons are, for example, another protocol version, another mode, or a name that is not in
-        the pool. `opened` is the same message with its envelope. `address` is the sender's address,
-        which the reason may name.
-        """
+        """Return why the sender of `hello` must be refused, or "" if the sender may connect."""
         sender = opened.sender
         if opened.protocol != PROTOCOL:
             return (
@@ -219,11 +204,11 @@ LIMIT = 256
 
 
 class Overflow(Exception):
-    """Overflow is raised if the queue for a peer is full, because the peer does not read."""
+    """The queue for a peer is full, because the peer does not read."""
 
 
 class Outbox:
-    """An Outbox is the queue of messages that wait to be sent to one peer."""
+    """The queue of messages that wait to be sent to one peer."""
 
     def __init__(self) -> None:
         self._waiting: deque[Message] = deque()
@@ -233,11 +218,7 @@ class Outbox:
         return len(self._waiting)
 
     def put(self, message: Message) -> None:
-        """Append a message to the queue. Raises Overflow if the queue is full.
-
-        A heartbeat (Alive) or a member's regular report about itself (Report) replaces a waiting
-        message of the same type.
-        """
+        """Append a message to the queue. Raises Overflow if the queue is full."""
         if isinstance(message, Alive | Report):
             self._drop_older(type(message))
         if len(self._waiting) >= LIMIT:
@@ -247,9 +228,7 @@ class Outbox:
             self._wanted.set_result(None)
 
     async def get(self) -> Message:
-        """Remove and return the oldest message, waiting for one if needed.
-        Only one task may wait.
-        """
+        """Wait for a message, and return the oldest one. Only one task may wait."""
         while not self._waiting:
             self._wanted = asyncio.get_running_loop().create_future()
             await self._wanted
@@ -271,10 +250,7 @@ FLUSH_SECONDS = 0.3
 
 
 class Session:
-    """A Session sends and receives the messages of one open stream.
-
-    It does not know which peer is at the other end.
-    """
+    """Sends and receives the messages of one open stream."""
 
     def __init__(self, stream: Any, wire: Wire, metrics: Metrics, *, is_dialled: bool) -> None:
         """Wrap a stream on which both sides have sent their Hello message.
@@ -298,9 +274,7 @@ class Session:
         return asyncio.get_running_loop().time() - self._began
 
     def put(self, message: Message) -> None:
-        """Queue a message for the peer. If the queue is full,
-        drop the message and close the stream.
-        """
+        """Queue a message. If the queue is full, drop the message and close the stream."""
         try:
             self._outbox.put(message)
             self._idle.clear()
@@ -309,16 +283,12 @@ class Session:
             self.end(f"it does not read: {overflow}")
 
     def end(self, because: str) -> None:
-        """Close the stream at once, without sending the queued messages.
-        `because` is the reason.
-        """
+        """Close the stream at once, without sending the queued messages."""
         if not self._ended.done():
             self._ended.set_result(because)
 
     async def finish(self) -> None:
-        """Send the queued messages to the peer, and then close the stream. Close it after
-        FLUSH_SECONDS even if messages are left.
-        """
+        """Send the queued messages, for at most FLUSH_SECONDS, and then close the stream."""
         with contextlib.suppress(TimeoutError, *STREAM_ERRORS):
             async with asyncio.timeout(FLUSH_SECONDS):
                 await self._idle.wait()
@@ -330,10 +300,7 @@ class Session:
         self.end("finished")
 
     async def exchange_messages(self, hear: Callable[[Opened], None]) -> str:
-        """Receive and send messages until the stream ends, and return why it ended.
-
-        `hear` is called with each message that arrives.
-        """
+        """Receive and send messages until the stream ends, and return why it ended."""
         reader = asyncio.create_task(self._read_all(hear))
         writer = asyncio.create_task(self._write_all())
         try:
@@ -348,11 +315,9 @@ class Session:
         return self._reason_for_end(outcomes)
 
     def _reason_for_end(self, outcomes: Iterable[BaseException]) -> str:
-        """Return why the stream ended, given the exceptions that ended its
-        reading and writing tasks.
+        """Return why the stream ended, given the exceptions of its reading and writing tasks.
 
-        The first ProtocolError or StreamEnded gives the reason. Any other exception, except a
-        cancellation, is a bug in hadelect and is raised again.
+        An unexpected exception is a bug in hadelect, and is raised again.
         """
         words = ""
         for outcome in outcomes:

@@ -1,4 +1,4 @@
-"""This module loads this member's TLS certificate, and checks that other members will accept it.
+"""Loads this member's TLS certificate, and checks that other members will accept it.
 
 It also gives the certificate to gRPC, and warns before the certificate expires.
 """
@@ -35,13 +35,12 @@ WARNED = 14 * DAY  # Warnings begin this many seconds before the certificate exp
 
 
 class TlsError(Exception):
-    """A TlsError says that a certificate or key cannot be used. Its text names the remedy."""
+    """A certificate or key cannot be used. The text names the remedy."""
 
 
 @frozen_struct
 class KeyPair:
-    """A KeyPair holds a member's certificate, its private key and the authority's certificate,
-    as PEM.
+    """A member's certificate, its private key and the authority's certificate, as PEM.
 
     `expires_at` is known only after `read_and_try` or `try_pair` has checked the certificate.
     """
@@ -54,7 +53,7 @@ class KeyPair:
 
 
 def read(tls: TlsSpec) -> KeyPair:
-    """Read the certificate, the key and the authority's certificate from their files.
+    """Read the files of the key pair.
 
     Raises TlsError if a file cannot be read. Do not call this on the event loop, because the disk
     may hang.
@@ -81,7 +80,7 @@ def _world_readable_warning(key: Path) -> str:
 
 
 def expiry_warning(expires_at: float, now: float) -> str:
-    """Return a warning if a certificate has expired or expires within 14 days, or else "".
+    """Return a warning if a certificate has expired or expires within WARNED, or else "".
 
     Both arguments are in seconds since 1970.
     """
@@ -103,7 +102,7 @@ SWAP_SECONDS = 0.02  # The first new connection after a renewal waits this long.
 
 
 class Credentials:
-    """A Credentials object gives this member's certificate to gRPC servers and clients.
+    """This member's certificate, in the form that gRPC servers and clients need.
 
     TLS is mutual: both sides show a certificate of the same authority. After `renew`, new
     connections use the new certificate, and open streams go on with the old one.
@@ -113,11 +112,7 @@ class Credentials:
         self.renew(pair)
 
     def for_port(self) -> grpc.ServerCredentials:
-        """Return the gRPC credentials for one listening port.
-
-        After the certificate has been renewed, new connections to that port get the new
-        certificate.
-        """
+        """Return the gRPC credentials for one listening port. They follow each renewal."""
         in_use = self._pair
 
         def renewed() -> grpc.ServerCertificateConfiguration | None:
@@ -161,13 +156,7 @@ def _configuration(pair: KeyPair) -> grpc.ServerCertificateConfiguration:
 
 
 def credentials(tls: TlsSpec | None, host: str, *, alone: bool = False) -> Credentials | None:
-    """Read and check this member's certificate, and return it in the form that gRPC needs. Return
-    None if TLS is off (`tls` is None).
-
-    Raises TlsError if the other members would not accept the certificate for the name `host`.
-    `alone` is true if this member has no peers. A certificate that is valid, but does not work with
-    gRPC, may then give only a warning.
-    """
+    """Return the result of `read_and_try` as Credentials, or None if TLS is off."""
     if tls is None:
         return None
 
@@ -202,11 +191,7 @@ async def watch_expiry(
 
 
 def admits(names: AbstractSet[str], host: str) -> bool:
-    """Return whether a certificate that lists these names is valid for `host`.
-
-    `host` is a name or an IP address from HAD_LIST. A name also matches a wildcard such as
-    `*.example.org`.
-    """
+    """Return whether a certificate with these names is valid for `host`, a name or IP address."""
     if is_literal(host):
         address = ip_address(host)
         return any(is_literal(name) and ip_address(name) == address for name in names)
@@ -235,7 +220,7 @@ def expecting(host: str) -> list[tuple[str, Any]]:
 #    has no free file descriptors, the result is a warning.
 
 NOT_YET, _ENDED = 9, 10  # X509_V_ERR_CERT_NOT_YET_VALID, X509_V_ERR_CERT_HAS_EXPIRED
-# The test usually takes 10 ms. This limit is below the 10 s after which a reload reports a hang.
+# The test usually takes 10 ms. This limit is below the time after which a reload reports a hang.
 PATIENCE_SECONDS = 5.0
 KEYS = (
     "for members and authority use ECDSA keys on curve P-256 or P-384, or RSA keys (not Ed25519,"
@@ -244,19 +229,12 @@ KEYS = (
 
 
 def read_and_try(tls: TlsSpec, host: str, *, alone: bool = False) -> KeyPair:
-    """Read this member's certificate, its key and the authority's certificate, check them, and
-    return them.
-
-    Raises TlsError if a file cannot be read, or if other members would not accept the certificate
-    for the name `host`. `alone` is true if this member has no peers. A certificate that is valid,
-    but does not work with gRPC, may then give only a warning in the result.
-    """
+    """Read the key pair, and check it with `try_pair`. Raises TlsError."""
     return try_pair(read(tls), host, alone=alone)
 
 
 def try_pair(pair: KeyPair, host: str, *, alone: bool = False) -> KeyPair:
-    """Check the certificate and key in `pair`, and return `pair` with its expiry time and any
-    warnings filled in.
+    """Check `pair`, and return it with its expiry time and any warnings filled in.
 
     Raises TlsError if OpenSSL or gRPC refuses the certificate for the name `host`. There is one
     exception, for a member without peers (`alone`): if only gRPC's test call fails, and gRPC can
@@ -273,19 +251,17 @@ def try_pair(pair: KeyPair, host: str, *, alone: bool = False) -> KeyPair:
 
 @frozen_struct
 class _Failure:
-    """A _Failure says why a gRPC test call from this process to itself has failed."""
+    """Why a gRPC test call from this process to itself has failed."""
 
     why: str
-    # `has_port` is false if gRPC cannot even listen. Then not even a pool of one member can run.
+    # False if gRPC cannot even listen. Then not even a pool of one member can run.
     has_port: bool = True
 
 
 def _grpc_accepts(pair: KeyPair, host: str, *, alone: bool) -> str:
-    """Test the certificate for `host` with a gRPC call from this process to itself. Return "" if
-    the call works, or a warning if the test could not run.
+    """Return "" if a gRPC test call works, or a warning if the test could not run.
 
-    Raises TlsError if gRPC refuses the certificate. But if this member has no peers (`alone`) and
-    gRPC can still open a port with the certificate, return the refusal as a warning.
+    Raises TlsError if gRPC refuses the certificate. See `try_pair` for the exception with `alone`.
     """
     try:
         failure = _call_fails(Credentials(pair), host)
@@ -386,8 +362,7 @@ def _openssl_accepts(pair: KeyPair, host: str) -> float:
 
 
 def _expires_at(shown: dict[str, Any], pair: KeyPair, client: ssl.SSLContext) -> float:
-    """Return when other members will stop accepting this member's certificate `shown`, in seconds
-    since 1970.
+    """Return when members will stop accepting the certificate `shown`, in seconds since 1970.
 
     That is the earliest of these times: `shown` expires, an intermediate certificate in `pair`
     expires, or all authorities that `client` trusts have expired.
@@ -434,10 +409,7 @@ def _context(pair: KeyPair, protocol: int) -> ssl.SSLContext:
 
 
 def _ascii(pem: bytes) -> str:
-    """Return the PEM data as text, without the bytes that are not ASCII.
-
-    Such bytes can occur in comments between the certificates.
-    """
+    """Drop the bytes that are not ASCII, which can occur in comments between the certificates."""
     return pem.decode("ascii", "ignore")
 
 

@@ -1,7 +1,6 @@
-"""This module resolves the names of members, and opens gRPC connections and servers.
+"""Resolves the names of members, and opens gRPC connections and servers.
 
-HAD and the replication daemon both use it. It stores nothing about open connections: see peers.py
-for those.
+HAD and the replication daemon both use this code. The state of open connections is in peers.py.
 """
 
 import asyncio
@@ -33,19 +32,19 @@ from hadelect.runtime.threads import in_a_daemon_thread
 #    KNOWN_SECONDS for a name that has such an address.
 # 3. A name that was never resolved is treated like a peer that is down, not as an error.
 
-# A Lookup takes a host name, and returns its IP addresses. It raises OSError.
+# Takes a host name, and returns its IP addresses. Raises OSError.
 Lookup = Callable[[str], tuple[str, ...]]
 KNOWN_SECONDS = 0.05  # A working name server usually answers within this time.
 AGAIN_SECONDS = 30.0  # All names are looked up again at this interval.
 
 
 class Unresolvable(Exception):
-    """Unresolvable is raised if no IP address is known for a host name."""
+    """No IP address is known for a host name."""
 
 
 @frozen_struct
 class Endpoint:
-    """An Endpoint is the IP address and the port at which a peer listens."""
+    """The IP address and the port at which a peer listens."""
 
     ip: str
     port: int
@@ -59,10 +58,7 @@ class Endpoint:
 
 
 def lookup(host: str) -> tuple[str, ...]:
-    """Return the IP addresses of `host`, as the system's resolver gives them.
-
-    This may block for a long time. Raises OSError.
-    """
+    """Return the IP addresses of `host`. This may block for a long time. Raises OSError."""
     try:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except UnicodeError as error:  # A part of the name is too long.
@@ -71,7 +67,7 @@ def lookup(host: str) -> tuple[str, ...]:
 
 
 class Resolver:
-    """A Resolver looks host names up in threads, and remembers the last addresses of each name."""
+    """Looks host names up in threads, and remembers the last addresses of each name."""
 
     def __init__(self, look: Lookup = lookup) -> None:
         self._look = look
@@ -118,9 +114,9 @@ class Resolver:
 
 
 class AddressBook:
-    """An AddressBook knows the IP addresses of every peer, and which of them is in use.
+    """The IP addresses of every peer, and which of them is in use.
 
-    It calls `changed` whenever a lookup finds other addresses than before.
+    `changed` is called whenever a lookup finds other addresses than before.
     """
 
     def __init__(
@@ -133,18 +129,13 @@ class AddressBook:
         self._chosen: dict[Name, str] = {}
 
     def know(self, names: Iterable[Name]) -> None:
-        """Add those of these members that the address book does not have yet. Each name has the
-        form HOST:PORT.
-        """
+        """Add the members that are not in the address book yet. A name has the form HOST:PORT."""
         for name in names:
             if name not in self._peers:
                 self._peers[name] = values.address(name)
 
     def move(self, peers: Iterable[Address]) -> None:
-        """Set the host and the port of each of these peers, and add the peers that are new.
-
-        If a peer's host or port changes, forget the IP addresses that were found for that peer.
-        """
+        """Add or update these peers. A peer whose host or port changes loses its IP addresses."""
         for peer in peers:
             name = Name(peer.name)
             if self._peers.get(name) != peer:
@@ -156,18 +147,12 @@ class AddressBook:
         return self._peers[name].host
 
     def endpoint(self, name: Name) -> Endpoint | None:
-        """Return the IP address and port in use for the peer,
-        or None if no address is known yet.
-        """
+        """Return the peer's endpoint in use, or None if no IP address is known yet."""
         ip = self._chosen.get(name)
         return Endpoint(ip, self._peers[name].port) if ip is not None else None
 
     def everywhere(self) -> list[Endpoint]:
-        """Return every known IP address of every peer, each with its port.
-
-        A message that needs no answer can be sent to all of them, without knowing which address
-        works.
-        """
+        """Return every known endpoint of every peer, for messages that need no answer."""
         return [
             Endpoint(ip, self._peers[name].port)
             for name, choices in self._choices.items()
@@ -175,18 +160,12 @@ class AddressBook:
         ]
 
     def found(self, name: Name, ip: str) -> None:
-        """Send to the peer `name` at `ip` from now on, because the peer has just called from that
-        address.
-
-        Do nothing unless `ip` is one of the addresses to which the peer's host name was resolved.
-        """
+        """Use `ip`, from which the peer has just called, if the peer's host name resolves to it."""
         if ip in self._choices.get(name, ()):
             self._chosen[name] = ip
 
     async def refresh(self, name: Name, timeout: float) -> Endpoint:
-        """Look the peer's host name up again, and return the endpoint to dial.
-        Raises Unresolvable.
-        """
+        """Resolve the peer's host name, and return the endpoint to dial. Raises Unresolvable."""
         choices = await self._resolver.resolve(self._peers[name].host, timeout)
         known = self._choices.get(name, ())
         self._choices[name] = choices
@@ -205,9 +184,7 @@ class AddressBook:
             self._chosen[name] = choices[(choices.index(self._chosen[name]) + 1) % len(choices)]
 
     async def keep(self) -> None:
-        """Resolve the host names of all peers now, and again every AGAIN_SECONDS (30 s), until
-        cancelled.
-        """
+        """Resolve the host names of all peers now and every AGAIN_SECONDS, until cancelled."""
         # A dial resolves a name, too. But some peers always dial us, and are never dialled.
         await self._refresh_all(list(self._peers))
         while True:
@@ -282,10 +259,7 @@ def dial(
 
 
 def certified_names(auth_context: Any) -> frozenset[str]:
-    """Return the host names in a caller's TLS certificate, in lower case.
-
-    The set is empty if the caller showed no certificate.
-    """
+    """Return the lower-case host names in the caller's TLS certificate, if the caller has one."""
     found = auth_context.get("x509_subject_alternative_name") or auth_context.get(
         "x509_common_name", ()
     )
@@ -313,15 +287,13 @@ STREAM_ERRORS = (
 
 
 class StreamEnded(Exception):
-    """StreamEnded is raised if the peer has closed a gRPC stream,
-    or if the connection has failed.
-    """
+    """The peer has closed a gRPC stream, or the connection has failed."""
 
     def __init__(self, cause: BaseException | str) -> None:
         super().__init__(cause if isinstance(cause, str) else reason(cause))
         details = (cause.details() or "") if isinstance(cause, grpc.aio.AioRpcError) else ""
         self.refused = "refused" in details.lower()  # Nothing listens at the peer's port.
-        # `by_tls` is true if the failure may come from TLS settings that differ.
+        # True if the failure may come from TLS settings that differ.
         self.by_tls = "handshake failed" in details or _hung_up(details)
 
 
@@ -361,7 +333,7 @@ def _hung_up(details: str) -> bool:
 
 
 async def read(stream: Any) -> bytes:
-    """Return the bytes of the next message on a gRPC stream. Raises StreamEnded if it has ended."""
+    """Return the next message on a gRPC stream. Raises StreamEnded."""
     try:
         data = await stream.read()
     except STREAM_ERRORS as error:
@@ -372,7 +344,7 @@ async def read(stream: Any) -> bytes:
 
 
 async def write(stream: Any, data: bytes) -> None:
-    """Send `data` as one message on a gRPC stream. Raises StreamEnded if the stream has ended."""
+    """Send one message on a gRPC stream. Raises StreamEnded."""
     try:
         await stream.write(data)
     except STREAM_ERRORS as error:
@@ -382,11 +354,11 @@ async def write(stream: Any, data: bytes) -> None:
 # --- A limit for callers that have not sent their Hello yet ---
 
 AT_ONCE = 64
-OF_ONE_ADDRESS = 16  # This is twice what a whole pool on one host needs.
+OF_ONE_ADDRESS = 16  # Twice what a whole pool on one host needs.
 
 
 class HandshakeLimit:
-    """A HandshakeLimit limits how many callers may be in their handshake at the same time.
+    """Limits how many callers may be in their handshake at the same time.
 
     There is one limit for each IP address, and one for all callers together. When a new caller
     exceeds a limit, the caller that has waited longest under that limit is dropped. So callers that
@@ -398,8 +370,7 @@ class HandshakeLimit:
 
     @contextlib.asynccontextmanager
     async def within(self, seconds: float, address: str) -> AsyncIterator[None]:
-        """Give the caller from `address` at most `seconds` for the handshake in
-        the `async with` block.
+        """Give the caller from `address` at most `seconds` for its handshake.
 
         Raises TimeoutError if the time is over, or if the caller is dropped to make room for a
         newer one.
@@ -439,7 +410,7 @@ def strict_server(options: Options, refused: Refused) -> grpc.aio.Server:
 
 
 class Strict(grpc.aio.ServerInterceptor):
-    """Strict is a gRPC interceptor that rejects unknown methods and undecodable requests."""
+    """Rejects unknown methods and undecodable requests."""
 
     def __init__(self, refused: Refused) -> None:
         self._refused = refused

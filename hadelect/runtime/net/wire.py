@@ -1,4 +1,4 @@
-"""This module converts the core's messages to bytes and back, and checks all that a peer sends.
+"""Converts the core's messages to bytes and back, and checks all that a peer sends.
 
 A function `put_x` converts a value of the core into protobuf. A function `take_x` checks protobuf
 and converts it into a value of the core. Each message travels in an envelope, which names the pool
@@ -62,11 +62,9 @@ MAX_BYTES = 64 * 1024
 
 @frozen_struct
 class Opened:
-    """An Opened is one decoded message from a peer, with what its envelope says: the sender, the
-    pool's name, the protocol version, and hashes of the sender's settings.
+    """A decoded, well-formed message from a peer, with the fields of its envelope.
 
-    The message is well-formed. Whether its sender may take part in the pool is checked elsewhere,
-    in session.py.
+    Whether the sender may take part in the pool is checked in session.py.
     """
 
     pool: str
@@ -93,9 +91,7 @@ def identity_digest(identity: Identity) -> str:
 
 
 class Wire:
-    """A Wire encodes the messages that this member's HAD sends to other members, and decodes and
-    checks those that it receives.
-    """
+    """Encodes the messages to other members, and decodes and checks the messages from them."""
 
     def __init__(self, me: Name, identity: Identity, config_digest: str) -> None:
         # `identity` keeps the lists of members that it had at the start, even if the pool changes
@@ -109,7 +105,7 @@ class Wire:
         self._last: tuple[core.Message, bytes] | None = None
 
     def knows(self, sender: Name) -> bool:
-        """Return whether `sender` is one of the members whose messages this member accepts."""
+        """Return whether this member accepts messages from `sender`."""
         return sender in self._peers
 
     def follow(self, rules: Rules) -> None:
@@ -117,11 +113,7 @@ class Wire:
         self._peers = frozenset(rules.others)
 
     def reloaded(self, config_digest: str) -> None:
-        """Send `config_digest`, the hash of this member's reloaded configuration, with every
-        message from now on.
-
-        The peers compare that hash with their own, to find out whether their configurations differ.
-        """
+        """Send the hash of a reloaded configuration from now on, for the peers to compare."""
         self._config_digest = config_digest
         self._last = None
 
@@ -188,18 +180,18 @@ class Wire:
 
 # --- Limits for texts and numbers. The replication daemon uses them, too. ---
 
-MAX_TEXT = 255  # A name, a pool's name or a version may have this many characters.
-MAX_WORDS = 2000  # A free text, such as a reason, may have this many characters.
-MAX_NUMBER = int(MAX_TERM)  # This is the highest term, and the highest count of milliseconds.
+MAX_TEXT = 255  # Characters in a name, a pool's name or a version.
+MAX_WORDS = 2000  # Characters in a free text, such as a reason.
+MAX_NUMBER = int(MAX_TERM)  # The highest term, and the highest count of milliseconds.
 MAX_FACTS = 32
-LATEST_TIME = 2**33  # This is in seconds since 1970.
+LATEST_TIME = 2**33  # In seconds since 1970.
 
 HEX_256 = re.compile(r"[0-9a-f]{64}")
 MACHINE = re.compile(r"[0-9a-f]{0,16}")
 
 
 class ProtocolError(Exception):
-    """A ProtocolError is raised if a peer has sent invalid data. Its text says what is wrong."""
+    """A peer has sent invalid data."""
 
 
 def bounded(number: int, what: str, most: int) -> int:
@@ -210,22 +202,14 @@ def bounded(number: int, what: str, most: int) -> int:
 
 
 def digits(secret: str, what: str) -> str:
-    """Check a secret or a hash from a peer, and return it.
-
-    Raises ProtocolError about the field `what` unless `secret` is empty or has 64 hexadecimal
-    digits.
-    """
+    """Return a secret or hash. Raises ProtocolError unless it is empty or matches HEX_256."""
     if secret and not HEX_256.fullmatch(secret):
         raise ProtocolError(f"{what}: 64 hexadecimal digits are needed")
     return secret
 
 
 def text(value: str, what: str, least: int = 1) -> str:
-    """Check a short string from a peer, such as a name, and return it unchanged.
-
-    Raises ProtocolError, which names the field `what`, if `value` has fewer than `least`
-    characters, more than MAX_TEXT (255), or an unprintable one.
-    """
+    """Return a short string. Raises ProtocolError if it is too short, too long or unprintable."""
     if not least <= len(value) <= MAX_TEXT:
         raise ProtocolError(f"{what}: {len(value)} characters, {least} to {MAX_TEXT} are allowed")
     if not value.isprintable():
@@ -236,8 +220,7 @@ def text(value: str, what: str, least: int = 1) -> str:
 def words(value: str, what: str) -> str:
     """Return a free text from a peer, such as a reason, with unprintable characters escaped.
 
-    The escapes keep a peer from forging log lines. Raises ProtocolError about the field `what` if
-    the text has more than MAX_WORDS characters.
+    The escapes keep a peer from forging log lines. Raises ProtocolError if the text is too long.
     """
     if len(value) > MAX_WORDS:
         raise ProtocolError(f"{what}: {len(value)} characters, at most {MAX_WORDS} are allowed")
@@ -289,8 +272,7 @@ def fit_name(name: str) -> str:
 
 
 def fit_warnings(warnings: Sequence[str]) -> tuple[str, ...]:
-    """Return at most MAX_WARNINGS of the warnings,
-    each made printable and cut to MAX_WARNING_BYTES.
+    """Return at most MAX_WARNINGS warnings, each made printable and cut to MAX_WARNING_BYTES.
 
     If there are too many, the last entry says how many were left out. This function raises no
     error, because a warning must never close a stream.
@@ -323,7 +305,6 @@ def put_version(version: Version | None) -> replication_pb2.Version | None:
 
 
 def take_replica(message: replication_pb2.Replica) -> Replica:
-    """Convert a peer's report on its copy of the state from protobuf. Raises ProtocolError."""
     bounded(len(message.unreachable), "unreachable", MAX_PEERS)
     is_fetching = message.HasField("fetched_percent")
     return Replica(
@@ -356,11 +337,7 @@ def put_mark(mark: StateMark | None) -> replication_pb2.StateMark | None:
 
 
 def mark_within(within: pb.Standing | pb.Vote | replication_pb2.Told) -> StateMark | None:
-    """Return the state mark in a message: in which term, and on which state,
-    a scheduler last started.
-
-    Return None if the message has no mark, as from an earlier release. Raises ProtocolError.
-    """
+    """Return the state mark in a message, or None if it has none, as from an earlier release."""
     if not within.HasField("mark"):
         return None
     mark = within.mark
@@ -369,11 +346,6 @@ def mark_within(within: pb.Standing | pb.Vote | replication_pb2.Told) -> StateMa
 
 
 def take_state_id(state_id: str) -> str:
-    """Check the id that a peer has sent for its state, and return it unchanged. A state gets such a
-    random id when it is created, adopted or restored.
-
-    Raises ProtocolError unless the id is empty or has 16 hexadecimal digits.
-    """
     # The check is needed because the id becomes part of a file name in mode lock.
     if not is_state_id(state_id):
         raise ProtocolError("the id of a state is not 16 hexadecimal digits")
@@ -381,7 +353,6 @@ def take_state_id(state_id: str) -> str:
 
 
 def take_version(message: replication_pb2.Version) -> Version:
-    """Convert a version of the scheduler's state from protobuf. Raises ProtocolError."""
     if not message.digest or not message.sequence:
         raise ProtocolError("version: sequence and digest are needed")
     return Version(
@@ -454,9 +425,6 @@ def put(envelope: pb.Envelope, message: core.Message) -> None:
 def put_short(
     envelope: pb.Envelope, message: core.AskHandover | core.Goodbye | core.Probe | core.ProbeReply
 ) -> None:
-    """Convert a message of one of these four small types to protobuf, and store it in the field
-    that `envelope` has for its type.
-    """
     match message:
         case core.AskHandover(term, because):
             envelope.ask_handover.CopyFrom(pb.AskHandover(term=term, because=put_words(because)))
@@ -633,11 +601,7 @@ def put_killed_stop(stop: core.KilledStop) -> pb.KilledStop:
 
 
 def put_service(report: core.ServiceReport) -> pb.ServiceReport:
-    """Convert a ServiceReport, which says whether the scheduler serves its users, to protobuf.
-
-    The report's faults are left out, because the peer state carries them with the member's other
-    faults.
-    """
+    """Convert the report without its faults. The peer state carries them with its other faults."""
     return pb.ServiceReport(
         unserved=put_words(report.unserved),
         term=report.term,
@@ -655,8 +619,7 @@ def put_facts(facts: core.Facts) -> list[pb.ServiceFact]:
 
 
 def put_words(text: str) -> str:
-    """Return free text in a form that protobuf and the receiver accept,
-    cut to MAX_WORDS characters.
+    """Return free text in a form that protobuf and the receiver accept.
 
     Bytes of a file name that are not UTF-8 become escapes, because protobuf would refuse them.
     """
@@ -671,16 +634,15 @@ EnumValue = TypeVar("EnumValue", Role, Arbitration, ControlleeState, VoteDenial)
 
 
 class UnknownMessage(ProtocolError):
-    """UnknownMessage is raised for a type of message that only a later release knows. Ignore it."""
+    """A type of message that only a later release knows. The receiver ignores such a message."""
 
 
 def enum_by_number(
     prefix: str, numbers: Iterable[tuple[str, int]], kind: type[EnumValue]
 ) -> dict[int, EnumValue]:
-    """Return a map from the numbers of a protobuf enum to the values of the core's enum `kind`.
+    """Map the numbers of a protobuf enum to the values of the core's enum `kind`.
 
-    `numbers` has the protobuf enum's names and numbers. The name `<prefix>_X` stands for `kind.X`.
-    Names that `kind` lacks are left out.
+    The protobuf name `<prefix>_X` stands for `kind.X`. Names that `kind` lacks are left out.
     """
     known = {f"{prefix}_{member.name}": member for member in kind}
     return {number: known[name] for name, number in numbers if name in known}
@@ -693,9 +655,6 @@ REFUSALS = enum_by_number("REFUSAL", pb.Refusal.items(), VoteDenial)
 
 
 def take(envelope: pb.Envelope) -> core.Message:
-    """Check the message in a protobuf envelope, and return it for the core.
-    Raises ProtocolError.
-    """
     match envelope.WhichOneof("message"):
         case "hello":
             return take_hello(envelope.hello)
@@ -734,11 +693,7 @@ def take(envelope: pb.Envelope) -> core.Message:
 
 
 def take_short(envelope: pb.Envelope) -> core.Message:
-    """Check a small message in a protobuf envelope, such as a Goodbye, and return it for the core.
-
-    `take` calls this for every type that it does not convert itself. Raises UnknownMessage if this
-    release does not know the type, and ProtocolError if a field is invalid.
-    """
+    """Convert the types of message that `take` leaves out, or raise UnknownMessage."""
     match envelope.WhichOneof("message"):
         case "ask_handover":
             asked = envelope.ask_handover
@@ -795,18 +750,14 @@ def take_hello(message: pb.Hello) -> core.Hello:
 
 
 def take_machine(machine: str) -> str:
-    """Return a peer's machine id. Raises ProtocolError unless it is at most 16 hexadecimal digits.
-
-    The id may be written into this member's record on disk, which has little room.
-    """
+    """Limit a peer's machine id, because it may go into our small record on disk."""
     if not MACHINE.fullmatch(machine):
         raise ProtocolError("machine: at most 16 hexadecimal digits are allowed")
     return machine
 
 
 def take_daemon(address: str) -> str:
-    """Return the address of a peer's replication daemon as HOST:PORT,
-    or "" if it is not in that form.
+    """Return the address of a peer's replication daemon, or "" unless it has the form HOST:PORT.
 
     A later release may send another form. That is no error, because an election works without
     replication.
@@ -860,12 +811,7 @@ def take_hold(message: Held) -> Hold:
 
 
 def take_config_id(message: pb.ConfigId) -> ConfigId:
-    """Convert the id of a configuration that the pool has agreed on from protobuf. The id is a term
-    and a number.
-
-    Both are 0 (NO_CONFIG) if the peer has sent no id. Raises ProtocolError if one of them is too
-    large.
-    """
+    """Return NO_CONFIG if the peer has sent no id."""
     return term(message.term), bounded(message.number, "number of the config", MAX_NUMBER)
 
 
@@ -941,10 +887,6 @@ WithPeerState = (
 
 
 def take_peer_state(within: WithPeerState) -> core.PeerState:
-    """Check and return the peer state that the protobuf message `within` carries.
-
-    Raises ProtocolError if the peer state is missing or invalid.
-    """
     if not within.HasField("standing"):
         raise ProtocolError("standing: missing")
     return peer_state_in(within.standing.SerializeToString())
@@ -952,10 +894,7 @@ def take_peer_state(within: WithPeerState) -> core.PeerState:
 
 @lru_cache(maxsize=TERM_STRIDE)
 def peer_state_in(data: bytes) -> core.PeerState:
-    """Decode and check a peer's report about itself from its protobuf bytes. Raises ProtocolError.
-
-    The result is cached, because a peer mostly repeats its last report.
-    """
+    """Decode a peer state. The result is cached, because a peer mostly repeats its last state."""
     peer_state = pb.Standing.FromString(data)
     # During a change of the members, a peer may name the members of two lists.
     if len(peer_state.hears) > 2 * TERM_STRIDE:
@@ -1041,11 +980,7 @@ def take_facts(facts: Sequence[pb.ServiceFact]) -> core.Facts:
 
 
 def replica_within(within: pb.Standing | pb.Vote) -> Replica | None:
-    """Return the sender's report on its copy of the scheduler's state.
-
-    Return None if the message has no such report, because the sender replicates nothing or runs an
-    earlier release.
-    """
+    """Return None if the sender replicates nothing or runs an earlier release."""
     return take_replica(within.replica) if within.HasField("replica") else None
 
 

@@ -1,4 +1,4 @@
-"""This module runs the scheduler-specific steps around each start and stop, and the built-in probe.
+"""Runs the scheduler-specific steps around each start and stop, and the built-in probe.
 
 Examples of such steps are the repair of the state before a start, and TORQUE's `qterm` at a stop.
 To the core, they are a part of the hooks HAD_PRE_START, HAD_PRE_STOP and HAD_POST_STOP. Before a
@@ -43,11 +43,7 @@ FAILED_START_SECONDS = 5.0
 
 
 class Supervisor(Protocol):
-    """A Supervisor is the interface through which ServiceActions uses HAD's supervisor.
-
-    With it, ServiceActions runs hooks, sets a repair command for the scheduler's next start, and
-    learns whether the last scheduler exited with 0.
-    """
+    """The part of HAD's supervisor that ServiceActions uses."""
 
     prelude: tuple[str, ...]  # The next start runs this command first.
     has_exited_cleanly: bool  # The last scheduler has exited by itself, with exit code 0.
@@ -57,8 +53,7 @@ class Supervisor(Protocol):
 
 
 async def call(work: Callable[[], T], seconds: float | None = STEP_SECONDS) -> T | Exception:
-    """Run `work` in a thread, and return its result. If `work` raises,
-    return the exception instead.
+    """Run `work` in a thread, and return its result or its exception.
 
     Return a TimeoutError if `work` takes longer than `seconds`. If `seconds` is None, there is no
     limit. Errors are returned because a fault in a scheduler's module must not crash the daemon.
@@ -84,46 +79,39 @@ def sync_files(paths: Sequence[Path]) -> None:
 
 @frozen_struct
 class ActionDeps:
-    """An ActionDeps has what ServiceActions needs from the rest of the daemon.
-
-    The main parts are the scheduler-specific code (`service`), the record of the used job ids
-    (`ledger`), and the function that gives an event to the core (`hear`).
-    """
+    """The parts of the daemon that ServiceActions uses."""
 
     service: Service
     ledger: Ledger
     hear: Callable[[Event], None]
-    publish: Callable[[], None]  # `publish` sends the ledger's newest entry to the other members.
-    has_own_probe: Callable[[], bool]  # This returns whether the administrator has set <X>_CHECK.
+    publish: Callable[[], None]  # Sends the ledger's newest entry to the other members.
+    has_own_probe: Callable[[], bool]  # Whether the administrator has set <X>_CHECK.
     # Saves a copy if the start would convert the state, and returns a line for the log, or "".
     before_conversion: Callable[[], Awaitable[str]]
 
 
 class ServiceActions:
-    """ServiceActions runs the core's hooks and probes together with the scheduler-specific steps.
+    """Runs the core's hooks and probes together with the steps of a `Service`.
 
-    These steps are the methods of a `Service`, such as the repair of the state before a start, or
-    `qterm` at a stop. The administrator's own hooks are passed on to the supervisor. The probe is
-    `Service.ask`, unless the administrator has configured a probe.
+    The administrator's own hooks are passed on to the supervisor. The probe is `Service.ask`,
+    unless the administrator has configured a probe.
     """
 
     def __init__(self, deps: ActionDeps, supervisor: Supervisor) -> None:
         self._deps = deps
         self._supervisor = supervisor
-        # `_in_hook` has the running hooks that a step of the module will follow, by their id.
+        # The running hooks that a step of the module will follow, by their id.
         self._in_hook: dict[int, Run] = {}
         self._starting = 0  # The id of the last HAD_PRE_START, unless that was cancelled.
         self._tasks: set[asyncio.Task[None]] = set()
-        # `_stopped_at` is when the present planned stop began, or None if none is under way.
+        # When the present planned stop began, or None if no such stop is under way.
         self._stopped_at: float | None = None
         self._shutting_down: asyncio.Task[None] | None = None
-        # `_has_ended` is set when the scheduler that we started last is gone.
-        self._has_ended = asyncio.Event()
-        self._started_at = 0.0  # This is the time of our last start, on the monotonic clock.
-        # `unanswered` is the serial of the ledger's entry for our last start. It becomes 0 when
-        # that scheduler has answered.
+        self._has_ended = asyncio.Event()  # Set when the scheduler that we started last is gone.
+        self._started_at = 0.0  # The time of our last start, on the monotonic clock.
+        # The serial of the ledger's entry for our last start, or 0 once the scheduler has answered.
         self.unanswered = 0
-        # `unrepaired` is a warning if the repair for our last start has failed, or else "".
+        # A warning if the repair for our last start has failed, or else "".
         self.unrepaired = ""
 
     def run(self, effect: Run) -> None:
@@ -145,9 +133,8 @@ class ServiceActions:
     def takes(self, ran: ActionFinished) -> bool:
         """Start the work that must follow the finished hook `ran`, and return whether there is any.
 
-        After HAD_PRE_STOP, the scheduler is shut down with its own command. After a successful
-        HAD_PRE_START, the repair of the state is planned. If the result is True, the caller must
-        not pass `ran` to the core, because this object does that when the work is over.
+        If the result is True, the caller must not pass `ran` to the core, because this object does
+        that when the work is over.
         """
         run = self._in_hook.pop(ran.id, None)
         if run is not None and run.action is ActionKind.PRE_STOP:
@@ -173,10 +160,7 @@ class ServiceActions:
         self._deps.hear(ServiceLogged(logged(kind, **fields), warning=True))
 
     async def _step(self, what: str, work: Callable[[], T]) -> T | None:
-        """Run `work` in a thread for at most STEP_SECONDS, and return its result.
-
-        If it fails or takes longer, log a warning that calls the work `what`, and return None.
-        """
+        """Return the result of `work`. If it fails or takes too long, warn and return None."""
         done = await call(work)
         if isinstance(done, Exception):
             self._log(Kind.SERVICE_WARNING, because=f"{what} has failed: {done}")
@@ -245,12 +229,11 @@ class ServiceActions:
         self._supervisor.actions.run(run)
 
     async def _last_save(self, began: float | None, ended: float) -> Counter | None:
-        """Return the next job id from the scheduler's state,
-        if the scheduler saved it when it stopped.
+        """Return the next job id if the scheduler saved it when it stopped, or else None.
 
-        Return None otherwise. `began` is when the planned stop began, and `ended` is when the
-        scheduler was gone. `began` is None if hadelect did not stop the scheduler. An administrator
-        may have shut it down with its own command, which also saves everything.
+        `began` is when the planned stop began, and `ended` is when the scheduler was gone. `began`
+        is None if hadelect did not stop the scheduler. An administrator may have shut it down with
+        its own command, which also saves everything.
         """
         if began is None and not self._supervisor.has_exited_cleanly:
             return None

@@ -1,7 +1,8 @@
-"""What the leader does after a loss: it cleans up, and records what became of the jobs.
+"""Cleans up after a loss, on the leader, and records what became of the jobs.
 
-It does so for RECENT_SECONDS, and for up to a day while something is left to do or to find out.
-Each new scheduler looks once more, because an earlier leader may have left something.
+The work goes on for RECENT_SECONDS, and for up to MENTIONED_SECONDS while something is left to do
+or to find out. Each new scheduler looks once more, because an earlier leader may have left
+something.
 """
 
 import asyncio
@@ -29,7 +30,7 @@ NEEDS_COMMANDS = (
 class AfterLoss:
     def __init__(self, service: Service, hear: Callable[[Event], None], timing: Timing) -> None:
         self._service, self._hear, self._timing = service, hear, timing
-        # The losses of the last day, oldest first, with the lines that we have written about each.
+        # The losses within MENTIONED_SECONDS, oldest first, with the lines written about each loss.
         self._logged: dict[Loss, set[LogEvent]] = {}
         self._summaries: dict[Loss, LogEvent] = {}
         self._done: set[Loss] = set()
@@ -48,7 +49,7 @@ class AfterLoss:
 
     def begin_run(self) -> None:
         self._done, self._needing_commands, self._not_cleaned = set(), set(), ""
-        self._summaries.clear()  # Another leader may have written a later one.
+        self._summaries.clear()  # Another leader may have written a later summary.
 
     async def keep(self, is_served: Callable[[], bool]) -> None:
         """Work while this member's scheduler answers, until cancelled."""

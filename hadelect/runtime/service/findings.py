@@ -1,4 +1,4 @@
-"""This module remembers which problems one member has found, and how long each has lasted.
+"""Remembers which problems one member has found, and how long each has lasted.
 
 Such a problem is a finding: the scheduler does not answer, this machine could not serve users, or
 this member's set-up differs from the leader's. The time is always an argument, in seconds.
@@ -7,7 +7,7 @@ this member's set-up differs from the leader's. The time is always an argument, 
    restart of munge, or a slurm.conf that is being distributed, alarms nobody.
 2. On a member that has just started, a difference from the leader is confirmed at once. That
    machine may have been off while the files were distributed.
-3. So is a finding that no scheduler could start here, because it does not pass by itself.
+3. A finding that no scheduler could start here is confirmed at once: it does not pass by itself.
 """
 
 from collections.abc import Mapping, Sequence
@@ -24,11 +24,7 @@ DIFFERENCE, DISAGREEMENT = "difference", "disagreement"
 
 @frozen_struct
 class Timing:
-    """A Timing has the intervals and delays of HAD's checks of the scheduler, in seconds.
-
-    For example, it says how often the scheduler is queried (`ask`), and how long a fault of this
-    machine must last before the leader hands over (`obstacle`).
-    """
+    """The intervals and delays of HAD's checks of the scheduler, in seconds."""
 
     ask: float = 10.0  # The scheduler is queried at this interval.
     # This machine is checked at this interval. A failed query is repeated after this time, too.
@@ -48,7 +44,7 @@ class Timing:
 
 
 class Match(Enum):
-    """A Match says whether the scheduler's set-up on this member equals that on the leader.
+    """Whether the scheduler's set-up on this member equals the set-up on the leader.
 
     The set-up is, for example, the scheduler's release and its configuration files.
     """
@@ -60,36 +56,25 @@ class Match(Enum):
 
 @frozen_struct
 class Comparison:
-    """A Comparison says whether the scheduler's set-up on this member equals that on the leader.
-
-    If it does not, `difference` says what differs, such as the release or slurm.conf.
-    """
-
     match: Match = Match.NOT_COMPARED
-    # `difference` describes what differs. It is empty unless `match` is DIFFERENT.
-    difference: str = ""
+    difference: str = ""  # Empty unless `match` is DIFFERENT.
     conversion: str = ""  # The result of `Service.conversion`.
 
 
 class Findings:
-    """A Findings object remembers what this member's checks of the scheduler have found.
-
-    It records when the scheduler last answered a query, and how long each problem has lasted, so
-    that a short problem causes no move.
-    """
+    """What this member's checks have found, and since when."""
 
     def __init__(self, timing: Timing) -> None:
         self._timing = timing
-        # `_served_at` is when the present scheduler last answered, or else when it started. It is
-        # None while no scheduler runs.
+        # When the present scheduler last answered, or else when it started. None while no scheduler
+        # runs.
         self._served_at: float | None = None
-        # `_since` says when each present finding was first made.
-        self._since: dict[str, float] = {}
+        self._since: dict[str, float] = {}  # When each present finding was first made.
         self._was_served = False  # Some scheduler has answered since this daemon's start.
-        # `_has_fitted` is true once a comparison has found no difference from the leader, at a time
-        # when `_was_served` was true.
+        # True once a comparison has found no difference from the leader, after `_was_served`
+        # became true.
         self._has_fitted = False
-        self.answer: Answer | None = None  # This is the present scheduler's last answer.
+        self.answer: Answer | None = None  # The present scheduler's last answer.
 
     def begin_run(self, now: float, *, runs: bool) -> None:
         """Forget the scheduler's last answer, because a scheduler has started or stopped.
@@ -104,16 +89,14 @@ class Findings:
             self._served_at, self._was_served = now, True
 
     def is_served(self, now: float) -> bool:
-        """Return whether the scheduler answered the last query,
-        and the next answer is not overdue.
-        """
+        """Return whether the last query was answered, and the next answer is not overdue."""
         if self._served_at is None or self.answer is None:
             return False
         is_recent = now - self._served_at < self._timing.ask + self._timing.local_check / 2
         return is_recent and self.answer.outcome is Outcome.DONE
 
     def unserved(self, now: float) -> str:
-        """Return why the scheduler does not answer, once that has lasted 25 s (`Timing.unserved`).
+        """Return why the scheduler does not answer, once that has lasted for `Timing.unserved`.
 
         Return "" before that, and also while no scheduler runs.
         """
@@ -124,15 +107,9 @@ class Findings:
     def confirmed(
         self, now: float, obstacles: Sequence[Obstacle], comparison: Comparison, *, others: bool
     ) -> ConfirmedFindings:
-        """Record the problems that were found at `now`, and return those that have lasted long
-        enough to act on.
+        """Record the problems found at `now`, and return the problems that have lasted long enough.
 
-        There are four kinds of problems, and `Timing` has the delay for each:
-
-        - The scheduler does not answer this member.
-        - This machine has faults, such as a full disk (`obstacles`).
-        - This member's set-up differs from the leader's (`comparison`).
-        - The scheduler answers here, but at least two other members get no answer (`others`).
+        `others` is true if two other members get no answer, and no other member gets one.
         """
         timing = self._timing
         self._has_fitted |= self._was_served and comparison.match is Match.SAME

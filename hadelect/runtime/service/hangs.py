@@ -66,7 +66,7 @@ def obstacle_for(remedy: Remedy, sign: Sign | None, tried: int) -> Obstacle | No
 
 
 class HangWatch:
-    """Applies these rules to the scheduler that this member runs."""
+    """Applies the rules at the top of this file to the scheduler that this member runs."""
 
     def __init__(
         self, service: Service, driver: Driver, config: Callable[[], Config], timing: Timing
@@ -97,7 +97,7 @@ class HangWatch:
             await call(self._thread_watch().note_answer)
 
     async def keep(self, is_served: Callable[[], bool]) -> None:
-        """Watch until cancelled. A pause, or a probe that the administrator has set, goes first."""
+        """Watch until cancelled, except during a pause or if the administrator has set a probe."""
         while True:
             await asyncio.sleep(self._timing.local_check)
             rules, is_ours = self._driver.rules, self._config().check.is_built_in

@@ -1,4 +1,4 @@
-"""This module remembers which job ids the pool has given out, so that no id is given twice.
+"""Remembers which job ids the pool has given out, so that no id is given twice.
 
 That knowledge is one small entry (`JobIds`), with the next job id and the ids that were last
 skipped after a loss of jobs. The leader makes a new entry before each start of the scheduler, when
@@ -27,10 +27,7 @@ RETRY_SECONDS = 10.0
 
 
 class Ledger:
-    """A Ledger remembers which job ids the pool has used, and stores that in job-ids.json.
-
-    Its entry `newest` has the next job id, and the ids that were last skipped after a loss of jobs.
-    """
+    """The newest entry on the used job ids, which is stored in FILE."""
 
     def __init__(self, state_dir: Path, warn: Callable[[str], None], advice: str = "") -> None:
         """`advice` is added to the note about a loss."""
@@ -45,10 +42,7 @@ class Ledger:
             warn(f"{self._path} cannot be read ({error}); the other members know its content")
 
     def hear(self, entry: JobIds) -> bool:
-        """Store another member's record of the used job ids, if it is newer than this member's.
-
-        Return whether it was newer.
-        """
+        """Store an entry if it is newer than this member's, and return whether it was newer."""
         is_newer = _rank(entry) > _rank(self.newest)
         if is_newer:
             self.newest = entry
@@ -56,13 +50,11 @@ class Ledger:
         return is_newer
 
     def add(self, entry: JobIds) -> None:
-        """Replace the record of the used job ids by `entry`, which gets the next serial number."""
+        """Make `entry` the newest entry, with the next serial number."""
         self.hear(replace(entry, serial=self.newest.serial + 1))
 
     async def keep(self) -> None:
-        """Write the record of the used job ids to job-ids.json whenever it changes, until
-        cancelled.
-        """
+        """Write the newest entry to the disk whenever it changes, until cancelled."""
         has_warned = False
         while True:
             await self._changed.wait()
@@ -79,7 +71,7 @@ class Ledger:
                 self._changed.set()
 
     def notes(self, now: float) -> list[str]:
-        """Return a note for `status` about a loss within the day before `now`, if there was one."""
+        """Return a note for `status` if there was a loss within MENTIONED_SECONDS before `now`."""
         entry = self.newest
         if not entry.lost_at or now - entry.lost_at > MENTIONED_SECONDS:
             return []
@@ -97,8 +89,7 @@ class Ledger:
 
 
 def read(path: Path) -> JobIds:
-    """Return the record of the used job ids in the file `path`, or an empty one if there is no
-    file.
+    """Return the entry in the file, or an empty entry if there is no file.
 
     Raises OSError if the file cannot be read. Raises ValueError, KeyError or TypeError if it is
     damaged, or if a newer release wrote it.
@@ -115,10 +106,9 @@ def read(path: Path) -> JobIds:
 
 
 def _rank(entry: JobIds) -> tuple[int, bool, int]:
-    """Return a sort key for a record of the used job ids. The newer record has the greater key.
+    """Return a sort key that is greater for the newer entry.
 
-    The higher serial number wins. Two sides of a split network may use the same serial number. Then
-    a record of a scheduler that was not stopped cleanly wins, and after that the higher next job
-    id.
+    Two sides of a split network may use the same serial number. Then the entry of a scheduler that
+    was not stopped cleanly wins, and after that the higher next job id.
     """
     return (entry.serial, not entry.is_closed, entry.next_id)

@@ -7,7 +7,7 @@ from hadelect.core.texts.log_events import Kind, LogEvent, logged
 from hadelect.runtime.clock import stamp_at
 from hadelect.schedulers.service import Fate, Loss, LostJob, Survey
 
-LONGEST_TEXT = 300  # Of a text that a user has chosen.
+LONGEST_TEXT = 300  # The limit for a text that a user has chosen, such as a job's name.
 MOST_SURVEYED = 1_000  # The history has room for this many jobs of one loss.
 TOO_MANY = "{count} jobs are harmed, and only the first {most} are listed"
 
@@ -18,7 +18,7 @@ def job_lost(job: LostJob) -> LogEvent:
 
 
 def events_of(loss: Loss, survey: Survey) -> Iterator[LogEvent]:
-    """Yield the summary, and then the jobs. Those that need somebody's action come first."""
+    """Yield the summary, and then the jobs. The jobs that need somebody's action come first."""
     jobs = sorted(survey.jobs, key=lambda job: list(Fate).index(job.fate))[:MOST_SURVEYED]
     cut = TOO_MANY.format(count=len(survey.jobs), most=len(jobs)) * (len(jobs) < len(survey.jobs))
     which: dict[str, int | str] = {"began": stamp_at(loss.at), "last": loss.last}

@@ -1,4 +1,4 @@
-"""This module finds the lost jobs that only the old leader knew.
+"""Finds the lost jobs that only the old leader knew.
 
 When a leader returns after a power cut, its files are put aside as a saved copy before they are
 replaced. That saved copy has the jobs that had not reached the next leader.
@@ -14,23 +14,19 @@ MOST_NAMED = 500  # The history has room for this many lost jobs.
 
 
 class SavedJobs:
-    """SavedJobs searches the saved copies for jobs that a crash or a failover has lost.
-
-    It searches each copy only once, until a later start has lost jobs again.
-    """
+    """Searches each saved copy for lost jobs, once for each loss."""
 
     def __init__(self, service: Service, copies: Path) -> None:
         self._service = service
         self._copies = copies
-        # `_searched` has the name of each searched copy, with the first job id of the loss.
+        # The name of each searched copy, with the first job id of the loss.
         self._searched: set[tuple[str, int]] = set()
 
     def new_in(self, loss: JobIds) -> list[LostJob]:
-        """Return the lost jobs that are in the saved copies, for the history.
+        """Return the lost jobs in the saved copies that were not yet searched for this loss.
 
         `loss` has the range of job ids that a start has skipped, because lost jobs may have had
-        them. A copy that an earlier call has searched for that range is left out. This method
-        blocks while it reads the disk.
+        them. This method blocks while it reads the disk.
         """
         found: dict[int, LostJob] = {}
         for why in self._copies.glob("*/why.json"):

@@ -96,7 +96,7 @@ class ThreadWatch:
         self._was_back = False
 
     def note_answer(self) -> None:
-        """Learn where the threads of the healthy scheduler wait. Raises OSError if it is gone."""
+        """Learn where the threads usually wait. Raises OSError if the process is gone."""
         self._samples, self._was_back = deque(maxlen=SAMPLES), False
         threads = take_sample(self.pid).threads
         self._has_one_thread = len(threads) == 1
@@ -105,7 +105,7 @@ class ThreadWatch:
         self._usual = {place for place, count in counts.items() if 2 * count >= len(self._healthy)}
 
     def look(self) -> Sign | None:
-        """Take another sample, and return what the samples show. Raises OSError if it is gone."""
+        """Take a sample, and return what the samples show. Raises OSError like `take_sample`."""
         self._samples.append(take_sample(self.pid))
         samples = list(self._samples)
         self._was_back |= any(thread.place in self._usual for thread in samples[-1].threads)

@@ -1,4 +1,4 @@
-"""This module decides whether a member could serve users, from its findings and its peers' reports.
+"""Decides whether a member could serve users, from its findings and its peers' reports.
 
 No function here waits or does I/O. A query is a request to the scheduler, as a user would make it.
 
@@ -47,16 +47,11 @@ STOP_WOULD_LOSE = Obstacle(
 
 @frozen_struct
 class ConfirmedFindings:
-    """ConfirmedFindings holds this member's problems with the scheduler that have lasted long
-    enough to act on.
+    """This member's problems with the scheduler that have lasted long enough to act on."""
 
-    Examples are a scheduler that does not answer, a full disk, or a set-up that differs from the
-    leader's.
-    """
-
-    unserved: str = ""  # `unserved` says why the scheduler does not answer this member.
+    unserved: str = ""  # Why the scheduler does not answer this member.
     obstacles: tuple[Obstacle, ...] = ()
-    difference: str = ""  # `difference` says how this member's set-up differs from the leader's.
+    difference: str = ""  # How this member's set-up differs from the leader's.
     conversion: str = ""  # Why the leader could not read the state after a start here.
     serves_only_here: bool = False  # This member gets answers, and two others get none.
     was_served: bool = True  # The scheduler has answered this member since the daemon's start.
@@ -66,25 +61,18 @@ class ConfirmedFindings:
 
 @frozen_struct
 class Verdict:
-    """A Verdict is what a member concludes from its checks of the scheduler and of its machine.
+    """What a member concludes from its checks, and reports to the pool."""
 
-    It has the gravest reason why the member is not ready, if there is one, and the faults and
-    warnings that the member reports to the pool.
-    """
-
-    # `gravest` is the most severe reason why this member is not ready, or None. A leader hands over
-    # if that reason means that it cannot serve users.
+    # The most severe reason why this member is not ready, or None. A leader hands over if that
+    # reason means that it cannot serve users.
     gravest: Obstacle | None = None
     faults: tuple[Obstacle, ...] = ()
     warnings: tuple[Obstacle, ...] = ()
-    unserved: str = ""  # `unserved` tells the other members why the scheduler does not answer here.
+    unserved: str = ""  # Why the scheduler does not answer here.
 
 
 def report_of(rules: Rules, state: State, name: Name | None) -> ServiceReport | None:
-    """Return the last report of the peer `name` on whether the scheduler serves users.
-
-    Return None if `name` is not a peer, if the peer is not reachable, or if it has sent no report.
-    """
+    """Return the last report of `name`, or None unless it is a reachable peer that has sent one."""
     peer = state.peer(name) if name in rules.peers and name is not None else None
     return (
         peer.peer_state.service
@@ -115,17 +103,12 @@ def served_peers(rules: Rules, state: State) -> list[Name]:
 def blames_leader(rules: Rules, state: State) -> bool:
     """Return whether two other members get no answer, and no other member gets one.
 
-    If one does, the fault is something that those two share.
+    If a third member gets an answer, the fault is something that those two members share.
     """
     return len(unserved_peers(rules, state)) >= AGREEING and not served_peers(rules, state)
 
 
 def cannot_reach(leader: Name | None, because: str) -> str:
-    """Return the message that the scheduler answers queries on `leader`, but not those of a
-    standby.
-
-    `because` is the error that the standby gets.
-    """
     return (
         f"the scheduler on {leader} serves there, but not here ({because}); compare the"
         " credentials, the clocks and the firewalls of both"
@@ -133,11 +116,7 @@ def cannot_reach(leader: Name | None, because: str) -> str:
 
 
 def verdict_on(rules: Rules, state: State, confirmed: ConfirmedFindings) -> Verdict:
-    """Return whether this member is ready to serve users, and the faults and warnings to report.
-
-    `confirmed` has this member's lasting problems, such as a full disk or a scheduler that does not
-    answer. The other members' reports in `state` show whether only this member gets no answer.
-    """
+    """Return whether this member is ready, and the faults and warnings to report."""
 
     def named(obstacles: Iterable[Obstacle]) -> list[Obstacle]:
         return [replace(one, text=f"on {rules.me}: {one.text}") for one in obstacles]

@@ -1,4 +1,4 @@
-"""This module keeps checking whether users are served, and whether this member could serve them.
+"""Keeps checking whether users are served, and whether this member could serve them.
 
 1. Every member queries the scheduler as a user would, and checks its own machine. Both are methods
    of the scheduler's module (a `Service`). They run in threads, so they never delay a heartbeat.
@@ -54,26 +54,18 @@ CHECK_SECONDS = 5.0  # A query before a planned move may take this long.
 
 @frozen_struct
 class LocalCheck:
-    """A LocalCheck is the result of one check whether this machine could run the scheduler.
-
-    It has the machine's faults (`obstacles`), a description of its set-up such as the scheduler's
-    release (`facts`), the comparison of that set-up with the leader's, and the next job id.
-    """
+    """The result of one check whether this machine could run the scheduler."""
 
     obstacles: tuple[Obstacle, ...]
-    facts: Facts = ()
+    facts: Facts = ()  # The values of the set-up that members compare, such as the release.
     comparison: Comparison = Comparison()
-    # `next_id` is the scheduler's next job id. It is 0 if it is unknown, as on every standby.
+    # The scheduler's next job id, or 0 if it is unknown, as on every standby.
     next_id: int = 0
 
 
 @frozen_struct
 class WatchDeps:
-    """A WatchDeps has what ServiceWatch needs from the rest of the daemon.
-
-    These are the driver of the core, the configuration, the intervals of the checks, a function
-    that reports whether this member is ready, and one that logs a warning.
-    """
+    """The parts of the daemon that ServiceWatch uses."""
 
     driver: Driver
     config: Callable[[], Config]
@@ -88,8 +80,7 @@ def _readiness(obstacle: Obstacle) -> ReadinessChanged:
 
 
 class ServiceWatch(Observer):
-    """A ServiceWatch queries the scheduler and checks this machine,
-    and tells the core what it finds.
+    """Queries the scheduler and checks this machine, and tells the core what it finds.
 
     On the leader, it also hands over if this machine cannot serve users, watches for a hang,
     and cleans up after a loss. It must be created inside a running event loop.
@@ -107,7 +98,7 @@ class ServiceWatch(Observer):
         self._hangs = HangWatch(service, deps.driver, deps.config, deps.timing)
         self._after_loss = AfterLoss(service, deps.driver.hear, deps.timing)
         self._findings = Findings(deps.timing)
-        # `_leaders` has the last known leader and its facts. It stays while no leader is reachable.
+        # The last known leader and its facts. They stay while no leader is reachable.
         self._leaders: tuple[Name, Facts] | None = None
         self._ran_with: Facts = ()  # The facts of the member on which a scheduler ran last.
         self._has_news = asyncio.Event()  # Setting this starts the next local check at once.
@@ -115,10 +106,9 @@ class ServiceWatch(Observer):
         self._published: ServiceReport | None = None
 
     def attach(self, supervisor: Supervisor) -> ServiceActions:
-        """Create and return the object that runs the hooks and probes for this kind of scheduler.
+        """Create the object that runs the hooks and probes for this kind of scheduler.
 
-        That object adds steps such as the repair of the state before a start. A head node is also
-        reported as not ready here, because the scheduler has not answered it yet.
+        A head node is also reported as not ready, because the scheduler has not answered it yet.
         """
         deps = ActionDeps(
             self._service,
@@ -135,11 +125,7 @@ class ServiceWatch(Observer):
         return self.actions
 
     async def keep(self) -> None:
-        """Do the watch's background work, until cancelled.
-
-        It checks again and again whether this machine could serve users, logs the lost jobs that
-        saved copies contain, and writes the record of the used job ids to the disk.
-        """
+        """Do the watch's background work, until cancelled."""
         try:
             await asyncio.gather(
                 self._check_again_and_again(), self._name_lost_jobs(), self.ledger.keep()
@@ -159,11 +145,7 @@ class ServiceWatch(Observer):
         return self._driver.state.leading is not None
 
     def _publish(self) -> None:
-        """Give the core this member's `ServiceReport`, if the report has changed.
-
-        The report says whether the scheduler answers here, which faults were found, and which job
-        ids are used. The core sends it to the peers.
-        """
+        """If our ServiceReport has changed, give it to the core, which sends it to the peers."""
         self._service.is_misread = self.ledger.newest.is_misread
         self._after_loss.hear(self.ledger.newest)
         self._report = replace(self._report, ids=self.ledger.newest, remedies=self._hangs.remedies)
@@ -268,10 +250,7 @@ class ServiceWatch(Observer):
                     await self._has_news.wait()
 
     def _check_locally(self) -> LocalCheck:
-        """Check whether this machine could serve users, and compare its set-up with the leader's.
-
-        This method blocks, and so it runs in a thread.
-        """
+        """Check this machine, and compare its set-up with the leader's. This blocks."""
         service, runs_on, leaders = self._service, self._runs_on, self._leaders
         obstacles = tuple(service.obstacles(leads=self._leads, in_doubt=not self._is_served()))
         if self._driver.rules.never_leads:
@@ -295,8 +274,7 @@ class ServiceWatch(Observer):
         )
 
     def _with_ids(self, checked: LocalCheck) -> LocalCheck:
-        """Record the next job id in `checked` for all members, and return `checked`, perhaps with
-        more faults.
+        """Record the next job id for all members, and return `checked`, perhaps with more faults.
 
         If that id has gone backwards, it is not recorded, and a fault that degrades the pool is
         added. On the leader, warnings are added about repairs that could not be made.
@@ -326,9 +304,7 @@ class ServiceWatch(Observer):
     async def _judge(self, checked: LocalCheck) -> None:
         """Decide whether this member is ready, and tell the core and the other members.
 
-        `checked` has the faults that the last check of this machine has found, such as a full disk.
-        If this member leads, and a lasting fault keeps it from serving users, it tries to hand
-        over.
+        If a lasting fault keeps the leader from serving users, the leader tries to hand over.
         """
         rules, state = self._driver.rules, self._driver.state
         obstacles = (*checked.obstacles, *filter(None, [self._hangs.obstacle]))
@@ -358,8 +334,7 @@ class ServiceWatch(Observer):
     async def _make_way(self, obstacle: Obstacle, to: Name) -> bool:
         """Ask the core to hand over to the standby `to`, and return whether it has agreed.
 
-        `obstacle` is the leader's fault, such as a full disk. Do nothing if the standby's set-up,
-        such as its slurm.conf, differs from the leader's.
+        Do nothing if the standby's set-up differs from the leader's.
         """
         rules, state = self._driver.rules, self._driver.state
         # The set-ups are compared here, too, because the standby may not have reported a new
@@ -415,21 +390,16 @@ class ServiceWatch(Observer):
     # --- Before a planned move or a restart ---
 
     async def own_facts(self) -> Facts:
-        """Return the values of this member's set-up that leader and standby compare, such as the
-        scheduler's release.
-
-        If they cannot be read within CHECK_SECONDS, return the values that were reported last.
-        """
+        """Read this member's facts. If that fails or hangs, return the facts last reported."""
         facts = await call(partial(self._service.facts, leads=self._leads), CHECK_SECONDS)
         return self._report.facts if isinstance(facts, Exception) else facts
 
     async def examine(self, leader: str, leaders: Facts) -> tuple[str, str]:
         """Check at once whether this standby could take over from `leader` in a planned move.
 
-        `leaders` has the values of the leader's set-up to compare with, such as the scheduler's
-        release. Return two texts. The first says why this standby could not serve users. The second
-        says why the scheduler does not answer this standby. Each text is "" if there is no such
-        problem.
+        `leaders` has the leader's facts. The first returned text says why this standby could not
+        serve users. The second says why the scheduler does not answer this standby. Each text is ""
+        if there is no such problem.
         """
         lacks, facts, answer = await asyncio.gather(
             call(self._lacks_for_start, CHECK_SECONDS), self.own_facts(), self._ask(CHECK_SECONDS)
@@ -459,12 +429,9 @@ class ServiceWatch(Observer):
     async def harm_at(
         self, to: Name, examine: Callable[[Facts], Awaitable[tuple[str, str]]]
     ) -> str:
-        """Return why a planned move to the standby `to` would harm the jobs, or "" if no harm is
-        known.
+        """Return why a planned move to `to` would harm the jobs, or "" if no harm is known.
 
-        `examine` makes that standby check itself, and compare its set-up with the leader's. It
-        returns why the standby could not serve users, and why the standby gets no answer from the
-        scheduler.
+        `examine` runs `ServiceWatch.examine` on that standby.
         """
         rules, state = self._driver.rules, self._driver.state
         if report_of(rules, state, to) is None:
@@ -486,8 +453,7 @@ class ServiceWatch(Observer):
     async def _tend(self) -> None:
         """Call `Service.tend` at intervals while the scheduler answers, until cancelled.
 
-        That method does the leader's periodic work, such as sending HTCondor's user priorities to
-        the collectors. An error is not logged, because the other checks find its cause.
+        An error is not logged, because the other checks find its cause.
         """
         while True:
             is_served = self._is_served()

@@ -1,5 +1,4 @@
-"""This module shows this member in the scheduler's own tools,
-such as `condor_status -subsystem had`.
+"""Shows this member in the scheduler's own tools, such as `condor_status -subsystem had`.
 
 An ad is the description of this member that those tools show. The scheduler's module sends the ad
 in a thread, so nothing else waits for it.
@@ -22,10 +21,7 @@ WITHDRAW_SECONDS = 2.0  # A daemon that stops waits this long for its ad to be w
 
 
 class Advertising(Observer):
-    """Advertising makes the scheduler's own tools show that this member runs, and whether it leads.
-
-    An example is HTCondor's `condor_status -subsystem had`.
-    """
+    """Advertises that this member runs, and whether it leads."""
 
     def __init__(
         self, in_force: Callable[[], tuple[Config, Rules]], warn: Callable[[str], None]
@@ -34,7 +30,7 @@ class Advertising(Observer):
         self._warn = warn
         self._leads = False
         self._changed = asyncio.Event()
-        # `_troubles` says for each advertiser why its last ad was not sent, or has "".
+        # For each advertiser, why its last ad was not sent, or "".
         self._troubles = dict.fromkeys(advertisers(), "")
 
     def stepped(self, old: State, new: State) -> None:
@@ -44,11 +40,9 @@ class Advertising(Observer):
             self._changed.set()
 
     async def keep(self) -> None:
-        """Send this member's description to the scheduler's tools, such as `condor_status`, until
-        cancelled.
+        """Send the ad now, every HAD_UPDATE_INTERVAL, and when this member starts or stops leading.
 
-        It is sent at once, then every HAD_UPDATE_INTERVAL, and whenever this member becomes the
-        leader or stops leading.
+        This runs until cancelled.
         """
         while True:
             self._changed.clear()
@@ -60,12 +54,7 @@ class Advertising(Observer):
                     await self._changed.wait()
 
     async def withdraw(self) -> None:
-        """Remove this member from what the scheduler's tools, such as `condor_status`, show. Wait
-        at most WITHDRAW_SECONDS for that.
-
-        Call this at a clean stop of the daemon, after the task that regularly sends this member's
-        description to those tools (`keep`) was cancelled.
-        """
+        """Withdraw the ad. Call this at a clean stop of the daemon, after `keep` was cancelled."""
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(WITHDRAW_SECONDS):
                 for one in self._troubles:

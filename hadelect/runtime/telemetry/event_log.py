@@ -23,10 +23,7 @@ from hadelect.supervisor.linux import Notifier
 
 @frozen_struct
 class EventReaders:
-    """An EventReaders holds the log, the history, the metrics and the connection to systemd.
-
-    A member reports its changes to these four.
-    """
+    """The destinations to which a member reports its changes."""
 
     log: Log
     history: History
@@ -35,17 +32,10 @@ class EventReaders:
 
 
 class EventLog(Observer):
-    """An EventLog writes each change that the core reports, such as a new role or a failed hook, to
-    the log and the history. It also updates the metrics, and the status line that systemd shows.
-    """
+    """Passes each change that the core reports to the EventReaders."""
 
     def __init__(self, rules: Rules, readers: EventReaders, took_part: Callable[[], None]) -> None:
-        """Prepare to report this member's changes to `readers`: the log, the history, the metrics
-        and systemd.
-
-        `took_part` is called once, when the member has finished starting and begins to take part in
-        elections.
-        """
+        """`took_part` is called once, when the member begins to take part in elections."""
         self.rules = rules
         self._readers = readers
         readers.history.tell(readers.log.warning)

@@ -1,4 +1,4 @@
-"""This module writes and reads a member's history, which `hadelect history` shows.
+"""Writes and reads a member's history, which `hadelect history` shows.
 
 The history is a file with one JSON line for each change, with its term, cause and reason. Like the
 log, it is written by a thread of its own, and never delays anything else.
@@ -21,9 +21,9 @@ from hadelect.core.vocabulary import Role
 from hadelect.runtime.telemetry import private_lines
 from hadelect.runtime.telemetry.log import RotatingFile, Writer, ends_a_line, old_name
 
-FILE = "history"  # This file is in HAD_STATE_DIR.
-# FORMAT is the version of a line's format. A line without the key `format` has this version. The
-# number rises when an existing key changes its meaning. New keys need no new number.
+FILE = "history"  # In HAD_STATE_DIR.
+# The version of a line's format. A line without the key `format` has this version. The number
+# rises when an existing key changes its meaning. New keys need no new number.
 FORMAT = 1
 
 
@@ -58,7 +58,7 @@ class HistoryFile(RotatingFile):
         super().emit(logging.makeLogRecord({"msg": public}))
 
     def sync(self) -> None:
-        """If a power cut lost the end of a scheduler, its run would look like a split brain."""
+        """Sync both files. If a scheduler's end were lost, its run would look like a split."""
         history = Path(self.baseFilename)
         for path in (history, private_lines.private_name(history)):
             with contextlib.suppress(OSError), path.open("rb") as file:
@@ -66,7 +66,7 @@ class HistoryFile(RotatingFile):
 
 
 class History:
-    """A History appends entries to the history file `path`, in a thread of its own.
+    """Appends entries to the history file, in a thread of its own.
 
     When the file reaches `max_bytes`, it is renamed to history.old. If `max_bytes` is 0, that never
     happens. The constructor raises OSError if the file cannot be opened.
@@ -101,9 +101,7 @@ class History:
         return self._writer.trouble
 
     def append(self, entry: Mapping[str, object]) -> None:
-        """Queue one entry for the history file.
-        It must be possible to encode its values as JSON.
-        """
+        """Queue one entry. It must be possible to encode its values as JSON."""
         line = dumps(entry, separators=(",", ":"))
         self._writer.entrance.handle(logging.makeLogRecord({"msg": line}))
 
@@ -128,12 +126,12 @@ ROLES = frozenset(role.value for role in Role)
 
 
 class Busy(Exception):
-    """Busy is raised if too many clients are reading the history at the same time."""
+    """Too many clients are reading the history at the same time."""
 
 
 @frozen_struct
 class Excerpt:
-    """An Excerpt holds consecutive lines of the history, and the position from which to read on."""
+    """Consecutive lines of the history, and the position from which to read on."""
 
     lines: tuple[str, ...] = ()  # The oldest line comes first.
     cursor: str = ""
@@ -151,7 +149,7 @@ def for_anybody(path: Path, cursor: str, since: str) -> Excerpt:
 
 
 def for_operator(path: Path, cursor: str, since: str, limit: int = LIMIT) -> Excerpt:
-    """Return an `excerpt` with the private fields. With them, too, it has at most LIMIT bytes."""
+    """Return an `excerpt` with the private fields, which still has at most LIMIT bytes."""
     found = excerpt(path, cursor, since, limit)
     lines = private_lines.whole_lines(path, found.lines)
     if sum(map(len, lines)) > LIMIT:
@@ -186,10 +184,7 @@ def excerpt(path: Path, cursor: str = "", since: str = "", limit: int = LIMIT) -
 
 
 def entry_of(line: str | bytes) -> dict[str, Any] | None:
-    """Parse one line of the history into a dictionary.
-
-    Return None if the line is damaged, or has the format of a newer release.
-    """
+    """Parse a line. Return None if it is damaged, or has the format of a newer release."""
     try:
         entry = json.loads(line if isinstance(line, str) else line.decode())
     except (ValueError, RecursionError):
@@ -213,11 +208,7 @@ class _Place:
 
     @classmethod
     def parse(cls, cursor: str) -> "_Place":
-        """Return the position in the history that `cursor` names, in the form "INODE:OFFSET": a
-        history file and a byte in it.
-
-        If `cursor` has another form, return the beginning of the history.
-        """
+        """Parse "INODE:OFFSET". Any other form gives the beginning of the history."""
         inode, _, offset = cursor.partition(":")
         known = inode.isdecimal() and offset.isdecimal() and len(cursor) < 50
         return cls(int(inode), int(offset)) if known else cls()
@@ -228,8 +219,7 @@ def _inode(file: BinaryIO) -> int:
 
 
 def _opened(path: Path) -> list[BinaryIO]:
-    """Open the history file `path` and its rotated file, and return those that exist,
-    the older first.
+    """Open the history file and its rotated file, if they exist, and return the older file first.
 
     The newer file is opened first. If a rotation happens between the two calls, the same file is
     then found twice, and no file is missed.
@@ -248,8 +238,7 @@ def _opened(path: Path) -> list[BinaryIO]:
 
 
 def _first_since(file: BinaryIO, offset: int, since: str) -> int:
-    """Skip the history's lines from `offset` on while their time is before `since`.
-    Return the offset.
+    """Return the offset of the first line, from `offset` on, whose time is not before `since`.
 
     The lines are compared as bytes, without parsing them. A binary search would be wrong, because
     the clock may have been set back.
@@ -283,7 +272,7 @@ def _read(file: BinaryIO, offset: int, since: str, limit: int) -> Excerpt:
 
 
 class HistoryReader:
-    """A HistoryReader reads the history for the daemon's clients, in one thread of its own."""
+    """Reads the history for the daemon's clients, in one thread of its own."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -291,11 +280,9 @@ class HistoryReader:
         self._waiting = 0
 
     async def read(self, cursor: str, since: str, *, whole: bool = False) -> Excerpt:
-        """Return the history's next lines, without those before the time `since` (ISO 8601).
+        """Return the next `excerpt` of the history, with its private fields if `whole` is true.
 
-        `cursor` is the position that the previous Excerpt gave, or "" for the beginning. With
-        `whole`, the lines have their private fields. Raises Busy if too many readers wait already,
-        and OSError if the file cannot be read.
+        Raises Busy if too many readers wait already, and OSError if the file cannot be read.
         """
         if self._waiting >= WAITING:
             raise Busy("too many are reading the history; try again")

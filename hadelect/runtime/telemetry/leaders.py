@@ -1,8 +1,8 @@
-"""This module works out who led when, and when schedulers ran, from the histories of all members.
+"""Works out who led when, and when schedulers ran, from the histories of all members.
 
-Its input is milestones (milestones.py): the lines of a history that mark a start, an end or a
-failure. A leader that crashed or was frozen does not record its end in time. The other members'
-histories then give the end, because a candidate records when it last heard from the leader.
+The input `ordered` has the milestones (milestones.py) of all members, sorted by time. A leader that
+crashed or was frozen does not record its end in time. The other members' histories then give the
+end, because a candidate records when it last heard from the leader.
 
 For example, cm1 freezes at 5.0 s, and records at 11.0 s that it has lost the leadership. cm2
 recorded at 7.6 s that it had received no heartbeat for 3 s. So cm1 led until 4.6 s.
@@ -27,22 +27,19 @@ SHORTEST_RUN = 1.0  # A scheduler that exits within this many seconds has failed
 
 @frozen_struct
 class Answers:
-    """An Answers object says which members have just answered a request for their history.
-
-    It also says which members lead, or run a scheduler, at this moment, and since when.
-    """
+    """What is known from the latest request for the members' histories."""
 
     now: float
     answered: frozenset[str]  # The histories of these members have been read up to now.
-    # `active` says for each member that leads (or runs a scheduler) since when it does so.
+    # For each member that leads (or runs a scheduler) now, since when it does so.
     active: Mapping[str, float]
-    # `last_seen` says for each member that does not answer when it was last known to be up.
+    # For each member that does not answer, when it was last known to be up.
     last_seen: Mapping[str, float] = {}
 
 
 @frozen_struct
 class Span:
-    """A Span is the time for which one member led, or for which one scheduler ran.
+    """The time for which one member led, or for which one scheduler ran.
 
     `begin` is -inf if the span began before the oldest line of the histories.
     """
@@ -51,42 +48,38 @@ class Span:
     term: int
     begin: float
     end: float
-    # `exact` is true if the member itself recorded the end in time, or if the span still lasts.
+    # True if the member itself recorded the end in time, or if the span still lasts.
     exact: bool = True
-    # `heard` is true if `end` is when the other members last heard from this member. If neither
-    # `exact` nor `heard` is true, `end` is an estimate, usually the latest possible moment.
+    # True if `end` is when the other members last heard from this member. If neither `exact` nor
+    # `heard` is true, `end` is an estimate, usually the latest possible moment.
     heard: bool = False
-    # `begin` and `end` may be wrong by `doubt` seconds, because the member's clock has changed.
+    # Both times may be wrong by this many seconds, because the member's clock has changed.
     doubt: float = 0.0
-    # `after` is the member whose scheduler was proven dead before this span, or "".
+    # The member whose scheduler was proven dead before this span, or "".
     after: str = ""
     cold: bool = False  # The member had seen no leader since its start when it was elected.
-    # `first` and `last` are the milestones that the member recorded at the begin and at the end.
+    # The milestones that the member recorded at the begin and at the end.
     first: Milestone | None = None
     last: Milestone | None = None
 
     @property
     def planned_end(self) -> bool:
-        """Return whether this leadership or run of a scheduler ended by a clean stop of HAD."""
+        """Return whether this span ended by a clean stop of HAD."""
         return self.exact and self.last is not None and self.last.cause == Cause.SHUTDOWN.value
 
     @property
     def failed_start(self) -> bool:
-        """Return whether this is the run of a scheduler that exited less than SHORTEST_RUN (1 s)
-        after its start.
-        """
         ended = self.exact and self.last is not None and self.last.kind is Mark.ENDED
         return ended and self.end - self.begin < SHORTEST_RUN
 
 
 def in_order(milestones: Iterable[Milestone]) -> list[Milestone]:
-    """Return the milestones sorted by time, without repeated reports that a member has lost contact
-    with its leader.
+    """Sort the milestones by time, and drop repeated reports that a leader was lost.
 
     A member records such a report each time that it stands for election. Only the first report of
-    each such series is returned.
+    each series is kept.
     """
-    lost: dict[str, str] = {}  # `lost` maps each candidate to the leader that it has lost.
+    lost: dict[str, str] = {}  # For each candidate, the leader that it has lost.
     found = []
     for one in sorted(milestones, key=lambda one: one.at):
         if one.kind is Mark.LOST:
@@ -100,20 +93,12 @@ def in_order(milestones: Iterable[Milestone]) -> list[Milestone]:
 
 
 def scheduler_runs(ordered: Sequence[Milestone], answers: Answers) -> list[Span]:
-    """Return the spans of time in which a scheduler ran on some member, sorted by their begin.
-
-    `ordered` has the milestones of all members, sorted by time. `answers` says which members answer
-    now, and which of them run a scheduler.
-    """
+    """Return the spans in which a scheduler ran on some member, sorted by their begin."""
     return _spans(ordered, answers, Mark.RUNS, {Mark.ENDED, Mark.LEFT, Mark.STARTED})
 
 
 def leaderships(ordered: Sequence[Milestone], answers: Answers) -> list[Span]:
-    """Return the spans of time in which some member was the leader, sorted by their begin.
-
-    `ordered` has the milestones of all members, sorted by time. `answers` says which members answer
-    now, and which of them lead.
-    """
+    """Return the spans in which some member was the leader, sorted by their begin."""
     spans = _spans(ordered, answers, Mark.LEADS, {Mark.LEFT, Mark.STARTED})
     lost = next((one for one in ordered if one.kind is Mark.LOST), None)
     if lost is None or (spans and spans[0].begin <= lost.at):
@@ -186,12 +171,9 @@ def _spans(
 
 
 def _from_own_history(own: Sequence[Milestone], begins: Mark, ends: set[Mark]) -> Iterator[Span]:
-    """Yield the times in which one member led or ran a scheduler, according to that member's
-    milestones `own`.
+    """Yield the spans that one member's own milestones show.
 
-    A span begins at a milestone of the kind `begins`, and ends at the next milestone of a kind in
-    `ends`. If the member has recorded no end, the span's closing milestone (`last`) is None, and
-    the caller must fill in its end.
+    If the member has recorded no end, the span's `last` is None, and the caller must fill in `end`.
     """
     # A span may have begun before the oldest line. It is yielded only if its end is found.
     span: Span | None = Span(own[0].member, 0, -inf, 0)
@@ -216,14 +198,10 @@ def _from_own_history(own: Sequence[Milestone], begins: Mark, ends: set[Mark]) -
 def _from_followers(
     ordered: Sequence[Milestone], by_member: Mapping[str, Sequence[Milestone]], answers: Answers
 ) -> Iterator[Span]:
-    """Yield the leaderships of members whose own history cannot be read, as far as other members
-    have recorded that they followed them.
+    """Yield the leaderships that only followers show, because the leader's history cannot be read.
 
     For example, cm2 leads for a minute and is then switched off. Only the other members' histories
     then show that minute.
-
-    `ordered` has the milestones of all members, sorted by time, and `by_member` has the same
-    milestones for each member. `answers` says whose histories have just been read.
     """
     last_terms = {name: max(one.term for one in own) for name, own in by_member.items()}
     for place, one in enumerate(ordered):
@@ -241,8 +219,7 @@ def _from_followers(
 
 
 def _with_corrected_end(span: Span, ordered: Sequence[Milestone]) -> Span:
-    """Return a leadership or a scheduler's run with an earlier end, if its member recorded the end
-    too late.
+    """Return the span with an earlier end, if its member recorded the end too late.
 
     That happens after a crash, and if the member was frozen. The end is then the time at which the
     other members last heard from this member, if that time is known.
@@ -258,7 +235,7 @@ def _with_corrected_end(span: Span, ordered: Sequence[Milestone]) -> Span:
 
 
 def _was_overtaken(span: Span, ordered: Sequence[Milestone]) -> bool:
-    """Return whether a leader with a higher term has replaced that of `span` before its end.
+    """Return whether a leader with a higher term replaced the leader of `span` before its end.
 
     A second leader in a split replaces nobody if it follows the first one again.
     """
@@ -277,13 +254,7 @@ def _between(ordered: Sequence[Milestone], after: float, until: float) -> Sequen
 
 
 def _with_estimated_end(span: Span, ordered: Sequence[Milestone], answers: Answers) -> Span:
-    """Return `span`, a leadership or a scheduler's run whose member has recorded no end, with an
-    end filled in.
-
-    If `answers` shows that the member is up, the span lasts until now. Otherwise it ends when the
-    other members last heard from that member, as far as their milestones (`ordered`) and `answers`
-    tell.
-    """
+    """Fill in the end of a span whose member has recorded no end."""
     if span.member in answers.answered or span.member in answers.active:
         return replace(span, end=answers.now)
     if heard := _heard_until(span, answers.now, ordered):
@@ -296,8 +267,7 @@ def _with_estimated_end(span: Span, ordered: Sequence[Milestone], answers: Answe
 def _heard_until(
     span: Span, limit: float, ordered: Sequence[Milestone], *, in_any_term: bool = False
 ) -> float | None:
-    """Return when the other members last heard from the leader of `span`, according to the
-    milestones in `ordered` up to the time `limit`.
+    """Return when the other members last heard from the leader of `span`, up to the time `limit`.
 
     Return None if no member has recorded that it lost contact with this leader, or if all that did
     so followed the leader again afterwards. A leader raises its term after a split, so a higher

@@ -1,6 +1,4 @@
-"""This module writes a member's log, as text or as JSON,
-and reads the scheduler's output for it.
-"""
+"""Writes a member's log, as text or as JSON, and reads the scheduler's output for the log."""
 
 import asyncio
 import contextlib
@@ -23,9 +21,6 @@ from hadelect.config.model import LogSpec
 from hadelect.runtime.clock import stamp_at
 
 # --- Lines that a remote peer can trigger are rate-limited ---
-#
-# The first BURST lines are logged at once, and then one line every EACH_SECONDS. The lines in
-# between are left out and counted, but the last line is always logged in the end.
 
 BURST = 8
 EACH_SECONDS = 10.0
@@ -33,7 +28,7 @@ T = TypeVar("T")
 
 
 class RateLimited(Generic[T]):
-    """A RateLimited is a callable that passes its items on to `say`, but limits how often.
+    """A callable that passes its items on to `say`, but limits how often.
 
     The first `burst` items pass at once. After that, one item passes every `each` seconds, and the
     newest waiting item is chosen. The call is `say(item, left_out)`, where `left_out` is the number
@@ -67,9 +62,6 @@ class RateLimited(Generic[T]):
         loop.call_later((1 - self._room) * self._each, self._later)
 
     def _later(self) -> None:
-        """Pass the newest log item that the rate limit has delayed to the callback, with the number
-        of older items that were skipped.
-        """
         left_out, self._left_out = self._left_out, 0
         self._room, self._filled_at = 0.0, asyncio.get_running_loop().time()
         self._say(self._waiting.pop(), left_out)
@@ -92,9 +84,7 @@ AGAIN_SECONDS = 1.0  # A line that could not be written is tried again after thi
 
 
 class DroppingHandler(logging.handlers.QueueHandler):
-    """A DroppingHandler queues log lines without waiting.
-    It drops and counts those that find no room.
-    """
+    """Queues log lines without waiting, and drops and counts the lines that find no room."""
 
     def __init__(self, waiting: "queue.Queue[logging.LogRecord | None]") -> None:
         super().__init__(waiting)
@@ -108,36 +98,30 @@ class DroppingHandler(logging.handlers.QueueHandler):
 
 
 class Sink(logging.Handler):
-    """A Sink is a destination for log lines, such as a file, that remembers why a write failed."""
+    """A destination for log lines, such as a file."""
 
     place = "standard error"
-    trouble = ""  # `trouble` says why the last write failed. It is "" if that write worked.
+    trouble = ""  # Why the last write failed, or "" if that write worked.
 
     def sync(self) -> None:
         """Make the written lines outlast a power cut, if they are worth that."""
 
 
 class Writer(threading.Thread):
-    """A Writer is a thread that writes the queued log lines to a sink,
-    and closes the sink at the end.
+    """A thread that writes the queued log lines to a sink, and closes the sink at the end.
 
     It is a daemon thread, so the process can exit even if the disk hangs. If a line cannot be
-    written, the Writer tries again and again. Meanwhile, new lines wait in the queue. Lines that
-    find no room in the queue are dropped and counted.
+    written, the thread tries again and again, while new lines wait in the queue.
     """
 
     def __init__(self, sink: Sink, recovered: Callable[[str], None]) -> None:
-        """Prepare a thread that writes to `sink`.
-
-        When writing works again after a failure, that thread calls `recovered` with a message that
-        says how many lines were lost.
-        """
+        """After a failure has ended, the thread tells `recovered` how many lines were lost."""
         super().__init__(name="log", daemon=True)
         self._waiting: queue.Queue[logging.LogRecord | None] = queue.Queue(QUEUED)
         self.entrance = DroppingHandler(self._waiting)
         self.sink = sink
         self.recovered = recovered
-        self._stuck = ""  # `_stuck` says why no line can be written at present, or is "".
+        self._stuck = ""  # Why no line can be written at present, or "".
         self._dropped_before = 0
         self._sync_at = 0.0
         self._ending = threading.Event()
@@ -167,12 +151,7 @@ class Writer(threading.Thread):
         return sink.trouble
 
     def _retry_write(self, record: logging.LogRecord, why: str) -> None:
-        """Try to write the log line `record` again every AGAIN_SECONDS, until that works or the
-        writer must stop.
-
-        `why` is the error of the first attempt. After a success, report how many lines were lost
-        meanwhile.
-        """
+        """Retry a write that failed with `why`, until it works or the writer must stop."""
         self._dropped_before = self.entrance.dropped
         while why:
             self._stuck = why
@@ -211,7 +190,7 @@ def fields_of(record: logging.LogRecord) -> Mapping[str, object]:
 
 
 class TextFormat(logging.Formatter):
-    """A TextFormat formats a log message as one line of text, with the time and the member's name.
+    """One line of text, with the time and the member's name.
 
     Unprintable characters are escaped, so text from the scheduler, a hook or a peer cannot break
     the line.
@@ -223,10 +202,7 @@ class TextFormat(logging.Formatter):
 
 
 class JournalFormat(logging.Formatter):
-    """A JournalFormat formats a log message for systemd's journal, with its priority as a prefix.
-
-    The journal adds the time and the host itself.
-    """
+    """A line for systemd's journal, which adds the time and the host itself."""
 
     def __init__(self, *, as_json: bool) -> None:
         super().__init__()
@@ -265,7 +241,7 @@ class StandardError(Sink, logging.StreamHandler[TextIO]):
 
 
 def old_name(path: Path) -> Path:
-    """Return the path that a log or history file gets when it is rotated: NAME.old."""
+    """Return the path that a log or history file gets when it is rotated."""
     return path.with_name(f"{path.name}.old")
 
 
@@ -287,12 +263,10 @@ def ends_a_line(path: Path) -> bool:
 
 
 class RotatingFile(Sink, logging.handlers.RotatingFileHandler):
-    """A RotatingFile is a log file that is renamed to NAME.old when it is full, as in HTCondor."""
+    """A log file that is renamed to NAME.old when it is full, as in HTCondor."""
 
     def __init__(self, path: Path, max_bytes: int) -> None:
-        """Open the log file `path`, which is full at `max_bytes` (0 means never).
-        Raises OSError.
-        """
+        """Open the file, which is full at `max_bytes` (0 means never). Raises OSError."""
         self.place = str(path)
         self._failed = ""
         super().__init__(path, maxBytes=max_bytes, backupCount=1, encoding="utf-8")
@@ -338,9 +312,7 @@ class RotatingFile(Sink, logging.handlers.RotatingFileHandler):
         return super().shouldRollover(record)
 
     def close(self) -> None:
-        """Close the log file. Ignore an error,
-        because a full disk may refuse the buffered lines.
-        """
+        """Ignore an error, because a full disk may refuse the buffered lines."""
         with contextlib.suppress(OSError):
             super().close()
 
@@ -349,11 +321,7 @@ class RotatingFile(Sink, logging.handlers.RotatingFileHandler):
 
 
 def opened(spec: LogSpec) -> Sink:
-    """Open the log destination that `spec` names, a file or stderr,
-    and return it with its format set.
-
-    The file's directory is created if it is missing. Raises OSError.
-    """
+    """Open the log file or stderr. A missing directory is created. Raises OSError."""
     sink: Sink = StandardError(sys.stderr)
     if path := spec.path:
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -366,7 +334,7 @@ def opened(spec: LogSpec) -> Sink:
 
 
 class Log:
-    """A Log writes a daemon's messages for administrators. Logging a line never blocks.
+    """A daemon's messages for administrators. Logging a line never blocks.
 
     The constructor raises OSError if the log file cannot be opened.
     """
@@ -374,8 +342,7 @@ class Log:
     def __init__(self, spec: LogSpec, member: str) -> None:
         self._writer = Writer(opened(spec), self._recovered)
         self._logger = logging.Logger(member, logging.DEBUG)  # noqa: LOG001 - not shared
-        # `_debug` is not a logging level, because a logger that is not shared caches its first
-        # level.
+        # Not a logging level, because a logger that is not shared caches its first level.
         self._debug = spec.debug
         self._logger.addHandler(self._writer.entrance)
         self._writer.start()
@@ -425,10 +392,7 @@ class Log:
         self._logger.warning("%s", text, extra={"fields": fields})
 
     def output(self, source: str, line: str) -> None:
-        """Log one line that the scheduler, a hook, a probe or the supervisor has printed.
-
-        The line gets the prefix `source`, such as "SLURMCTLD stderr" or "supervisor".
-        """
+        """Log one line that `source`, such as "SLURMCTLD stderr" or "supervisor", has printed."""
         self._logger.info("%s: %s", source, line, extra={"fields": {"source": source}})
 
     def close(self) -> None:
@@ -450,14 +414,14 @@ OnOutput = Callable[[str, str], None]
 
 
 class OutputReader:
-    """An OutputReader reads a child's stdout or stderr, and calls `on_output` with each line.
+    """Reads a child's stdout or stderr, and calls `on_output` with each line.
 
     At the end of the stream, it closes the file descriptor.
     """
 
     def __init__(self, fd: int, stream: str, on_output: OnOutput) -> None:
         self._fd = fd
-        self._stream = stream  # This is "stdout" or "stderr".
+        self._stream = stream  # "stdout" or "stderr".
         self._on_output = on_output
         self._rest = b""
         os.set_blocking(fd, False)
@@ -475,18 +439,13 @@ class OutputReader:
         self._fd = -1
 
     def read_rest(self) -> None:
-        """Read the output that is left in the pipe after the writing processes have exited.
-
-        The method does not wait, and reads at most MOST_LEFT chunks.
-        """
+        """Read what is left in the pipe after the writing processes exit, without waiting."""
         for _ in range(MOST_LEFT):
             if self.is_closed or not self._read():
                 return
 
     def _read(self) -> bool:
-        """Read one chunk from the pipe and pass its lines on.
-        Return whether any bytes were read.
-        """
+        """Read one chunk and pass its lines on. Return whether any bytes were read."""
         try:
             chunk = os.read(self._fd, CHUNK_BYTES)
         except BlockingIOError:
@@ -503,8 +462,6 @@ class OutputReader:
 
 
 def readers(fds: Sequence[int], on_output: OnOutput) -> list[OutputReader]:
-    """Return a reader for each descriptor in `fds`. The first is stdout,
-    and the second is stderr.
-    """
+    """Return a reader for each descriptor. The first is stdout, and the second is stderr."""
     streams = zip(fds, ("stdout", "stderr"), strict=False)
     return [OutputReader(fd, stream, on_output) for fd, stream in streams]

@@ -1,4 +1,4 @@
-"""This module defines and updates the Prometheus metrics of one member.
+"""Defines and updates the Prometheus metrics of one member.
 
 The metrics also describe the member's peers, so that one standby alone is enough to raise alerts.
 
@@ -49,9 +49,7 @@ FAILOVER_BUCKETS = (0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1, 2, 3, 4, 5, 7.5,
 
 
 class Metrics:
-    """A Metrics object holds the Prometheus metrics that HAD shows at /metrics, such as this
-    member's role and term, and the numbers of elections and of restarts of the scheduler.
-    """
+    """The metrics that HAD shows at /metrics."""
 
     def __init__(self) -> None:
         disable_created_metrics()  # type: ignore[no-untyped-call]
@@ -174,10 +172,7 @@ class Metrics:
         info.labels(__version__).set(1)
 
     def _peer_gauges(self, gauge: Callable[..., Gauge]) -> None:
-        """Create the gauges that show what each peer last reported about itself.
-
-        They are 0 while the peer is not reachable.
-        """
+        """Create the gauges for each peer's last report. They are 0 for an unreachable peer."""
         self.peer_leads = gauge("peer_is_leader", "1 if the peer says that it leads.", "peer")
         self.peer_term = gauge("peer_term", "The term that the peer leads or follows.", "peer")
         self.peer_fit = gauge("peer_fit", "1 if the peer could lead.", "peer")
@@ -199,9 +194,6 @@ class Metrics:
         self.loop_lag.observe(max(0.0, seconds))
 
     def count_event(self, emit: Emit) -> None:
-        """Increase the counters of role changes, elections and split brains that this event of the
-        core concerns.
-        """
         if emit.cause is None:
             return
         cause = emit.cause.value
@@ -214,11 +206,7 @@ class Metrics:
             self.elections.labels(cause).inc()
 
     def stepped(self, old: State, new: State) -> None:
-        """Update the metrics after a step of the core from the state `old` to the state `new`.
-
-        This counts the scheduler's restarts, failed probes and failed hooks, and measures how long
-        a failover takes.
-        """
+        """Count restarts, failed probes and failed hooks, and measure how long a failover takes."""
         if new.controllee.restarts > self._restarts and new.leading is not None:
             cause = "check" if old.check.hung else "exit"
             self.restarts.labels(cause).inc(new.controllee.restarts - self._restarts)
@@ -248,9 +236,7 @@ class Metrics:
             self.fault.labels(fault.name, fault.member, severity, fault.effect.value).set(1)
 
     def text(self, rules: Rules, state: State, now: Millis) -> bytes:
-        """Set the gauges from this snapshot of the core,
-        and return all metrics in Prometheus's format.
-        """
+        """Set the gauges from this snapshot, and return all metrics in Prometheus's format."""
         self._own(state, now)
         self.member_info.labels(rules.me, str(HADELECT)).set(1)
         self.paused.set(rules.hold is not None)
@@ -296,9 +282,7 @@ class Metrics:
 
 
 def cannot_be_killed(state: State) -> bool:
-    """Return whether a scheduler on this member cannot be killed,
-    even one left by an earlier HAD.
-    """
+    """Return whether our scheduler, or a scheduler left by an earlier HAD, cannot be killed."""
     stuck = state.controllee.state is ControlleeState.STOP_FAILED
     return stuck or bool(state.fitness.leftover)
 
@@ -312,12 +296,6 @@ NOTHING = Replica()
 
 
 class ReplicaMetrics:
-    """ReplicaMetrics holds HAD's metrics about replication.
-
-    Examples are the version of this member's copy of the state, the lag here and on each peer, the
-    number of saved copies, and the bytes transferred.
-    """
-
     def __init__(self, registry: CollectorRegistry) -> None:
         def gauge(name: str, help_: str, *labels: str) -> Gauge:
             return Gauge(f"hadelect_{name}", help_, labels, registry=registry)
@@ -371,11 +349,7 @@ class ReplicaMetrics:
         self._counted = Counts()
 
     def count(self, counts: Counts) -> None:
-        """Update HAD's metrics from the totals that the replication daemon has reported.
-
-        If a total has fallen, the replication daemon has restarted, and the whole new total is
-        added.
-        """
+        """Update the metrics from the totals that the replication daemon has reported."""
         last, self._counted = self._counted, counts
         self._bytes.labels("in").inc(increase(last.bytes_in, counts.bytes_in))
         self._bytes.labels("out").inc(increase(last.bytes_out, counts.bytes_out))

@@ -1,4 +1,4 @@
-"""This module turns lines of a member's history into milestones.
+"""Turns lines of a member's history into milestones.
 
 A milestone is a line that marks a start, an end or a failure. `hadelect monitor`, the web page and
 `hadelect history --moves` work with milestones.
@@ -18,19 +18,14 @@ from hadelect.core.vocabulary import MAX_TERM, Cause, Role
 from hadelect.runtime.clock import seconds_of
 from hadelect.runtime.telemetry import old_sentences
 
-# LONGEST_TEXT only guards against a faulty member. A real reason is shorter, even if it includes a
-# program's output.
+# Only a guard against a faulty member. A real reason is shorter, even with a program's output.
 LONGEST_TEXT = 4000
 LONGEST_NAME = 255
 LONGEST_SILENCE_MS = 10**12
 
 
 class Mark(Enum):
-    """A Mark is the kind of a milestone, such as LEADS (a member became the leader) or ENDED (its
-    scheduler exited).
-
-    The values are stored in monitor.json, so they must not change.
-    """
+    """The kind of a milestone. The values are stored in monitor.json, so they must not change."""
 
     # These marks concern the member and its leadership. `other` is a field of Milestone.
     STARTED = "started"
@@ -63,8 +58,8 @@ class Mark(Enum):
     STATE_LOST = "state_lost"  # The leader's last changes may exist on no other member.
 
 
-# MARKS has each kind of event that is a milestone. It gives the mark, and the name of the event's
-# field that becomes `Milestone.other`.
+# For each kind of event that is a milestone: the mark, and the name of the event's field that
+# becomes `Milestone.other`.
 MARKS: dict[Kind | None, tuple[Mark, str]] = {
     Kind.RESIGNS_TO: (Mark.NAMED, "successor"),
     Kind.STAYS: (Mark.RIVAL, "rival"),
@@ -105,11 +100,6 @@ MARKS: dict[Kind | None, tuple[Mark, str]] = {
 
 @frozen_struct
 class Milestone:
-    """A Milestone is a line of a member's history that marks a start, an end or a failure.
-
-    Examples are that cm1 became the leader, that its scheduler exited, or that a hook failed.
-    """
-
     at: float
     member: str
     kind: Mark
@@ -117,33 +107,26 @@ class Milestone:
     text: str = ""
     cause: str = ""
     other: str = ""
-    # `at` may be wrong by `doubt` seconds, because the member's clock has changed since the last
-    # read.
+    # `at` may be wrong by this many seconds, as the member's clock has changed since the last read.
     doubt: float = 0.0
     operator: str = ""
-    # `ended_before` says how many seconds before the end of a leadership its scheduler had stopped.
-    # It is None for releases before 0.4.0, which did not record that.
+    # How many seconds before the end of a leadership its scheduler had stopped. None for releases
+    # before 0.4.0, which did not record that.
     ended_before: float | None = 0.0
 
 
 @frozen_struct
 class Source:
-    """A Source names the member whose history was read, and says by how many seconds that member's
-    clock is ahead of this machine's clock.
-    """
+    """The member whose history was read, and how its clock differs from this machine's clock."""
 
     member: str
-    now: float  # `now` is the time on this machine's clock.
+    now: float  # On this machine's clock.
     ahead: float = 0.0  # The member's clock is this many seconds ahead of this machine's.
     doubt: float = 0.0  # `ahead` has changed by this many seconds since the last read.
 
 
 def event_of(entry: Mapping[str, Any]) -> tuple[Kind | None, Mapping[str, object]]:
-    """Return the kind and the fields of the event that one line of the history describes.
-
-    `entry` is that line, as `history.entry_of` has parsed it. The kind is None if this release does
-    not know it.
-    """
+    """Return the kind and the fields of an entry's event. An unknown kind is returned as None."""
     event = entry.get("event")
     if not isinstance(event, dict):
         return old_sentences.event_in(entry["because"])

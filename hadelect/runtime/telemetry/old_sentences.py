@@ -1,4 +1,4 @@
-"""This module recognises the event in a line of the history that an old release has written.
+"""Recognises the event in a line of the history that an old release has written.
 
 Releases up to 0.2.0 wrote only a sentence, and no structured event. The patterns describe the
 sentences of those releases, so they never change.

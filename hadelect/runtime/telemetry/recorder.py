@@ -1,4 +1,4 @@
-"""This module is the flight recorder. It records each event of the core, and what the core decided.
+"""The flight recorder, which records each event of the core, and what the core decided.
 
 The record is a ring of files of limited size, which `hadelect replay` reads.
 
@@ -47,7 +47,7 @@ from hadelect.core.vocabulary import Millis, Role, Rules
 from hadelect.runtime.clock import boottime_ms, wall_clock
 from hadelect.runtime.driver import Observer
 
-DIRECTORY = "flight"  # This directory is in HAD_STATE_DIR.
+DIRECTORY = "flight"  # In HAD_STATE_DIR.
 ENDING = ".jsonl.gz"
 BLOCK_EVENTS = 256
 BLOCK_MS = 10_000
@@ -65,23 +65,20 @@ LAST_SECONDS = 1.0
 
 @dataclass(slots=True)
 class Entry:
-    """An Entry holds one event of the core, its time, and the effects that the core returned."""
-
     now: Millis
     event: Event
-    # `effects` is None until the core's step has returned.
-    effects: tuple[Effect, ...] | None = None
+    effects: tuple[Effect, ...] | None = None  # None until the core's step has returned.
 
 
 @dataclass(slots=True)
 class Block:
-    """A Block holds consecutive events of the core, and the core's state before the first one."""
+    """Consecutive events of the core, and the core's state before the first event."""
 
     rules: Rules
     state: State
     begun: Millis
     beginning: Beginning | None = None
-    continues: bool = True  # `continues` is false if the previous block was dropped.
+    continues: bool = True  # False if the previous block was dropped.
     entries: list[Entry] = field(default_factory=list)
 
     def lines(self) -> Iterator[RecordLine]:
@@ -92,12 +89,10 @@ class Block:
 
 
 class FlightRecorder(Observer):
-    """A FlightRecorder writes the flight record: each event of the core and the core's decision,
-    for `hadelect replay`.
+    """Collects the core's events and decisions in blocks, which a Ring writes.
 
-    It collects the events in batches (blocks), which another thread writes to files. Each event is
-    recorded before the core handles it. So the flight record includes an event that crashes the
-    core.
+    Each event is recorded before the core handles it, so that the record includes an event that
+    crashes the core.
     """
 
     def __init__(self, ring: "Ring") -> None:
@@ -134,21 +129,17 @@ class FlightRecorder(Observer):
 
     @property
     def dropped(self) -> int:
-        """Return how many batches (blocks) of events are missing from the flight record, because
-        the disk was slow or full.
-        """
+        """Return how many blocks are missing, because the disk was slow or full."""
         return self._ring.dropped
 
     def hand_over(self) -> None:
-        """Finish the present block of events, and pass it to the thread that writes the files."""
+        """Finish the present block, and pass it to the thread that writes the files."""
         if self._block is not None:
             self._ring.put(self._block)
             self._block = None
 
     def close(self) -> None:
-        """Write the remaining events and stop the writing thread.
-        Wait at most LAST_SECONDS for that.
-        """
+        """Write the remaining events and stop the thread. Wait at most LAST_SECONDS."""
         self.hand_over()
         self._ring.close()
 
@@ -159,7 +150,7 @@ class FlightRecorder(Observer):
 
 
 class Ring:
-    """A Ring writes the flight recorder's blocks to numbered files, in a thread of its own.
+    """Writes blocks to numbered files, in a thread of its own.
 
     It deletes the oldest files, so that all files together take about `max_bytes` at most.
     """
@@ -172,8 +163,7 @@ class Ring:
         self._lost = False  # The queue had no room for the last block.
         self.dropped = 0
         self._file: BinaryIO | None = None
-        # These are the rules of the last block in the present file.
-        self._rules: Rules | None = None
+        self._rules: Rules | None = None  # The rules of the last block in the present file.
         self._kept = True  # The last block was written.
         self._thread = threading.Thread(target=self._write_all, name="flight", daemon=True)
         self._thread.start()
@@ -216,11 +206,7 @@ class Ring:
     # Files have no buffer: after write() the data is in the kernel, even if this process is killed.
 
     def _write(self, block: Block) -> None:
-        """Append a block of events to the present file of the flight record.
-
-        Begin a new file first if none is open, if the file is full, or if the previous block was
-        dropped. Raises OSError. The next block then begins a new file.
-        """
+        """Append a block to the present file, or to a new file if needed. Raises OSError."""
         file = self._file
         opening: list[RecordLine] = []
         if file is None or not block.continues or self._is_full(file):
@@ -278,7 +264,7 @@ def files_in(directory: Path) -> list[Path]:
 
 
 def recorder_of(config: Config) -> FlightRecorder | None:
-    """Create the flight recorder for this configuration. Return None if it is turned off."""
+    """Return None if the flight recorder is turned off."""
     if not config.max_flight:
         return None
     return FlightRecorder(Ring(config.state_dir / DIRECTORY, config.max_flight))
@@ -291,11 +277,11 @@ CHUNK = 65_536
 
 
 class Unreadable(Exception):
-    """Unreadable is raised for a file that is no flight record, or that a newer release wrote."""
+    """A file is no flight record, or a newer release has written it."""
 
 
 class Flight:
-    """A Flight reads one file of the flight recorder, which holds JSON lines, plain or gzipped.
+    """One file of the flight recorder, with JSON lines that are plain or gzipped.
 
     After the lines have been read, `torn` says why the end of the file is missing or damaged. It is
     "" if the file is complete.
@@ -337,8 +323,7 @@ class Flight:
             yield from self._unpacked(every) if first.startswith(GZIP) else every
 
     def _unpacked(self, chunks: Iterator[bytes]) -> Iterator[bytes]:
-        """Yield the decompressed data of a file of concatenated gzip streams, whose bytes `chunks`
-        gives.
+        """Decompress concatenated gzip streams.
 
         If a stream is damaged or incomplete, yield what could be read, store the reason in
         `self.torn`, and stop.

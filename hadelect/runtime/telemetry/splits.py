@@ -26,7 +26,7 @@ class Split:
     remaining: Span
     begin: float
     end: float
-    is_timed: bool  # Otherwise the histories show only that both ran at the moment `end`.
+    is_timed: bool  # If false, the histories show only that both ran at the moment `end`.
 
     @property
     def runs(self) -> list[Span]:
