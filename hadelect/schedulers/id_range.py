@@ -5,21 +5,18 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class IdRange:
-    """An IdRange is the `size` job ids from `first` on. After the last id, the scheduler gives
-    `first` again.
-    """
+    """The `size` job ids from `first` on."""
 
     first: int
     size: int
-    margin: int  # `margin` is how many ids a start skips if the state may lack the last jobs.
+    margin: int  # How many ids a start skips if the state may lack the last jobs.
 
     def steps(self, start: int, end: int) -> int:
         """Return how many ids the scheduler gives on its way from `start` to `end`."""
         return (end - start) % self.size
 
     def later(self, one: int, other: int) -> int:
-        """Return the one of two job ids that the scheduler gives later, although the ids wrap
-        around.
+        """Return the one of two job ids that the scheduler gives later.
 
         That is `other` if it is less than half of the range ahead of `one`. If `other` is outside
         the range, it is from before a change of the range, so `one` is returned.

@@ -20,37 +20,27 @@ from hadelect.schedulers.table import program_of
 
 @frozen_struct
 class Process:
-    """A Process describes a running process of the scheduler's program, as /proc shows it.
-
-    It has the arguments, the environment, the possible start directories and the open files.
-    """
+    """A running process of the scheduler's program, as /proc shows it."""
 
     argv: tuple[str, ...]
     environ: Mapping[str, str]
-    # The process may have been started in any of these `directories`.
+    # The process may have been started in any of these directories.
     directories: tuple[Path, ...]
     open_files: tuple[Path, ...]
 
 
 class PoolScheduler:
-    """A PoolScheduler recognises the processes that use this pool's configuration or state."""
+    """Recognises the processes that use this pool's configuration or state."""
 
     def __init__(self, spec: ControlleeSpec, state: Sequence[Path]) -> None:
-        """Describe the scheduler by its command `spec` and by `state`, the paths of STATE_FILE.
-
-        `spec.argv` must not be empty. `state` may be empty.
-        """
+        """`spec.argv` must not be empty. `state` has the paths of STATE_FILE, and may be empty."""
         self._program = program_of(spec)
         self.argv = self._program.argv
         self.name = Path(self.argv[0]).name
         self._state = state
 
     def users(self) -> set[int]:
-        """Return the uids under which this pool's scheduler may run.
-
-        These are root, the user of this process, <X>_USER, and the users to which the scheduler
-        switches by itself.
-        """
+        """Return the uids under which this pool's scheduler may run."""
         found = {0, os.geteuid()}
         for name in filter(None, (self._program.spec.user, *self._program.own_users())):
             with contextlib.suppress(KeyError, ValueError):
@@ -58,11 +48,9 @@ class PoolScheduler:
         return found
 
     def is_run_by(self, process: Process) -> bool:
-        """Return whether this process is this pool's scheduler, and not another instance of the
-        program.
+        """Return whether this process is this pool's scheduler.
 
-        It is, unless it both names another configuration and does not use this pool's state. In
-        doubt, the answer is True.
+        It is, unless it both names another configuration and does not use this pool's state.
 
         A schedd is the exception, because several schedds may share a configuration. If STATE_FILE
         is set, a schedd is this pool's only if it has a file of the state open.
@@ -78,8 +66,7 @@ class PoolScheduler:
             return is_alike or self._has_state(process.open_files)
         theirs = [directory / named for directory in process.directories]
         if not Path(named).is_absolute() and not any(map(os.path.exists, theirs)):
-            # The process has left the directory to which its relative path refers, so we cannot
-            # tell.
+            # The process has left the directory to which its relative path refers.
             return True
         if _real(theirs) & _real(program.configurations()):
             return True

@@ -32,49 +32,45 @@ from hadelect.schedulers.service import Service
 
 @dataclass(frozen=True, slots=True)
 class StatePlace:
-    """A StatePlace has the path at which the scheduler's own configuration puts the state.
-
-    It also names the setting that gives this path, such as StateSaveLocation, for messages.
-    """
+    """The path at which the scheduler's own configuration puts the state."""
 
     path: Path
-    source: str  # `source` tells the administrator which setting names the path.
-    # `neighbours` has the paths that belong to one machine, each with a description for messages.
-    # They must not lie in the state, because replication would replace them.
+    source: str  # The setting that names the path, such as StateSaveLocation, for messages.
+    # Paths that belong to one machine, each with a description for messages. They must not lie in
+    # the state, because replication would replace them.
     neighbours: Mapping[Path, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
 class Findings:
-    """Findings are the sentences that `hadelect check pool` prints about the cluster's machines."""
+    """The sentences that `hadelect check pool` prints about the cluster's machines."""
 
-    critical: tuple[str, ...] = ()  # Any sentence in `critical` makes the result CRITICAL.
-    warnings: tuple[str, ...] = ()  # Any sentence in `warnings` makes the result at least WARNING.
-    asked: tuple[str, ...] = ()  # `asked` says what was checked, and does not change the result.
+    critical: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+    asked: tuple[str, ...] = ()  # What was checked. These sentences do not change the result.
 
 
 class Program:
-    """A Program answers questions about the scheduler's program, such as where its state is.
+    """Answers questions about the scheduler's program, such as where its state is.
 
-    Other questions are which configuration the program reads, and which of its settings break the
-    pool. hadelect chooses the subclass by the program's file name, also without HAD_SCHEDULER. This
-    base class answers for an unknown program, so every method is optional. hadelect makes a new
-    Program for almost every question, so a Program cannot remember anything. A method must not
-    raise an error unless its docstring allows that.
+    hadelect chooses the subclass by the program's file name, also without HAD_SCHEDULER. The base
+    class answers for an unknown program, so every method is optional. hadelect makes a new Program
+    for almost every question, so a Program cannot remember anything. A method must not raise an
+    error unless its docstring allows that.
     """
 
-    # `wrapper` is the name of a script in deploy/ that runs the program which its arguments name.
+    # The name of a script in deploy/ that runs the program which its arguments name.
     wrapper = ""
     # If `named_configuration` returns this word, the process reads no configuration file.
     no_configuration = ""
 
     def __init__(self, spec: ControlleeSpec) -> None:
-        """Remember the scheduler's command. This may run on the event loop, and must not block."""
+        """Must not block, because it may run on the event loop."""
         self.spec = spec
-        # `started` is the file name of what hadelect starts, which may be the wrapper.
+        # The file name of what hadelect starts, which may be the wrapper.
         self.started = Path(spec.argv[0]).name if spec.argv else ""
         is_wrapped = self.started == self.wrapper and len(spec.argv) > 1
-        # `argv` is the scheduler's own command line, without the wrapper.
+        # The scheduler's own command line, without the wrapper.
         self.argv = spec.argv[1:] if is_wrapped else spec.argv
 
     @staticmethod
@@ -82,7 +78,7 @@ class Program:
         """Return whether this class is responsible for a program with this file name.
 
         Daemons and commands call this on every member, also on the event loop, so it must not
-        block. The first module in table.py that returns True is used. The default returns False.
+        block. The first module in table.py that returns True is used.
         """
         return False
 
@@ -90,46 +86,39 @@ class Program:
     def foreground_option(name: str) -> str:
         """Return the option that keeps the program with this file name in the foreground, or "".
 
-        `hadelect check config` asks every module, in its main thread, so return "" at once for
-        another module's program. The command warns if <X>_ARGS lacks the option. The default
-        returns "".
+        `hadelect check config` asks every module, so return "" at once for another module's
+        program. The command warns if <X>_ARGS lacks the option.
         """
         return ""
 
     @property
     def environ(self) -> dict[str, str]:
-        """Return this process's environment, with the variables of <X>_ENVIRONMENT added."""
         return {**os.environ, **dict(self.spec.environment)}
 
     def advice(self) -> Iterable[str]:
-        """Return advice about the scheduler's settings that work, but could be better. The default
-        is none.
+        """Return advice about the scheduler's settings that work, but could be better.
 
-        `hadelect check config` calls this in its main thread, and prints each sentence as advice,
-        which does not change its exit code. This method may read files.
+        `hadelect check config` prints each sentence as advice, which does not change its exit code.
+        This method may read files.
         """
         return ()
 
     def conflicts(self, config: Config) -> Iterable[str]:
-        """Return a sentence for each setting in the scheduler's own configuration that breaks this
-        pool.
+        """Return a sentence for each of the scheduler's own settings that breaks this pool.
 
-        The default finds none.
-
-        `hadelect check config` calls this in its main thread, on the member that it checks, and
-        prints each sentence as a warning. Each sentence must include the remedy. No daemon calls
-        this method, and it may read files.
+        Each sentence must include the remedy. `hadelect check config` calls this on the member that
+        it checks, and prints each sentence as a warning. No daemon calls this method, and it may
+        read files.
         """
         return ()
 
     @staticmethod
     def advice_on_manager(start: str) -> str:
-        """Return a warning if starting the scheduler with the <X>_START command `start` is known to
-        do harm.
+        """Return a warning if the <X>_START command `start` is known to do harm, or "".
 
-        Return "" otherwise, as the default does. With <X>_START, another manager, such as systemd,
-        starts the scheduler. If it is set, `hadelect check config` asks every module in its main
-        thread, and prints the first answer as advice. This method must only look at the text.
+        With <X>_START, another manager, such as systemd, starts the scheduler. `hadelect check
+        config` then asks every module, and prints the first answer as advice. This method must only
+        look at the text.
         """
         return ""
 
@@ -139,9 +128,9 @@ class Program:
     def default_environment(spec: ControlleeSpec) -> dict[str, str]:
         """Return the environment variables that the scheduler gets unless they are set otherwise.
 
-        `spec` is the scheduler's command in hadelect.conf. Return {}, as the default does, if this
-        class is not responsible for that command. HAD asks every `Program` class, because a script
-        may hide the program's name, and uses the first answer that is not empty.
+        Return {} if this class is not responsible for the command `spec`. HAD asks every `Program`
+        class, because a script may hide the program's name, and uses the first answer that is not
+        empty.
 
         HAD calls this on every member when it starts, and at a reload that changes the scheduler's
         command. This may run on the event loop, and must not block.
@@ -149,8 +138,7 @@ class Program:
         return {}
 
     def built_in_probe(self) -> tuple[ActionSpec, CheckSpec] | None:
-        """Return a probe command and its schedule, or None (the default) if the program has no such
-        probe.
+        """Return a probe command and its schedule, or None if the program has no such probe.
 
         HAD calls this on every member when it starts and at each reload, also on the event loop, so
         it must not block. The leader runs the command in place of <X>_CHECK, but only if neither
@@ -162,8 +150,7 @@ class Program:
 
     @property
     def asks_a_tool(self) -> bool:
-        """Return whether finding the state's path (`state_place`) starts a process. The default is
-        False.
+        """Return whether `state_place` starts a process.
 
         The replication daemon reads this once, on its event loop, so it must not block. If the
         answer is True, that daemon calls `state_place` every 60 s instead of every 9 s.
@@ -171,28 +158,25 @@ class Program:
         return False
 
     def state_place(self) -> StatePlace | None:
-        """Return where the scheduler's own configuration puts the state, or None (the default) if
-        unknown.
+        """Return where the scheduler's own configuration puts the state, or None if unknown.
 
-        The replication daemon of each head node calls this in a separate thread, every 9 s or every
-        60 s (see `asks_a_tool`). `hadelect check config` calls it if the pool replicates. The
-        method may block. If STATE_FILE does not contain the path, `check config` reports an error,
-        and this head node takes no part in a planned move.
+        The replication daemon of each head node calls this regularly in a separate thread (see
+        `asks_a_tool`). `hadelect check config` calls it if the pool replicates. The method may
+        block. If STATE_FILE does not contain the path, `check config` reports an error, and this
+        head node takes no part in a planned move.
         """
         return None
 
     def ports(self) -> list[int]:
-        """Return the ports at which the scheduler listens according to its arguments. The default
-        is [].
+        """Return the ports at which the scheduler listens according to its arguments.
 
-        `hadelect init` calls this in its main thread, for each pool in which this machine is a head
-        node. It refuses to give two pools the same port. This method should only look at `argv`.
+        `hadelect init` calls this for each pool in which this machine is a head node, and refuses
+        to give two pools the same port. This method should only look at `argv`.
         """
         return []
 
     def discarding_option(self) -> str:
-        """Return the option in `argv` that makes the scheduler discard its state, or "" (the
-        default).
+        """Return the option in `argv` that makes the scheduler discard its state, or "".
 
         The replication daemon and `hadelect check config` call this together with `state_place`, in
         the same thread, so it may block. If there is such an option, `check config` reports an
@@ -216,9 +200,8 @@ class Program:
     def remedy_if_foreign(self) -> str:
         """Return the advice on how to stop, for good, a scheduler that hadelect did not start.
 
-        HAD reads this on the member where it has found such a process, and adds the text to its
-        report. This runs on the event loop, and must not block. The default advises to stop the
-        scheduler and to disable its own service.
+        HAD adds the text to its report about such a process. This runs on the event loop, and must
+        not block.
         """
         return "stop it, and disable its own service"
 
@@ -226,35 +209,26 @@ class Program:
         """Return the names or uids of the users to which the scheduler switches by itself.
 
         The search for a second scheduler ignores a process unless it belongs to one of these users,
-        to root, to HAD's own user or to <X>_USER. The default returns [].
+        to root, to HAD's own user or to <X>_USER.
         """
         return []
 
     def named_configuration(self, argv: Sequence[str], environ: Mapping[str, str]) -> str:
-        """Return the path of the configuration that these arguments and environment variables
-        select.
+        """Return the configuration file or directory that a process of this program selects.
 
-        They belong to a process of the scheduler's program. The path may be a file or a directory.
-        Return "" if they select none, as the default does. Such a process is taken for this pool's
-        scheduler.
+        Return "" if its arguments and variables select none. Such a process is taken for this
+        pool's scheduler.
         """
         return ""
 
     def usual_configurations(self) -> list[Path]:
-        """Return the paths where the scheduler looks for its configuration if no option or variable
-        names one.
-
-        They serve to tell this pool's scheduler from other instances of the program. The default
-        returns [].
-        """
+        """Return where the scheduler looks for a configuration that no option or variable names."""
         return []
 
     def configurations(self) -> list[Path]:
         """Return the files or directories that may be the configuration of this pool's scheduler.
 
-        If the scheduler's arguments or variables in hadelect.conf name a path, return only that
-        path. Otherwise return the program's default paths. A subclass need not override this
-        method.
+        A subclass need not override this method.
         """
         named = self.named_configuration(self.argv, self.environ)
         return [Path(named)] if named else self.usual_configurations()
@@ -262,9 +236,8 @@ class Program:
     def states_in(self, configuration: Path) -> list[Path]:
         """Return the paths at which the scheduler stores its state if it reads `configuration`.
 
-        Return [] if that cannot be told without starting a tool, as the default does. The search
-        for a second scheduler uses the result to recognise a process that has another configuration
-        file, but this pool's state.
+        Return [] if that cannot be told without starting a tool. The result serves to recognise a
+        process that has another configuration file, but this pool's state.
         """
         return []
 
@@ -274,9 +247,6 @@ class Program:
     def needs_warm_up(self) -> bool:
         """Return whether the scheduler is useless until a daemon beside it has collected data.
 
-        An example is HTCondor's negotiator, which needs the ads of its collector. The default is
-        False.
-
         HAD reads this again and again on each head node, on the event loop, so it must not block.
         If the answer is True and <X>_READY is not set, HAD calls `warm_up_lacks` on standbys and
         `warmer_members` on the leader.
@@ -284,12 +254,10 @@ class Program:
         return False
 
     def warm_up_lacks(self, me: Address, members: Sequence[Address]) -> str:
-        """Return which data a daemon on this standby still lacks, so that the scheduler would not
-        work here.
+        """Return which data the daemon beside the scheduler still lacks on this standby, or "".
 
-        An example is a collector that knows too few slots for HTCondor's negotiator. Return "" if
-        nothing is missing, as the default does. Any other result, or an OSError, makes this standby
-        not ready. `me` is this head node, and `members` are all head nodes.
+        An example is a collector that knows too few slots. Any other result than "", or an OSError,
+        makes this standby not ready. `members` are all head nodes.
 
         HAD calls this on each standby in a separate thread, every 30 s, or every 5 s while data is
         missing. The method may block.
@@ -297,12 +265,11 @@ class Program:
         return ""
 
     def warmer_members(self, me: Address, members: Sequence[Address]) -> tuple[list[Address], str]:
-        """Return the head nodes that have data which the scheduler lacks on this leader, and a
-        message that says why to move.
+        """Return the head nodes that have data which this leader lacks, and the reason for a move.
 
         For example, HTCondor's negotiator matches no job while the collector beside it is empty,
-        but another head node's collector may be full. Return ([], "") if the scheduler works here,
-        as the default does. `me` is this head node, and `members` are all head nodes.
+        but another head node's collector may be full. Return ([], "") if the scheduler works here.
+        `members` are all head nodes.
 
         HAD calls this on the leader in a separate thread, every 3 s. The method may block, and an
         OSError is taken for an empty list. If two calls in a row return head nodes, the leader
@@ -317,9 +284,8 @@ class Program:
         """Return what is wrong in the scheduler's configuration on the cluster's machines.
 
         An example is an HTCondor machine whose COLLECTOR_HOST lacks a head node. The check must end
-        within `seconds`. Return an empty `Findings()`, as the default does, if the pool runs
-        another kind of scheduler. Every `Program` class is asked, and the first answer that is not
-        empty is printed.
+        within `seconds`. Return an empty `Findings()` if the pool runs another kind of scheduler.
+        Every `Program` class is asked, and the first answer that is not empty is printed.
 
         `hadelect check pool` awaits this on the machine where the command is typed, so the method
         must not block that event loop.
@@ -328,21 +294,20 @@ class Program:
 
     @staticmethod
     async def rival_at(ip: str, port: int, seconds: float) -> str:
-        """Return a warning if the scheduler's own failover daemon answers at `ip` and `port`.
+        """Return a warning if the scheduler's own failover daemon answers at this port, or "".
 
         Another member's HAD should listen there, but condor_had, for example, may still have the
-        port. Return "" if no such daemon answers there, as the default does. The log and `hadelect
-        status` show the warning.
+        port. The log and `hadelect status` show the warning.
 
         The HAD of any member asks every `Program` class if the program at that port breaks off the
         handshake. The method runs on the event loop, must not block it, and must return within
-        `seconds` (0.25).
+        `seconds`.
         """
         return ""
 
 
 class Advertiser(Protocol):
-    """An Advertiser shows a head node in the scheduler's own tools, such as `condor_status`.
+    """Shows a head node in the scheduler's own tools, such as `condor_status`.
 
     The HAD of each head node makes one Advertiser for every module that has one, whichever
     scheduler the pool runs. So an Advertiser must do nothing if its scheduler's tools are missing.
@@ -372,20 +337,15 @@ class Advertiser(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Module:
-    """A Module names the classes that support one kind of scheduler, such as Slurm.
+    """The classes that support one kind of scheduler, such as Slurm."""
 
-    `program` reads the scheduler's configuration, `recipe` sets the scheduler up, `service` checks
-    and repairs it, and `advertiser` shows the head nodes in its tools. `MODULES` in table.py lists
-    all modules.
-    """
-
-    # `name` is the value of `init --scheduler` and of HAD_SCHEDULER. It must be in lower case.
+    # The value of `init --scheduler` and of HAD_SCHEDULER. It must be in lower case.
     name: str
-    # `started` is the file name of the program that the recipe writes into hadelect.conf. With
-    # HAD_SCHEDULER, HAD refuses to start on a head node whose hadelect.conf names another program.
+    # The file name of the program that the recipe writes into hadelect.conf. With HAD_SCHEDULER,
+    # HAD refuses to start on a head node whose hadelect.conf names another program.
     started: str
     program: type[Program]
-    # `recipe` gets the scheduler as hadelect.conf has it, or None if `init` has yet to write that.
+    # The argument is the scheduler as hadelect.conf has it, or None until `init` writes that file.
     recipe: Callable[[ControlleeSpec | None], Recipe]
     # Without a `service`, HAD refuses a HAD_SCHEDULER that names this module.
     service: Callable[[Callable[[], Config]], Service] | None = None
@@ -394,5 +354,4 @@ class Module:
 
 
 def is_path(text: str) -> bool:
-    """Return whether the text is an absolute path that has only printable characters."""
     return text.startswith("/") and text.isprintable()

@@ -1,4 +1,4 @@
-"""Offers helpers to the schedulers' modules: they run tools, and check disks, users and units."""
+"""Runs tools, and checks disks, users and units, for the schedulers' modules."""
 
 import contextlib
 import os
@@ -34,14 +34,11 @@ LONGEST_FILE = 16 * MB  # `read_below` refuses a job's script or environment tha
 
 @dataclass(frozen=True, slots=True)
 class ToolResult:
-    """A ToolResult has the exit code and the output of a command that `run_tool` has run."""
-
-    # `code` is None if the tool did not exit in time, and NOT_STARTED if it could not be run.
+    # None if the tool did not exit in time, and NOT_STARTED if it could not be run.
     code: int | None
     output: str = ""
-    # `complaint` is the tool's last line on stderr, or says why the tool has given no exit code.
-    complaint: str = ""
-    errors: str = ""  # `errors` is all that the tool wrote to stderr.
+    complaint: str = ""  # The tool's last line on stderr, or why the tool has given no exit code.
+    errors: str = ""  # All that the tool wrote to stderr.
 
 
 def find_tool(name: str, beside: str = "") -> str | None:
@@ -61,7 +58,7 @@ def run_tool(
     given: str = "",
     user: str = "",
 ) -> ToolResult:
-    """Run a command, kill it after `seconds`, and return its exit code and its output.
+    """Run a command, and kill it after `seconds`.
 
     `given` is the command's standard input. If `user` is set and this process is root, the command
     runs as that user. A command that cannot be started raises no error, but gives NOT_STARTED.
@@ -114,9 +111,7 @@ def read_below(top: Path, path: Path) -> bytes:
 def disk_obstacles(state: Path, bytes_to_save: int) -> Iterator[Obstacle]:
     """Yield a fault if the disk of the directory `state` is read-only, full, or nearly full.
 
-    A nearly full disk only causes a warning. The other faults make a leader hand over, and keep a
-    planned move away from a standby. `bytes_to_save` is the size of one save of the scheduler. The
-    larger it is, the more room must be free.
+    `bytes_to_save` is the size of one save of the scheduler.
     """
     disk = os.statvfs(state)
     # The blocks that are reserved for root are not counted, because a scheduler has its own user.
@@ -147,10 +142,7 @@ def disk_obstacles(state: Path, bytes_to_save: int) -> Iterator[Obstacle]:
 
 
 def enabled_unit_obstacles(name: str) -> Iterator[Obstacle]:
-    """Yield a fault if systemd would start the scheduler's own unit `name` at the next boot.
-
-    The fault degrades the pool, and makes a standby not ready. It does not make a leader hand over.
-    """
+    """Yield a fault if systemd would start the scheduler's own unit `name` at the next boot."""
     unit = f"{name}.service"
     is_masked = os.path.realpath(UNITS / unit) == os.devnull
     wanting = (*UNITS.glob("*.wants"), *UNITS.glob("*.requires"))
@@ -164,7 +156,6 @@ def enabled_unit_obstacles(name: str) -> Iterator[Obstacle]:
 
 
 def listening_ports() -> set[int]:
-    """Return the TCP ports at which some program of this machine listens."""
     ports = set[int]()
     for table in ("tcp", "tcp6"):
         with contextlib.suppress(OSError):
@@ -173,7 +164,6 @@ def listening_ports() -> set[int]:
 
 
 def account_of(user: str) -> pwd.struct_passwd | None:
-    """Return the passwd entry for a user's name or uid, or None if there is no such user."""
     try:
         return pwd.getpwuid(int(user)) if user.isdecimal() else pwd.getpwnam(user)
     except KeyError:
@@ -234,6 +224,5 @@ def _is_denied(account: pwd.struct_passwd, rights: str, path: Path) -> bool:
 
 
 def _rights_of(account: pwd.struct_passwd) -> dict[str, Any]:
-    """Return the options with which `subprocess` starts a program as this user."""
     groups = os.getgrouplist(account.pw_name, account.pw_gid)
     return {"user": account.pw_uid, "group": account.pw_gid, "extra_groups": groups}

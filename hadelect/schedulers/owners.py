@@ -21,7 +21,7 @@ def real_uid(process: Path) -> int | None:
 
 
 def is_started_by(process: Path, uids: Container[int | None]) -> bool:
-    """Return whether one of `uids` has started the process in this directory of /proc, and has it.
+    """Return whether one of `uids` has started this process, and is still its real uid.
 
     The effective uid proves nothing, because any user can run a set-uid program. Some of these
     programs, such as sudo, also change their real uid.

@@ -34,16 +34,16 @@ PACKAGED = Path("/usr/share/hadelect")
 
 
 class SetupError(Exception):
-    """A SetupError makes a set-up command refuse or fail. Its text gives cause and remedy."""
+    """A refusal or failure of a set-up command. Its text gives cause and remedy."""
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """A Step is one numbered instruction that a command prints for the administrator."""
+    """One numbered instruction that a command prints for the administrator."""
 
     text: str
-    # `commands` are printed below the text: shell commands, or lines for a configuration file.
-    # hadelect never runs them.
+    # Shell commands, or lines for a configuration file, which are printed below the text. hadelect
+    # never runs them.
     commands: tuple[str, ...] = ()
 
 
@@ -55,27 +55,21 @@ class Check(str):
 
 @dataclass(frozen=True, slots=True)
 class Pool:
-    """A Pool has the settings of hadelect.conf that the set-up commands need.
+    """The settings of hadelect.conf that the set-up commands need."""
 
-    These are the head nodes, the witnesses, the service address, the paths of the state, whether
-    the state is replicated, and the scheduler's command.
-    """
-
-    members: tuple[Address, ...]  # `members` has only the head nodes, in the order of HAD_LIST.
+    members: tuple[Address, ...]  # Only the head nodes, in the order of HAD_LIST.
     witnesses: tuple[Address, ...]
-    address: ServiceAddress | None  # `address` is the service address, if the pool has one.
-    state: tuple[Path, ...]  # `state` has the paths of STATE_FILE, and may be empty.
+    address: ServiceAddress | None
+    state: tuple[Path, ...]  # The paths of STATE_FILE. There may be none.
     replicates: bool
-    controllee: ControlleeSpec  # `controllee` is the scheduler's command.
+    controllee: ControlleeSpec
 
     @property
     def voters(self) -> tuple[Address, ...]:
-        """Return all members: the head nodes, and then the witnesses."""
         return self.members + self.witnesses
 
     @classmethod
     def of(cls, settings: Settings) -> Self:
-        """Return the pool that these settings of a hadelect.conf describe."""
         replicates = settings.boolean("HAD_USE_REPLICATION")
         state = settings.paths("STATE_FILE") if replicates or settings.is_set("STATE_FILE") else ()
         lists = (settings.members("HAD_LIST"), settings.members("HAD_WITNESS_LIST"))
@@ -84,30 +78,30 @@ class Pool:
 
 
 class Recipe:
-    """A Recipe tells `hadelect init`, `activate` and `deactivate` how to set up one scheduler.
+    """Tells `hadelect init`, `activate` and `deactivate` how to set up one scheduler.
 
-    This base class is the recipe for a program that no module knows. A subclass needs a constructor
+    The base class is the recipe for a program that no module knows. A subclass needs a constructor
     that takes only `spec`, and its own `lines`. The other methods are optional.
     """
 
-    # `init` writes `pool` as HAD_POOL, unless the pool has a name from --pool-name.
+    # `init` writes this name as HAD_POOL, unless the pool has a name from --pool-name.
     pool = "hadelect"
-    # `example` names the scheduler's directory in deploy/, or is "". On each head node, `init`
-    # installs the systemd drop-ins from deploy/EXAMPLE/hadelect-had.service.d/.
+    # The name of the scheduler's directory in deploy/, or "". On each head node, `init` installs
+    # the systemd drop-ins from deploy/EXAMPLE/hadelect-had.service.d/.
     example = ""
-    needs_address = False  # If `needs_address` is True, `init` insists on --address.
-    # `unit` is the scheduler's own systemd unit, which must be off while hadelect runs the
-    # scheduler. The option --unit replaces this name.
+    needs_address = False  # If True, `init` insists on --address.
+    # The scheduler's own systemd unit, which must be off while hadelect runs the scheduler. The
+    # option --unit replaces this name.
     unit = ""
     # The unit that has run the scheduler so far, if it is not `unit`, and stays for other daemons.
     staying_unit = ""
     changes_user = False  # The scheduler starts as root, and changes to its own user by itself.
     # The variables and the environment files of the scheduler's unit that the module reads itself.
     read_by_init: tuple[str, ...] = ()
-    # If `may_have_our_ports` is True, the scheduler's own failover daemons may still listen at
-    # hadelect's ports for a while. `activate` then waits up to 180 s for these ports.
+    # If True, the scheduler's own failover daemons may still listen at hadelect's ports for a
+    # while. `activate` then waits up to 180 s for these ports.
     may_have_our_ports = False
-    # `state_option` tells the administrator where to name another directory for the state.
+    # Tells the administrator where to name another directory for the state.
     state_option = "--state"
 
     def __init__(
@@ -130,15 +124,15 @@ class Recipe:
         self.user = spec.user if spec else ""
         self._own_variables = {"PATH", *dict(spec.environment if spec else ())}
         self._arguments = arguments
-        # `members` is the default of --members. It has HOST or HOST:PORT for each head node, if the
-        # scheduler's configuration names several.
+        # The default of --members: HOST or HOST:PORT for each head node, if the scheduler's
+        # configuration names several.
         self.members: list[str] = []
-        self.state: tuple[Path, ...] = ()  # `state` is the default of --state.
-        # `neighbours` has the paths that belong to one machine, each with a description for
-        # messages. `init` refuses to replicate a state that contains one of them.
+        self.state: tuple[Path, ...] = ()  # The default of --state.
+        # Paths that belong to one machine, each with a description for messages. `init` refuses to
+        # replicate a state that contains one of them.
         self.neighbours: Mapping[Path, str] = {}
-        # `shared_because` says why the scheduler's configuration suggests a shared state. If it is
-        # set, `init` does not take a local disk as proof of the opposite, and asks for --state-is.
+        # Why the scheduler's configuration suggests a shared state. If there is a reason, `init`
+        # does not take a local disk as proof of the opposite, and asks for --state-is.
         self.shared_because = ""
 
     @property
@@ -159,8 +153,7 @@ class Recipe:
         has a `Service`. `init` itself adds the members, TLS, the service address and STATE_FILE.
 
         `guard` is a command that must succeed before each start, or "". It checks that a shared
-        state is mounted. End the text with `guard_lines(guard)`. The default starts the program
-        under the name SCHEDULER.
+        state is mounted. End the text with `guard_lines(guard)`.
         """
         return f"""\
 # It must stay in the foreground. A probe: SCHEDULER_CHECK = COMMAND.
@@ -175,7 +168,7 @@ SCHEDULER_ARGS = {self._arguments}
         """Return instructions for moving the state into a directory of its own, as lines of text.
 
         `init` calls this on a head node whose state contains files of other programs, and adds the
-        lines to its refusal. The default has no instructions.
+        lines to its refusal.
         """
         return []
 
@@ -184,7 +177,7 @@ SCHEDULER_ARGS = {self._arguments}
 
         `init` calls this on each head node, and prints the steps. The old scheduler still runs
         while the administrator does them. The steps should include those of `hindrances`, without
-        which `activate` refuses. The default returns only those.
+        which `activate` refuses.
         """
         return self.hindrances(pool)
 
@@ -196,7 +189,7 @@ SCHEDULER_ARGS = {self._arguments}
         """Return what must change in the scheduler's files here before hadelect can run it.
 
         `activate` calls this on each head node that is not active yet. If there is any step,
-        `activate` prints the steps, and refuses. The default returns no steps.
+        `activate` prints the steps, and refuses.
         """
         return []
 
@@ -204,16 +197,15 @@ SCHEDULER_ARGS = {self._arguments}
         """Return what must change on the cluster's other machines after the cut-over.
 
         `init` prints these steps on each head node. `activate` prints them again on the head node
-        where the cut-over has succeeded. Nothing checks that they were done. The default returns no
-        steps.
+        where the cut-over has succeeded. Nothing checks that they were done.
         """
         return []
 
     def sessions(self, pool: Pool) -> list[str]:
-        """Return words for each user's session that cannot follow the scheduler to a new address.
+        """Describe each user's session that cannot follow the scheduler to a new address.
 
         Only a scheduler that runs on this machine is asked, with or without hadelect. Raises
-        SetupError if it does not answer. The default returns no sessions.
+        SetupError if it does not answer.
         """
         return []
 
@@ -222,7 +214,6 @@ SCHEDULER_ARGS = {self._arguments}
 
         `deactivate` calls this on the head node that gets the scheduler back. If there is any step,
         `deactivate` prints the steps, and refuses. `activate` prints them after a failed cut-over.
-        The default returns no steps.
         """
         return []
 
@@ -230,7 +221,7 @@ SCHEDULER_ARGS = {self._arguments}
         """Return what must change on the other machines when the scheduler runs without hadelect.
 
         `deactivate` prints these steps at its end, on the head node that has got the scheduler
-        back. The default returns no steps.
+        back.
         """
         return []
 
@@ -243,8 +234,7 @@ SCHEDULER_ARGS = {self._arguments}
         """Return the shell commands that stop the scheduler so that it saves its state.
 
         `activate` runs them on a machine where the scheduler runs without hadelect, and then waits
-        up to 180 s for the scheduler to exit. If the list is empty, `activate` refuses there. The
-        default stops the scheduler's own systemd unit, if that is known.
+        up to 180 s for the scheduler to exit. If the list is empty, `activate` refuses there.
         """
         return self._systemctl("stop")
 
@@ -252,8 +242,7 @@ SCHEDULER_ARGS = {self._arguments}
         """Return the shell commands that keep the scheduler from starting without hadelect.
 
         The commands may also prepare this machine in other ways. `activate` runs them on each head
-        node before it starts hadelect there, and after `stop` if the scheduler was running. The
-        default disables and masks the scheduler's own systemd unit, if that is known.
+        node before it starts hadelect there, and after `stop` if the scheduler was running.
         """
         return self._systemctl("disable --now", "mask")
 
@@ -262,8 +251,7 @@ SCHEDULER_ARGS = {self._arguments}
 
         `deactivate` runs them on the head node that gets the scheduler back, and `activate` runs
         them after a failed cut-over. Both then wait up to 150 s for the scheduler's process. If the
-        list is empty, the administrator must start the scheduler. The default unmasks, enables and
-        starts the scheduler's own systemd unit, if that is known.
+        list is empty, the administrator must start the scheduler.
         """
         return self._systemctl("unmask", "enable --now")
 
@@ -277,8 +265,7 @@ SCHEDULER_ARGS = {self._arguments}
         return f"{shlex.join(('runuser', '-u', self.user, '--', 'env', *own))} {command}"
 
     def _systemctl(self, *verbs: str) -> list[str]:
-        """Return `systemctl VERB UNIT` for each verb and the scheduler's own unit, or [] if that is
-        unknown.
+        """Return `systemctl VERB UNIT` for each verb, or [] if the scheduler's unit is unknown.
 
         `mask` is left out if the unit's own file is in /etc/systemd/system, because systemd cannot
         mask such a unit.
@@ -301,10 +288,7 @@ def environ_of(spec: ControlleeSpec | None) -> dict[str, str]:
 
 
 def guard_lines(guard: str) -> str:
-    """Return the lines of hadelect.conf that run the command `guard` before each start.
-
-    That command checks that a shared state is mounted. Return "" if `guard` is "".
-    """
+    """Return the lines of hadelect.conf that run `guard` before each start, or "" without one."""
     return guard and f"HAD_PRE_START = {guard}\nHAD_POST_STOP = /bin/true\n"
 
 
@@ -318,10 +302,7 @@ def quoted_list(words: Iterable[str], separator: str) -> str:
 
 
 def installed(name: str, spec: ControlleeSpec | None = None) -> str:
-    """Return the full path of the program `name`. Raises SetupError if it is not installed.
-
-    The search covers PATH, the system's usual directories, and those beside the program of `spec`.
-    """
+    """Return the full path of the program `name`. Raises SetupError if it is not installed."""
     found = shutil.which(name, path=f"{environ_of(spec).get('PATH', '')}:{SYSTEM_PATH}")
     if found is None:
         raise SetupError(f"{name} is not installed here; install it, or add its directory to PATH")
@@ -339,11 +320,7 @@ def short_name(host: str) -> str:
 
 
 def deploy() -> Path:
-    """Return the directory that has hadelect's examples and scripts. Raises SetupError.
-
-    The directory is deploy/ of a git clone, share/hadelect of a Python environment, or the
-    package's /usr/share/hadelect.
-    """
+    """Return the directory that has hadelect's examples and scripts. Raises SetupError."""
     places = (Path(__file__).parents[2] / "deploy", Path(sys.prefix, "share/hadelect"), PACKAGED)
     for place in places:
         if (place / "slurm/slurmctld-answers").exists():

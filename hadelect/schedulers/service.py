@@ -36,33 +36,24 @@ from hadelect.core.vocabulary import Outcome
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """An Answer is the result of one query to the scheduler, such as `squeue`.
-
-    It says whether the scheduler has answered (`outcome`), and otherwise why not (`because`).
-    """
+    """The result of one query to the scheduler, such as `squeue`."""
 
     # DONE means that the scheduler has answered. FAILED means that the scheduler does not answer.
     # UNKNOWN means that the question has failed for another reason, so a restart would not help.
     outcome: Outcome
-    because: str = ""  # `because` tells the administrator why the outcome is not DONE.
-    # `is_ending` means that the scheduler will never serve again, but does not exit by itself. If
-    # the leader's probe gets such an answer, HAD calls `Service.shut_down`.
+    because: str = ""  # Tells the administrator why the outcome is not DONE.
+    # The scheduler will never serve again, but does not exit by itself. If the leader's probe gets
+    # such an answer, HAD calls `Service.shut_down`.
     is_ending: bool = False
 
 
 class Severity(IntEnum):
-    """A Severity says what HAD does about a fault of this machine, such as a full disk.
+    """What HAD does about a fault of this machine.
 
-    - WARNING: `hadelect status` only shows the fault.
-    - NOT_READY: The pool is degraded, and a standby is not ready. A leader stays.
-    - UNABLE: A leader hands over, and a planned move to this standby is refused.
-    - CANNOT_SAVE: As with UNABLE, but a leader hands over even without copying its last changes.
-
-    A leader hands over only after the fault has lasted 9 s. On a witness, every severity above
-    WARNING only degrades the pool.
+    On a witness, every severity above WARNING only degrades the pool.
     """
 
-    # Users are served, but that may end soon. `hadelect status` shows a head node's warning.
+    # Users are served, but that may end soon. `hadelect status` only shows a head node's warning.
     WARNING = 1
     # The pool is degraded, but a move to this member does no harm. A standby is not ready, so other
     # head nodes are preferred. A leader stays.
@@ -71,31 +62,26 @@ class Severity(IntEnum):
     # move to that standby is refused. A leader hands over, if another head node is ready.
     # This takes effect after 9 s, but at once in the check before a planned move.
     UNABLE = 3
-    # This is like UNABLE, but a leader hands over although it cannot copy its last changes.
+    # Like UNABLE, but a leader hands over although it cannot copy its last changes.
     CANNOT_SAVE = 4
 
 
 @dataclass(frozen=True, slots=True)
 class Obstacle:
-    """An Obstacle is a fault of this machine that keeps, or may keep, users from being served.
-
-    An example is a full disk. `text` is the message for the administrator. `severity` decides
-    whether the fault is only a warning, makes a standby not ready, or makes the leader hand over.
-    """
+    """A fault of this machine, such as a full disk, that may keep users from being served."""
 
     severity: Severity
-    text: str  # `text` is shown to the administrator, and must include the remedy.
+    text: str  # The message for the administrator. It must include the remedy.
     name: FaultName
 
 
 @dataclass(frozen=True, slots=True)
 class Counter:
-    """A Counter has the next job id that is stored in the state, and the time of that save."""
+    """The next job id that is stored in the state."""
 
     next_id: int  # It is 0 if the state has an unknown format.
-    # `saved_at` is when the scheduler wrote `next_id` to disk, in seconds since 1970.
-    saved_at: float
-    # `all_saved_at` is when the scheduler last saved all its files, as it does when it shuts down.
+    saved_at: float  # When the scheduler wrote `next_id` to disk, in seconds since 1970.
+    # When the scheduler last saved all its files, as it does when it shuts down.
     all_saved_at: float = 0.0
 
 
@@ -121,13 +107,17 @@ class LostJob:
     script: str  # The path of our copy of the job's script, or of the user's program.
     name: str = ""  # The id as users know it, if it may be more than a number, such as 19_24.
     fate: Fate = Fate.LOST
-    state: str = ""  # In the scheduler's words: how it stood before the loss, or why it is stuck.
+    # In the scheduler's words: the job's state before the loss, or why the job is stuck.
+    state: str = ""
     dag: str = ""  # The DAG whose node it is.
 
 
 @dataclass(frozen=True, slots=True)
 class Loss:
-    """One start without the last changes. Without void ids, `first` and `last` are 0."""
+    """A start of the scheduler on a state that lacks the last changes.
+
+    `first` and `last` are those of `StartPlan.void`, or 0 if no ids were skipped.
+    """
 
     at: int  # Seconds since 1970.
     first: int
@@ -140,24 +130,21 @@ class Survey:
 
     jobs: tuple[LostJob, ...]
     commands: tuple[str, ...]  # Lines for a shell, which repair what is still wrong.
-    incomplete: str = ""  # Why `jobs` may lack some.
+    incomplete: str = ""  # Why some harmed jobs may be missing from `jobs`.
     is_provisional: bool = False  # A later survey may find more.
 
 
 @dataclass(frozen=True, slots=True)
 class StartPlan:
-    """A StartPlan says how the state is repaired before the scheduler starts.
+    """How the state is repaired before the scheduler starts, and which jobs are lost."""
 
-    It also says which job ids are skipped, and which jobs a crash or a failover has lost.
-    """
-
-    next_id: int  # `next_id` is the id that the first new job gets, or 0 if that is unknown.
-    # `repair` is a command that the supervisor runs in the scheduler's process tree, just before
-    # the scheduler. The command needs a full path, gets no environment, and is killed after 10 s.
-    # The scheduler starts whatever the command's result is.
+    next_id: int  # The id that the first new job gets, or 0 if that is unknown.
+    # A command that the supervisor runs in the scheduler's process tree, just before the scheduler.
+    # The command needs a full path, gets no environment, and is killed after 10 s. The scheduler
+    # starts whatever the command's result is.
     repair: tuple[str, ...] = ()
-    # `void` is the first and the last id that are skipped, because lost jobs may have had them. If
-    # `void` is set, `hadelect status` reports a loss for a day.
+    # The first and the last id that are skipped, because lost jobs may have had them. If ids are
+    # skipped, `hadelect status` reports a loss for a day.
     void: tuple[int, int] | None = None
     lost: tuple[LostJob, ...] = ()  # HAD writes these jobs into the history.
     warning: str = ""  # HAD logs this text as a warning, unless it is "".
@@ -166,12 +153,10 @@ class StartPlan:
 
 
 class Service(ABC):
-    """A Service checks, stops and repairs one kind of scheduler for the HAD of one member.
+    """Checks, stops and repairs one kind of scheduler.
 
-    The HAD of every member, also of a witness, has one Service for its whole life. A subclass must
-    query the scheduler (`ask`), find the faults of this machine (`obstacles`), describe this
-    machine's set-up (`facts`), and compare two such descriptions (`difference`). The defaults of
-    the other methods suit a scheduler that gives no job ids, and needs no steps around its start
+    The HAD of every member, also of a witness, has one Service for its whole life. The defaults of
+    the optional methods suit a scheduler that gives no job ids, and needs no steps around its start
     and its stop.
     """
 
@@ -187,16 +172,13 @@ class Service(ABC):
         self._config = config
         # HAD sets `pid` to the scheduler's process on this member, or to 0 if none runs here.
         self.pid = 0
-        # `is_in_daemon` is False in `hadelect check config`. That command must change nothing, and
-        # does not know which member leads.
+        # False in `hadelect check config`. That command must change nothing, and does not know
+        # which member leads.
         self.is_in_daemon = False
         self.is_misread = False  # See `confirms_counter`.
 
     def environment(self) -> dict[str, str]:
-        """Return the environment variables that the scheduler gets unless the administrator has set
-        them.
-
-        The default returns {}.
+        """Return the variables that the scheduler gets unless the administrator has set them.
 
         HAD calls this on every member when it starts, and at a reload that changes the scheduler's
         command. The call goes to a new Service, and may run on the event loop. So this method must
@@ -205,8 +187,7 @@ class Service(ABC):
         return {}
 
     def tend(self) -> None:  # noqa: B027 - Most schedulers need nothing.
-        """Do the periodic work that this kind of scheduler needs from its leader. The default does
-        nothing.
+        """Do the periodic work that this kind of scheduler needs from its leader.
 
         For example, the negotiator's module sends the users' priorities to the collectors.
 
@@ -216,14 +197,12 @@ class Service(ABC):
 
     @abstractmethod
     def ask(self, *, leads: bool) -> Answer:
-        """Query the scheduler as a user would, such as with `squeue`, and return the outcome.
+        """Query the scheduler as a user would, such as with `squeue`.
 
-        The outcome is DONE if the scheduler has answered, FAILED if it does not answer, and UNKNOWN
-        if the query has failed for another reason. A raised error is taken for UNKNOWN. `leads` is
-        True if this member is the leader. Give up after `self._config().check.timeout`, which is
+        A raised error is taken for UNKNOWN. Give up after `self._config().check.timeout`, which is
         40 s by default.
 
-        HAD calls this in a separate thread, on three occasions:
+        HAD calls this on three occasions:
 
         1. While the pool runs a scheduler, every member calls it every 10 s, or 5 s after a
            failure. If a head node gets no DONE for 25 s, the pool is degraded. If only one standby
@@ -238,7 +217,7 @@ class Service(ABC):
         """
 
     def patience(self) -> float:
-        """Return how many seconds the scheduler itself lets a request wait. The default is 0.
+        """Return how many seconds the scheduler itself lets a request wait.
 
         The leader calls this while the scheduler is silent. It takes no scheduler for hung before
         this time has passed, nor before three minutes.
@@ -249,16 +228,13 @@ class Service(ABC):
     def obstacles(self, *, leads: bool, in_doubt: bool) -> list[Obstacle]:
         """Return the faults of this machine that would keep the scheduler from serving users.
 
-        An example is a full disk. The severity of each fault decides whether it is only a warning,
-        makes a standby not ready, or makes the leader hand over. `leads` is True if this member is
-        the leader. `in_doubt` is False if the scheduler has just answered this member. In that
-        case, skip the costly checks that such an answer makes needless.
+        `in_doubt` is False if the scheduler has just answered this member. In that case, skip the
+        costly checks that such an answer makes needless.
 
-        - The HAD of every member, also of a witness, calls this every 5 s in a separate thread,
-          even while no scheduler runs. An error, or a call of more than 25 s, makes the member not
-          ready.
-        - Before a planned move, the standby that is to take over calls this in a separate thread,
-          with `in_doubt`. An error, or a call of more than 5 s, makes that standby refuse the move.
+        - The HAD of every member, also of a witness, calls this every 5 s, even while no scheduler
+          runs. An error, or a call of more than 25 s, makes the member not ready.
+        - Before a planned move, the standby that is to take over calls this with `in_doubt`. An
+          error, or a call of more than 5 s, makes that standby refuse the move.
         - Before `hadelect restart`, the leader calls this as such a standby would, and waits 10 s.
         - `hadelect check config` calls this in its main thread, and prints each fault as a warning.
         """
@@ -269,23 +245,23 @@ class Service(ABC):
 
         Examples are the scheduler's release and a checksum of its configuration. Leave out what
         cannot be read. Each standby compares its pairs with those of the leader. Only 32 pairs are
-        sent, and each string is cut to 2000 characters. `leads` is True if this member is the
-        leader, which should report the release that runs, even if a newer one is installed.
+        sent, and each string is cut to 2000 characters. The leader should report the release that
+        runs, even if a newer one is installed.
 
-        Each head node calls this every 5 s in a separate thread, after `obstacles`. If that round
-        of checks takes longer than 25 s, the head node is not ready. Before a planned move, the
-        leader and the standby that is to take over call this, too, and wait 5 s.
+        Each head node calls this every 5 s, after `obstacles`. If that round of checks takes longer
+        than 25 s, the head node is not ready. Before a planned move, the leader and the standby
+        that is to take over call this, too, and wait 5 s.
         """
 
     @abstractmethod
     def difference(self, own: Facts, leaders: Facts, leader: str) -> str:
         """Return how a standby's set-up differs from the leader's, or "" if it may take over.
 
-        `own` and `leaders` describe the two set-ups as (name, value) pairs, such as the scheduler's
-        release. Either may be empty. `leader` is the leader's name, for the message. Compare only
-        the arguments, because this machine is not always the standby.
+        `own` and `leaders` are results of `facts`, and either may be empty. `leader` is the
+        leader's name, for the message. Compare only the arguments, because this machine is not
+        always the standby.
 
-        HAD calls this in a separate thread, on three occasions:
+        HAD calls this on three occasions:
 
         1. Each standby calls it every 5 s, in a round of checks that may take 25 s. After a
            difference has lasted 45 s, the standby is not ready, and comes last in an election. That
@@ -297,9 +273,9 @@ class Service(ABC):
         """
 
     def conversion(self, own: Facts, leaders: Facts) -> str:
-        """Say why `leaders` could not read the state after a start with `own`, or return "".
+        """Say why the leader could not read the state after a start on the standby, or return "".
 
-        Both are results of `facts`. Compare only the arguments. The default returns "".
+        `own` and `leaders` are as in `difference`. Compare only the arguments.
 
         A standby for which this is not "" is not ready, so that only an operator or a failure
         moves the scheduler there. Before such a start, HAD saves a copy of the state.
@@ -323,7 +299,7 @@ class Service(ABC):
         return None
 
     def before_stop(self) -> None:  # noqa: B027 - Most schedulers need nothing.
-        """Prepare for a planned stop, while the scheduler still runs. The default does nothing.
+        """Prepare for a planned stop, while the scheduler still runs.
 
         For example, Slurm's module blocks new connections, so that `sbatch` tries again.
 
@@ -336,21 +312,18 @@ class Service(ABC):
         """Stop the scheduler with its own command, such as `qterm`, if SIGTERM would not stop it.
 
         Return True if no further attempt is needed. Return False to be called again after 0.3 s, as
-        for a scheduler that does not listen yet. The calls end when the scheduler has exited. The
-        default does nothing, and returns True.
+        for a scheduler that does not listen yet. The calls end when the scheduler has exited.
 
-        The leader calls this in a separate thread, waits 10 s for each call, and logs an error. It
-        calls this in a planned stop, after `before_stop`, and sends <X>_STOP_SIGNAL when the
-        attempts are over, or after 10 s at the latest. It also calls this if the probe finds that
-        the scheduler will never serve again, but does not exit (`Answer.is_ending`).
+        The leader waits 10 s for each call, and logs an error. It calls this in a planned stop,
+        after `before_stop`, and sends <X>_STOP_SIGNAL when the attempts are over, or after 10 s at
+        the latest. It also calls this after a probe with `Answer.is_ending`.
         """
         return True
 
     def after_stop(self) -> None:  # noqa: B027 - Most schedulers need nothing.
-        """Undo what `before_stop` did to prepare the scheduler's stop, such as adding a firewall
-        rule.
+        """Undo what `before_stop` did, such as adding a firewall rule.
 
-        This must also work if `before_stop` was not called. The default does nothing.
+        This must also work if `before_stop` was not called.
 
         The head node on which the scheduler ran calls this when the process tree has ended, before
         HAD_POST_STOP. The leader also calls it before each `plan_start`, because an earlier HAD may
@@ -358,11 +331,9 @@ class Service(ABC):
         """
 
     def counter(self) -> Counter | None:
-        """Return the id of the next new job as it is stored in the state, and when it was saved.
+        """Return the next job id that is stored in the state, or None if it cannot be read.
 
-        Return None if that id cannot be read, as the default does.
-
-        HAD calls this in a separate thread, on two occasions:
+        HAD calls this on two occasions:
 
         1. While its scheduler runs, the leader calls it every 5 s, in a round of checks that may
            take 25 s. All members store the id, so that no later scheduler gives a lower one. If the
@@ -376,8 +347,8 @@ class Service(ABC):
     def confirms_counter(self) -> bool | None:
         """Return whether the running scheduler agrees with the id that `counter` reads.
 
-        Return None, as the default does, if that cannot be told now. The leader calls this before
-        each `tend`. After False, HAD sets `is_misread` on all members, until the result is True.
+        Return None if that cannot be told now. The leader calls this before each `tend`. After
+        False, HAD sets `is_misread` on all members, until the result is True.
         """
         return None
 
@@ -385,36 +356,32 @@ class Service(ABC):
         """Return the one of two job ids that the scheduler gives later. 0 stands for no id.
 
         Override this if the scheduler begins again at a low id after its highest id. HAD calls this
-        on the event loop after `counter`, so it must not block, and must not raise an error. The
-        default returns the higher id.
+        on the event loop after `counter`, so it must not block, and must not raise an error.
         """
         return max(one, other)
 
     def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
         """Return how to repair the state before the scheduler starts, and which job ids to skip.
 
-        Do not change the state here. The default plans no repair, and skips no ids.
+        Do not change the state here.
 
         `given` is the next job id that the members have recorded, so all ids before it were used.
         It is 0 if none is known. `is_unplanned` means that the state may lack the scheduler's last
         changes, as after a crash or a failover.
 
-        The leader calls this in a separate thread before each start, after HAD_PRE_START, and waits
-        at most 10 s. If the call fails, HAD logs a warning, and starts the scheduler without a
-        repair.
+        The leader calls this before each start, after HAD_PRE_START, and waits at most 10 s. If the
+        call fails, HAD logs a warning, and starts the scheduler without a repair.
         """
         return StartPlan(given)
 
     def lost_in(self, copy: Path, void: tuple[int, int]) -> Iterable[LostJob]:
-        """Return the jobs that the saved copy in the directory `copy` has among the skipped job
-        ids.
+        """Return the jobs in a saved copy whose ids a start has skipped (`StartPlan.void`).
 
-        `void` is the first and the last id that a start has skipped, because lost jobs may have had
-        them. `copy` has one entry for each path of STATE_FILE. The default finds no jobs.
+        The directory `copy` has one entry for each path of STATE_FILE.
 
         For a day after such a start, each head node calls this once for each of its saved copies,
-        in a separate thread and without a time limit. HAD writes the first 500 jobs into the
-        history, for `hadelect lost`. An error is ignored.
+        without a time limit. HAD writes the first 500 jobs into the history, for `hadelect lost`.
+        An error is ignored.
         """
         return ()
 
@@ -426,7 +393,7 @@ class Service(ABC):
         """
 
     def survey(self, loss: Loss) -> Survey | None:
-        """Find out what `loss` has done to the jobs. The default, None, means that nobody knows.
+        """Find out what `loss` has done to the jobs. None means that nobody knows.
 
         Change nothing. The leader calls this when it calls `clean_up`, for each recent loss that it
         has heard of, and writes the result into the history. After an error, it tries again.
@@ -437,10 +404,9 @@ class Service(ABC):
         """Repair what the loss at `lost_at` has left wrong in the running scheduler.
 
         Touch only what that loss has affected. Return what is left for the administrator, which
-        `status` shows as a warning, or "". The default does nothing.
+        `status` shows as a warning, or "".
 
-        The leader calls this in a separate thread, without a time limit, every 20 s while users
-        are served. It does so for ten minutes after the loss, and for up to a day while something
-        is left.
+        The leader calls this without a time limit, every 20 s while users are served. It does so
+        for ten minutes after the loss, and for up to a day while something is left.
         """
         return ""

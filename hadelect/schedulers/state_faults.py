@@ -29,11 +29,7 @@ SYSTEM_DIRECTORIES = (
 
 
 def scheduler_faults(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterator[str]:
-    """Yield a message for each setting with which the scheduler would ignore the replicated state.
-
-    Such a setting is an option that discards the state at each start, or a state directory outside
-    `roots`, the paths of STATE_FILE.
-    """
+    """Yield a message for each setting that makes the scheduler ignore the replicated state."""
     if option := program_of(scheduler).discarding_option():
         yield (
             f"{scheduler.name}_ARGS has {option}, so {scheduler.name} discards its state at every"
@@ -43,9 +39,6 @@ def scheduler_faults(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterat
 
 
 def state_outside_roots(scheduler: ControlleeSpec, roots: Sequence[Path]) -> Iterator[str]:
-    """Yield a message if the scheduler stores its state outside `roots`, the paths of
-    STATE_FILE.
-    """
     place = program_of(scheduler).state_place()
     if place is None:
         return

@@ -21,7 +21,6 @@ NAMES = ", ".join(module.name for module in MODULES)
 
 
 def module_named(name: str) -> Module | None:
-    """Return the module with this name, in upper or lower case, or None if there is none."""
     return next((module for module in MODULES if module.name == name.lower()), None)
 
 
@@ -54,10 +53,7 @@ def default_environment(config: Config) -> dict[str, str]:
 
 
 def with_built_in_probe(config: Config) -> Config:
-    """Return the configuration with the program's built-in probe added, if the program has one.
-
-    Nothing is added if <X>_CHECK or HAD_SCHEDULER is set.
-    """
+    """Add the program's built-in probe, unless <X>_CHECK or HAD_SCHEDULER is set."""
     key, built_in = ActionKind.CHECK.value, program_of(config.controllee).built_in_probe()
     if built_in is None or config.scheduler or key in dict(config.actions):
         return config
@@ -66,12 +62,11 @@ def with_built_in_probe(config: Config) -> Config:
 
 
 def advertisers() -> list[Advertiser]:
-    """Return a new `Advertiser` for each module that has one, whichever scheduler the pool runs."""
     return [module.advertiser() for module in MODULES if module.advertiser]
 
 
 def service_of(config: Callable[[], Config]) -> Service | None:
-    """Return a new `Service` of the module that HAD_SCHEDULER names, or None if there is none."""
+    """Return a new `Service` of the module that HAD_SCHEDULER names."""
     module = module_named(config().scheduler)
     return module.service(config) if module and module.service else None
 
@@ -82,10 +77,7 @@ def habits_of(config: Config) -> Habits:
 
 
 def wrong_module(config: Config) -> Iterator[str]:
-    """Yield an error message if HAD_SCHEDULER is unknown, or does not fit the scheduler's program.
-
-    On a witness, the program is not checked.
-    """
+    """Yield an error if HAD_SCHEDULER is unknown, or does not fit the scheduler's program."""
     module, argv = module_named(config.scheduler), config.controllee.argv
     if config.scheduler and (module is None or module.service is None):
         known = " or ".join(one.name for one in MODULES if one.service)
@@ -152,9 +144,8 @@ def recipe_for(spec: ControlleeSpec) -> Recipe:
 async def check_machines(pool: PoolView, seconds: float) -> Findings:
     """Return what is wrong in the scheduler's configuration on the cluster's machines.
 
-    This is for `hadelect check pool`, which may run on a machine that does not know the pool's
-    scheduler. So the check of each kind of scheduler is tried in turn, for at most `seconds`, and
-    the first result that is not empty is returned.
+    `hadelect check pool` may run on a machine that does not know the pool's scheduler. So each
+    module is asked in turn, for at most `seconds`.
     """
     for module in MODULES:
         if (found := await module.program.check_machines(pool, seconds)) != Findings():

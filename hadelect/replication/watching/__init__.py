@@ -1,1 +1,1 @@
-"""This package notices writes to the scheduler's files, including those that inotify misses."""
+"""Notices writes to the scheduler's files, including those that inotify misses."""

@@ -1,4 +1,4 @@
-"""This file finds detached files, which the scheduler still uses although they were replaced.
+"""Finds detached files, which the scheduler still uses although they were replaced.
 
 Example: the scheduler has `state/journal` open, and somebody runs `sed -i` on that file. The
 scheduler goes on writing to the old file, which has no name any more. These writes are not
@@ -32,34 +32,24 @@ from hadelect.supervisor.linux import boot_id
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """An Origin has the path that an open file of the scheduler had within the state.
+    """The path that an open file of the scheduler had within the state."""
 
-    It also has the time when the file was last seen at that path. Later writes may have gone to a
-    file that was replaced, and may be missing from the state.
-    """
-
-    # `root` is the index of an entry of STATE_FILE.
-    root: int
-    path: str  # `path` is relative to that entry. It is empty for the entry itself.
+    root: int  # The index of an entry of STATE_FILE.
+    path: str  # Relative to that entry, and empty for the entry itself.
     seen_at: float  # Every write before this time.time() has reached STATE_FILE.
 
 
 class Detached:
-    """A Detached is a file that the scheduler still uses, although another file has its path.
+    """Has a detached file open until the object is garbage-collected.
 
-    The object has the file open. So the file stays readable, even after the scheduler has exited,
-    until the object is garbage-collected.
+    So the file stays readable, even after the scheduler has exited.
     """
 
-    # `is_second_copy` means that the file is, or lies in, the hidden second copy of STATE_FILE.
+    # The file is, or lies in, the shadow copy.
     is_second_copy = False
 
     def __init__(self, handle: Handle, inode: Inode, origin: Origin, path: str) -> None:
-        """Open a replaced file that the scheduler still reaches through `handle`. Raises OSError.
-
-        `inode` identifies the file. `origin` says where in the state it was and until when, and
-        `path` is that location as an absolute path.
-        """
+        """Open the file through `handle`. `path` is `origin` as a full path. Raises OSError."""
         self.way, self.inode, self.origin, self.path = handle.way, inode, origin, path
         # A path in our own namespace is preferred, because a descriptor that was opened through the
         # scheduler's mount would keep that mount busy.
@@ -96,11 +86,7 @@ Origins = dict[tuple[str, Inode], Origin]  # The key is the label of a handle, a
 
 
 class OriginsFile:
-    """An OriginsFile stores which path in the state each open file of the scheduler had.
-
-    So a restarted replication daemon still notices that such a file was moved away or replaced.
-    Errors are ignored. The daemon then merely notices fewer such files.
-    """
+    """Stores the origins on disk. An error is ignored; the daemon then finds fewer files."""
 
     def __init__(self, state_dir: Path, run: Run, roots: Sequence[Path]) -> None:
         self._path = state_dir / FILE
@@ -119,12 +105,8 @@ class OriginsFile:
         return {}
 
     def keep(self, origins: Origins) -> None:
-        """Write to disk which path in the state each open file of the scheduler had, and when.
-
-        A restarted replication daemon reads this. Nothing is written if only the times in `origins`
-        have changed.
-        """
-        # An outdated time is safe: it only makes more writes look as if they went to a replaced
+        """Write the origins to disk, unless only their times have changed."""
+        # An outdated time is safe: it only makes more writes look as if they went to a detached
         # file.
         places = {(*key, origin.path) for key, origin in origins.items()}
         if places == self._written:
@@ -144,11 +126,7 @@ class OriginsFile:
 
 
 class DetachedFiles:
-    """DetachedFiles finds the files that the scheduler still uses although they were replaced.
-
-    For example, `sed -i` replaces a file that the scheduler has open, and later writes go to the
-    old file. Make a new object for each start of the scheduler. Use it in one thread at a time.
-    """
+    """Make a new object for each start of the scheduler. Use it in one thread at a time."""
 
     def __init__(self, state_dir: Path, run: Run, roots: Sequence[Path]) -> None:
         self.run = run
@@ -159,10 +137,10 @@ class DetachedFiles:
         self._origins = self._file.read()
 
     def find(self, pids: Sequence[int]) -> list[Detached]:
-        """Return the replaced files of the state to which these processes can still write.
+        """Return the detached files of these processes.
 
-        Such writes would not be replicated. A file may also be returned for a moment while the
-        scheduler itself replaces it, as when it rotates a log.
+        A file may also be returned for a moment while the scheduler itself replaces it, as when it
+        rotates a log.
         """
         now = time.time()
         origins, former = self._note_roots(now)
@@ -214,10 +192,8 @@ class DetachedFiles:
     ) -> Origin | None:
         """Return which path in the state a moved or replaced file had, or None if that is unknown.
 
-        The scheduler reaches the file `inode` through `handle`. `place` is the file's last path
-        according to /proc, as the index of a path in STATE_FILE and a path below it. It is None if
-        that path is outside the state. `former` has the directories that were moved away from the
-        paths of STATE_FILE.
+        `place` is the file's last path according to /proc, or None if that path is outside the
+        state. `former` has the directories that were moved away from the paths of STATE_FILE.
         """
         known = self._origins.get((handle.label, inode))
         if place is not None:
@@ -240,11 +216,9 @@ class DetachedFiles:
 
 
 def _place_among(tops: Sequence[str], handle: Handle) -> tuple[int, str] | None:
-    """Return in which of the directories `tops` the file lies that a process reaches by `handle`.
+    """Return the index of the directory in `tops` that has the file, and the path below it.
 
-    The result is the directory's index, and the file's path relative to it. Only the paths from
-    /proc are compared, so a deleted file counts too. Return None if the file lies in none of
-    `tops`.
+    Only the paths from /proc are compared, so a deleted file is found too.
     """
     for path in handle.paths:
         for index, top in enumerate(tops):
@@ -254,12 +228,7 @@ def _place_among(tops: Sequence[str], handle: Handle) -> tuple[int, str] | None:
 
 
 def _below(former: dict[Inode, Origin], handle: Handle) -> Iterator[Origin]:
-    """Yield the path that a file had in the state, before the whole state was moved away.
-
-    A process reaches the file through `handle`. `former` has the directories that were moved away
-    from the paths of STATE_FILE, as by `mv state state.old`. Nothing is yielded if the file lies in
-    none of them.
-    """
+    """Yield the path that a file had in the state, if it lies in one of the `former` roots."""
     for path in map(Path, handle.paths if former else ()):
         for above in (path, *path.parents):
             found = _lstat(str(above)) if above.is_absolute() else None

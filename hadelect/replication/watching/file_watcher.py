@@ -1,8 +1,7 @@
-"""This file notices writes to the live files, and says when it is time for a new version.
+"""Notices writes to the live files, and says when it is time for a new version.
 
 LiveWatch detects the writes, by inotify and by periodic checks. SnapshotTrigger waits until the
-writes pause, and then tells the replication daemon. Writes to a journal, which is a file to which
-the scheduler only appends, cause a new version sooner.
+writes pause, and then tells the replication daemon.
 """
 
 import asyncio
@@ -52,7 +51,7 @@ MAX_PAUSE_WITH_JOBS = 0.9
 # After a snapshot, a journal's line waits at most so many seconds. If the snapshot took longer, the
 # line waits as long as the snapshot took.
 JOURNAL_PAUSE = 0.05
-CHECK_SECONDS = 0.5  # This is the time between two checks while a scheduler may run.
+CHECK_SECONDS = 0.5  # The time between two checks while a scheduler may run.
 STANDBY_CHECK_SECONDS = 1.0
 # Checks take at most this share of one processor. Costly checks are made more rarely, and the lag
 # shows that.
@@ -64,15 +63,15 @@ TICK_MS = 10
 @frozen_struct
 class Watched:
     roots: Sequence[Path]
-    # `watches` are the store's own, so its next snapshot reads what they and a check have found.
+    # The store's own watches, so its next snapshot reads what they and a check have found.
     watches: Watches
-    # `may_run` returns whether a scheduler may be running on the roots.
+    # Returns whether a scheduler may be running on the roots.
     may_run: Callable[[], bool]
     job_directories: frozenset[bytes] = frozenset()
 
 
 class SnapshotTrigger:
-    """A SnapshotTrigger reports writes to the state, and says when the next snapshot is due.
+    """Reports writes to the state, and says when the next snapshot is due.
 
     Create it inside a running event loop.
     """
@@ -92,14 +91,13 @@ class SnapshotTrigger:
         self._watch = LiveWatch(watched.roots, watched.watches, self._seen, watched.job_directories)
         self._watch.appended = self._appended
         self._closed = False
-        # `_reported` means that a write was reported since the last comparison or snapshot began.
+        # A write was reported since the last comparison or snapshot began.
         self._reported = False
-        # `_first_at` is the time of the first write for which no snapshot was requested yet.
+        # The time of the first write for which no snapshot was requested yet.
         self._first_at: float | None = None
         self._last_at = 0.0
         self._not_before = 0.0
-        # `_has_line` means that a journal was written, and no snapshot was requested since.
-        self._has_line = False
+        self._has_line = False  # A journal was written, and no snapshot was requested since.
         self._line_not_before = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self._problem = ""
@@ -116,11 +114,7 @@ class SnapshotTrigger:
         self._reported = False
 
     def cost(self, seconds: float) -> None:
-        """Record that the last snapshot took `seconds`, and make a pause before the next one.
-
-        The pause is four times as long, but at most 5 s. So snapshots leave time for other work.
-        With the files of jobs, or after a write to an append-only file, the pause is shorter.
-        """
+        """Pause after a snapshot that took `seconds`, so that there is time for other work."""
         reads_only_jobs = self._watched.job_directories and self._watched.watches.are_complete
         longest = MAX_PAUSE_WITH_JOBS if reads_only_jobs else MAX_PAUSE
         now, pause = self._loop.time(), min(PAUSE_FACTOR * seconds, longest)
@@ -220,7 +214,7 @@ class SnapshotTrigger:
             self._loop.call_soon_threadsafe(self.touch)
 
     def _appended(self) -> None:
-        """Tell the event loop, from a watcher's thread, that an append-only file was written."""
+        """Tell the event loop that a journal was written. A watcher's thread calls this."""
         with contextlib.suppress(RuntimeError):
             self._loop.call_soon_threadsafe(self._touch_journal)
 
@@ -231,12 +225,12 @@ class SnapshotTrigger:
 @frozen_struct
 class CheckResult:
     is_written: bool
-    is_complete: bool  # `is_complete` means that all writes before the check are reported.
+    is_complete: bool  # All writes before the check are reported.
     cpu_seconds: float
 
 
 class LiveWatch:
-    """A LiveWatch detects all writes to the live files, by inotify or otherwise by scans.
+    """Detects all writes to the live files, by inotify or otherwise by scans.
 
     All methods except close() may block on the disk.
     """
@@ -248,14 +242,11 @@ class LiveWatch:
         seen: Callable[[], None],
         job_directories: frozenset[bytes] = frozenset(),
     ) -> None:
-        """Prepare to watch `roots`, the paths in STATE_FILE, with the store's inotify `watches`.
-
-        `seen` is a callback that is called when inotify reports a write. It may run in any thread.
-        """
+        """`seen` is called when inotify reports a write. It may run in any thread."""
         self._roots = roots
         self._watches = watches
         self._seen = seen
-        self.appended = seen  # `appended` is called instead of `seen` if a journal was written.
+        self.appended = seen  # Called instead of `seen` if a journal was written.
         self._job_directories = job_directories
         self._paths = LivePaths(roots)
         self._silent = SilentFiles(self._paths, watches.unseen, self._job_directories)
@@ -264,16 +255,12 @@ class LiveWatch:
         self._identities = list(map(_identity_of_parent, roots))
         self._check_error = ""
         self._was_complete = False
-        # `_closing` has the end of a pipe whose closing stops the thread. Whoever pops it closes
-        # it.
+        # The end of a pipe whose closing stops the thread. Whoever pops the descriptor closes it.
         self._closing: list[int] = []
 
     @property
     def problem(self) -> str:
-        """Return a warning with its remedy if the files cannot be watched or checked.
-
-        Return an empty string if there is no problem.
-        """
+        """Return a warning with its remedy if the files cannot be watched or checked, or ""."""
         error = self._watches.error
         return self._check_error or (_no_watches_warning(error) if error else "")
 
@@ -324,10 +311,8 @@ class LiveWatch:
     def check(self, *, may_run: bool) -> CheckResult:
         """Look for writes to the live files that inotify has not reported.
 
-        `may_run` means that a scheduler may be running. Only then are writes through mapped memory
-        and hard links searched too. The result has `is_written` if a write was found, `is_complete`
-        if all kinds of writes were searched, and the CPU time of the search. After an error,
-        `is_written` is true, and the property `problem` has a warning.
+        Writes through mapped memory and hard links are searched only if a scheduler `may_run`.
+        After an error, `is_written` is true, and the property `problem` has a warning.
         """
         began = time.thread_time()
         if self._switches != self._watches.switches:  # The store has replaced the live files.

@@ -1,4 +1,4 @@
-"""This file lists the handles of processes: the ways in which they can reach a file.
+"""Lists the handles of processes: the ways in which they can reach a file.
 
 A handle is an open descriptor, the working directory, a bind mount, or the path of STATE_FILE in
 the process's own mount namespace or chroot. A handle may lead to another file than the same path
@@ -28,18 +28,13 @@ class Way(enum.Enum):
 
 @frozen_struct
 class Handle:
-    """A Handle is one way in which a process reaches a file, such as a descriptor or a mount."""
-
     way: Way
-    label: str  # `label`, such as "fd/7", stays the same as long as the process has the handle.
+    label: str  # Such as "fd/7". It stays the same as long as the process has the handle.
     link: str  # This path below /proc leads to the file, even if the file has no name.
     paths: tuple[str, ...]  # The file has one of these paths in our namespace, or had it last.
 
     def stat(self) -> os.stat_result | None:
-        """Return the metadata of the file or directory that this handle leads to.
-
-        Return None if the process cannot change a file or a directory through this handle.
-        """
+        """Return None if the process cannot change a file or a directory through this handle."""
         with contextlib.suppress(OSError):
             found = os.stat(self.link)  # noqa: PTH116 - Path costs much more
             if stat.S_ISDIR(found.st_mode):
@@ -50,11 +45,10 @@ class Handle:
 
 
 def handles_of(pids: Sequence[int], state: StatePaths) -> Iterator[Handle]:
-    """Yield the ways in which these processes can reach a file.
+    """Yield the handles of these processes. Of their mounts, only the writable ones are listed.
 
-    These are their descriptors, their working directories, their writable mounts of the state, and
-    the paths of STATE_FILE in their own mount namespace or chroot. Only /proc is read. The files
-    themselves are not touched, because a log may lie on a file server that hangs.
+    Only /proc is read. The files themselves are not touched, because a log may lie on a file server
+    that hangs.
     """
     views: dict[tuple[str, str], list[tuple[str, str]]] = {}
     for pid in pids:
@@ -74,8 +68,7 @@ def _target(link: str) -> str:
 def _prefixes(top: str, alias: Alias) -> tuple[str, str]:
     """Return the absolute path of a bind mount as a process sees it, and as this daemon sees it.
 
-    `alias` describes the mount, and `top` is the process's root directory, such as a chroot. Both
-    results end with a slash.
+    `top` is the process's root directory, such as a chroot. Both results end with a slash.
     """
     # The mount table in /proc has paths relative to `top`, but the links in /proc have whole paths.
     return f"{top.rstrip('/')}{alias.theirs}".rstrip("/") + "/", f"{alias.ours}".rstrip("/") + "/"

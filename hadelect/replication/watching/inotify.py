@@ -1,4 +1,4 @@
-"""This file wraps the inotify system calls of Linux.
+"""Wraps the inotify system calls of Linux.
 
 A failure raises OSError, for example if the limit of watches is reached. Only unwatch() ignores
 failures.

@@ -27,24 +27,19 @@ from hadelect.replication.watching import inotify
 
 @dataclass(slots=True)
 class Journal:
-    """A Journal has the hash and change time that an append-only file had when it was last read.
-
-    It also says whether somebody may have changed the file in place since. Both decide whether the
-    next snapshot may read only the file's end.
-    """
+    """What decides whether the next snapshot may read only the end of one journal."""
 
     watch: int
-    digest: bytes = b""  # `digest` is that of the entry that was made when the file was read last.
-    ctime_ns: int = 0  # `ctime_ns` is the file's change time at that reading.
-    is_held: bool = False  # `is_held` means that the held version's entry was read from this file.
-    is_suspect: bool = False  # `is_suspect` means that the whole file must be read next time.
-    is_rewritten: bool = False  # `is_rewritten` means that somebody has changed it in place.
+    digest: bytes = b""  # The digest of the entry that was made when the file was read last.
+    ctime_ns: int = 0  # The file's change time at that reading.
+    is_held: bool = False  # The held version's entry was read from this file.
+    is_suspect: bool = False  # The whole file must be read next time.
+    is_rewritten: bool = False  # Somebody has changed the file in place.
 
     def has_only_grown(self, row: Row, now: os.stat_result) -> bool:
-        """Return whether this append-only file seems to be unchanged, except for appended bytes.
+        """Return whether this journal seems to be unchanged, except for appended bytes.
 
-        `row` is the catalog's record from the last reading of the file, and `now` is its current
-        stat(). The content is not read.
+        `row` is the catalog's record from the last reading of the file. The content is not read.
         """
         if self.is_suspect or self.is_rewritten or row.digest != self.digest:
             return False
@@ -60,10 +55,7 @@ class Journal:
 
 
 class Journals:
-    """Journals tracks the append-only files, to decide when it is enough to read only their end.
-
-    Any thread may call is_declared(). Only the store's thread may call the other methods.
-    """
+    """Any thread may call is_declared(). Only the store's thread may call the other methods."""
 
     def __init__(self, roots: Sequence[Root], names: Collection[str]) -> None:
         self.names = frozenset(map(os.fsencode, names))
@@ -76,15 +68,14 @@ class Journals:
         return (path.rpartition(b"/")[2] or self._root_names[root]) in self.names
 
     def forget(self) -> None:
-        """Forget what is known about all append-only files, and remove their inotify watches."""
         if self._inotify >= 0:
             os.close(self._inotify)
         self._known, self._inotify = {}, -1
 
     def find(self, entry: EntryPath, fd: int) -> Journal | None:
-        """Return what is known about this open, append-only file, and watch it from now on.
+        """Return what is known about this open journal, and watch it from now on.
 
-        Return None if the file is not declared as append-only, or if it cannot be watched.
+        Return None if the file is not declared as a journal, or if it cannot be watched.
         """
         if not self.is_declared(entry):
             return None
@@ -112,12 +103,12 @@ class Journals:
                     del self._known[entry]
 
     def suspect(self, entry: EntryPath) -> None:
-        """Make the next snapshot of this append-only file read all of it, and not only its end."""
+        """Make the next snapshot read this journal whole."""
         with contextlib.suppress(KeyError):
             self._known[entry].is_suspect = True
 
     def suspect_all(self) -> list[EntryPath]:
-        """Make the next snapshot read each append-only file whole, and return their paths."""
+        """Make the next snapshot read each journal whole, and return their paths."""
         for journal in self._known.values():
             journal.is_suspect = True
         return list(self._known)

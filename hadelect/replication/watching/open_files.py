@@ -1,4 +1,4 @@
-"""This file finds the files that other processes can write to right now, according to /proc.
+"""Finds the files that other processes can write to right now, according to /proc.
 
 It only reads /proc, and takes no lock or lease on a file. A process that we may not inspect shows
 no files. If we are not root, that applies to the processes of other users.
@@ -14,36 +14,35 @@ from pathlib import Path
 from hadelect.core.frozen import frozen_struct
 from hadelect.schedulers.owners import real_uid, users_of_state
 
-# This matches the device, inode and path of a shared, writable mapping in /proc/PID/maps. It
-# begins with the line, because any user can map a file whose name looks like these fields.
+# The device, inode and path of a shared, writable mapping in /proc/PID/maps. The match begins at
+# the start of a line, because any user can map a file whose name looks like these fields.
 _SHARED = re.compile(rb"^\S+ .w.s \w+ (\w+):(\w+) (\d+) +(/.*)", re.MULTILINE)
 
-Inode = tuple[int, int]  # An Inode is a device number and an inode number.
+Inode = tuple[int, int]  # A device number and an inode number.
 
 
 @frozen_struct
 class OpenFiles:
-    """OpenFiles has the absolute paths of the files that processes have mapped or open to write."""
+    """The absolute paths of the files that processes can write to."""
 
-    # `mapped` has the files with a shared, writable mapping.
+    # The files with a shared, writable mapping.
     mapped: frozenset[tuple[bytes, Inode]] = frozenset()
-    # `opened` has the files that are open for writing, but only those with a wanted prefix.
+    # The files that are open for writing, but only those with a wanted prefix.
     opened: frozenset[bytes] = frozenset()
 
 
 class Processes:
-    """Processes finds the files that other processes have mapped or open for writing.
+    """Finds the files that other processes have mapped or open for writing.
 
-    It inspects a process again only if the process has used CPU time since. Otherwise the process
-    has written nothing.
+    A process is inspected again only if it has used CPU time since. Otherwise the process has
+    written nothing.
     """
 
     def __init__(self, prefixes: tuple[bytes, ...]) -> None:
         self._prefixes = prefixes
         self._namespace = _user_namespace("self")
         self._cpu_ns: dict[int, int] = {}
-        # `_files` has only the processes that have such files.
-        self._files: dict[int, OpenFiles] = {}
+        self._files: dict[int, OpenFiles] = {}  # Only for the processes that have such files.
 
     def open_files(self) -> OpenFiles:
         before, self._cpu_ns = self._cpu_ns, _cpu_times()
@@ -94,7 +93,7 @@ def _cpu_times() -> dict[int, int]:
     for name in filter(str.isdigit, os.listdir("/proc")):  # noqa: PTH208 - Path costs much more
         pid = int(name)
         try:
-            # This is the id of the process's CPU clock, as clock_getcpuclockid() makes it.
+            # The id of the process's CPU clock, as clock_getcpuclockid() makes it.
             times[pid] = time.clock_gettime_ns(~pid << 3 | 2)
         except OSError:  # The process has exited, or /proc is that of another namespace.
             times[pid] = time.monotonic_ns()

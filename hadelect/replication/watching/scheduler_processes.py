@@ -1,4 +1,4 @@
-"""This file lists the processes of the scheduler that runs on this head node.
+"""Lists the processes of the scheduler that runs on this head node.
 
 They are the descendants of hadelect's init process, whose pid the supervisor has recorded in
 HAD_STATE_DIR. If systemd runs the scheduler as a unit (<X>_UNIT), they are the processes in that
@@ -21,10 +21,7 @@ from hadelect.supervisor.packets import number
 
 @frozen_struct
 class Run:
-    """A Run identifies one run of the scheduler, by the init process below which it runs.
-
-    That process exits when the scheduler does.
-    """
+    """One run of the scheduler, identified by the init process that exits with the scheduler."""
 
     pid: int
     start_ticks: int
@@ -44,11 +41,7 @@ class Run:
 
 
 def current_run(state_dir: Path) -> Run | None:
-    """Return the pid and start time of the init process below which the scheduler runs.
-
-    The supervisor has recorded them in `state_dir`. Return None if that process no longer exists,
-    or if the record cannot be read.
-    """
+    """Return the run that the supervisor has recorded, or None if it is over or cannot be read."""
     try:
         record = previous_run.read(str(state_dir / previous_run.FILE))
         run = Run(number(record, "pid"), number(record, "start_time"))
@@ -58,11 +51,7 @@ def current_run(state_dir: Path) -> Run | None:
 
 
 def processes_of(run: Run, cgroup: str) -> list[int]:
-    """Return the pids of the scheduler and all its children.
-
-    They are the descendants of the init process that `run` identifies. If the path `cgroup` is not
-    empty, return the pids in that cgroup and below it instead.
-    """
+    """Return the pids of the scheduler's processes. `cgroup` is its unit's cgroup, or ""."""
     if cgroup:
         lists = (Path(directory, "cgroup.procs") for directory, _, _ in os.walk(cgroup))
         return [pid for path in lists for pid in _pids_in(str(path))]

@@ -1,4 +1,4 @@
-"""This file finds the writes to the live files that inotify does not report.
+"""Finds the writes to the live files that inotify does not report.
 
 - A write through a shared mapping causes no event. After the first write to a page, it does not
   even change the file's times. So a mapped file is read.
@@ -42,13 +42,13 @@ from hadelect.replication.watching.open_files import Inode, Processes
 
 
 class UnseenPaths:
-    """UnseenPaths collects the paths that the next snapshot must read, even if they look unchanged.
+    """The paths that the next snapshot must read, even if their stat() looks unchanged.
 
     One thread adds paths, and the store's thread takes them.
     """
 
     def __init__(self) -> None:
-        # `mapped` has the memory-mapped files, which may change at any time.
+        # The memory-mapped files, which may change at any time.
         self.mapped: frozenset[EntryPath] = frozenset()
         self._added: set[EntryPath] = set()
         self._taken: set[EntryPath] = set()
@@ -59,21 +59,14 @@ class UnseenPaths:
             self._added.update(entries)
 
     def take(self) -> frozenset[EntryPath]:
-        """Return the files that a snapshot must read, even if their stat() looks unchanged.
-
-        These are the memory-mapped files, and the paths that were passed to add(). An added path is
-        returned by each call, until done() says that a snapshot has read it.
-        """
+        """Return the mapped files, and each added path until done() says that it was read."""
         with self._lock:
             self._taken |= self._added
             self._added = set()
         return self.mapped | self._taken
 
     def done(self) -> None:
-        """Clear the list of files that must be read, after a snapshot has read them.
-
-        Files that were added since the last take() stay on the list.
-        """
+        """Forget the paths that take() has returned, because a snapshot has read them."""
         self._taken = set()
 
 
@@ -84,7 +77,7 @@ NOT_THERE = FileNotFoundError, NotADirectoryError, PermissionError
 
 
 class LivePaths:
-    """LivePaths converts between absolute paths and paths relative to an entry of STATE_FILE."""
+    """Converts between absolute paths and paths relative to an entry of STATE_FILE."""
 
     def __init__(self, roots: Sequence[Path]) -> None:
         self.roots = tuple(os.fsencode(root.parent.resolve() / root.name) for root in roots)
@@ -98,10 +91,7 @@ class LivePaths:
         return path.startswith(self._prefixes) or path in self.roots
 
     def entry(self, path: bytes) -> EntryPath | None:
-        """Return the index of the path in STATE_FILE that contains `path`, and the rest of `path`.
-
-        `path` is absolute. Return None if it is outside the state, or is too long for a version.
-        """
+        """Return None if the absolute `path` is outside the state, or is too long for a version."""
         for index, prefix in enumerate(self._prefixes):
             if (path + b"/").startswith(prefix):
                 below = path[len(prefix) :]
@@ -147,8 +137,8 @@ def _lstat(path: bytes) -> os.stat_result | None:
 def _fingerprint(found: os.stat_result | None) -> bytes:
     """Pack a stat() result into bytes, so that equal bytes prove that a file has not changed.
 
-    A file that changed in the last 20 ms gets a unique value, because another write might leave its
-    times as they are. A missing file (None) gives b"".
+    A file that has changed within RECENT_NS gets a unique value, because another write might leave
+    its times as they are. A missing file (None) gives b"".
     """
     if found is None:
         return b""
@@ -165,7 +155,7 @@ def _changed_since(found: os.stat_result | None, since_ns: int) -> bool:
 
 
 class Poll:
-    """A Poll finds changes without inotify, by comparing the stat() of all entries in two scans.
+    """Finds changes without inotify, by comparing the stat() of all entries in two scans.
 
     It stores only one hash for each directory. Its methods raise OSError.
     """
@@ -175,10 +165,9 @@ class Poll:
         self._sums = self._scan()
 
     def changed(self) -> set[bytes]:
-        """Call stat() on all live files, and return where they have changed since the last call.
+        """Return the directories in which a file has changed since the last call.
 
-        The result has the absolute path of the directory that contains each changed file. For a
-        path that STATE_FILE lists, it has that path itself.
+        A path that STATE_FILE lists is returned itself, instead of its directory.
         """
         before, self._sums = self._sums, self._scan()
         return {path for path, _ in before.items() ^ self._sums.items()}
@@ -200,9 +189,8 @@ READ_BYTES = 1 << 18
 
 
 class SilentFiles:
-    """SilentFiles finds changes of the live files that cause no inotify event.
+    """Finds changes of the live files that cause no inotify event.
 
-    It checks the files that are memory-mapped, are open for writing, or have several hard links.
     Call changed() in one thread at a time. The thread that reads the inotify events calls the other
     methods.
     """
@@ -216,14 +204,13 @@ class SilentFiles:
         self._unseen = unseen
         self._processes = Processes(paths.roots)
         self._made_ns = time.time_ns()
-        # `_checks_ns` has the times at which the last three checks began.
+        # The times at which the last checks began.
         self._checks_ns = deque([self._made_ns], maxlen=3)
         self._sweep: Iterator[tuple[bytes, os.stat_result]] | None = None
         self._linked: dict[bytes, Inode] = {}
-        # `_fingerprints` has the last fingerprint of each hard-linked or open file.
+        # The last fingerprint of each hard-linked or open file.
         self._fingerprints: dict[bytes, bytes] = {}
-        # `_contents` has the checksums of the mapped files.
-        self._contents: dict[bytes, bytes] = {}
+        self._contents: dict[bytes, bytes] = {}  # The checksums of the mapped files.
 
     def search_again(self) -> None:
         """Make the next check search all files for hard links, because inotify events were lost."""
@@ -232,9 +219,8 @@ class SilentFiles:
     def were_reported(self, paths: set[bytes], new_directories: Iterable[bytes]) -> None:
         """Note that inotify has reported writes to `paths`, so that changed() does not repeat them.
 
-        Also find out which of these files have several hard links, because changed() must check
-        those from now on. The same is done for all files in the newly created directories
-        `new_directories`.
+        Also find the files with several hard links among `paths` and in `new_directories`, because
+        changed() must check those files from now on.
         """
         if self._sweep is None:
             return
@@ -247,8 +233,8 @@ class SilentFiles:
     def was_written_while_open(self, path: bytes) -> bool:
         """Return whether a file that was just closed has a recent change that may be unreported.
 
-        A write through mapped memory causes no inotify event. A change is recent if it came after
-        the third-last call of changed() began. These calls have already found any older change.
+        A change is recent if it came after the third-last call of changed() began. These calls have
+        already found any older change.
         """
         return _changed_since(_lstat(path), self._checks_ns[0])
 
@@ -288,11 +274,9 @@ class SilentFiles:
         return True
 
     def _with_new_times(self, opened: set[bytes]) -> set[bytes]:
-        """Return the files whose stat() has changed since the last call.
+        """Return the open or hard-linked files whose stat() has changed since the last call.
 
-        The files that are compared are those in `opened`, which are open for writing, and those
-        with several hard links. A file that was closed since the last call is compared one last
-        time.
+        A file that was closed since the last call is compared one last time.
         """
         changed = set()
         for path in opened.union(self._linked.copy(), self._fingerprints.copy()):

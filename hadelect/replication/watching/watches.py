@@ -1,4 +1,4 @@
-"""This file uses inotify to find the paths that were written, in both copies of the state.
+"""Uses inotify to find the paths that were written, in both copies of the state.
 
 The two copies are called sides. One side is the live files, which the scheduler uses. The other is
 the shadow copy, in which the next version is built. In a switch, the two sides exchange their
@@ -35,8 +35,7 @@ from hadelect.replication.watching.journals import Journals
 from hadelect.replication.watching.open_files import Inode
 from hadelect.replication.watching.unseen_writes import UnseenPaths
 
-# Paths is a set of entries, or EVERYWHERE if any entry may be meant.
-Paths = set[EntryPath] | None
+Paths = set[EntryPath] | None  # A set of entries, or EVERYWHERE if any entry may be meant.
 EVERYWHERE: None = None
 LeftOut = Callable[[bytes], bool] | None  # Whether new directories in this one get no watch.
 # After the watches have run out, the next attempt waits so long. An attempt takes all watches that
@@ -48,23 +47,16 @@ MANY_PATHS = 200  # To scan so many paths takes about 10 ms.
 
 
 def is_small(entries: int) -> bool:
-    """Return whether a state with so many entries, at most 1000, is scanned whole for each version.
-
-    For a larger state, only the paths that were reported as written are scanned.
-    """
+    """Return whether a state with so many entries is scanned whole for each version."""
     return entries <= FEW
 
 
 def is_slow_to_scan(paths: Paths) -> bool:
-    """Return whether `paths` stands for all paths (EVERYWHERE), or has more than 200 paths."""
     return paths is EVERYWHERE or len(paths) > MANY_PATHS
 
 
 def union(one: Paths, other: Paths) -> Paths:
-    """Return the union of two sets of paths, where EVERYWHERE stands for all paths.
-
-    The set `one` may be changed in place.
-    """
+    """Return the union of both sets. The set `one` may be changed in place."""
     if one is EVERYWHERE or other is EVERYWHERE:
         return EVERYWHERE
     one |= other
@@ -73,18 +65,14 @@ def union(one: Paths, other: Paths) -> Paths:
 
 @dataclass(slots=True)
 class Events:
-    """Events has the paths that inotify has reported since its queue was last read.
-
-    They are grouped into written paths, files that a writer has closed, and new directories. It
-    also says whether events were lost.
-    """
+    """The paths that inotify has reported since its queue was last read."""
 
     written: set[EntryPath] = field(default_factory=set)
-    # `closed` has the files that were closed after they had been open for writing.
+    # The files that were closed after they had been open for writing.
     closed: set[EntryPath] = field(default_factory=set)
-    # `directories` has the newly watched directories. All that is in them is new.
+    # The newly watched directories. All that is in them is new.
     directories: set[EntryPath] = field(default_factory=set)
-    lost: bool = False  # `lost` means that any path may have been written.
+    lost: bool = False  # Events were lost, so any path may have been written.
 
     def __bool__(self) -> bool:
         return bool(self.lost or self.written or self.closed or self.directories)
@@ -94,7 +82,7 @@ class Events:
 
 
 class Places:
-    """Places maps the number of each inotify watch to the path of its directory.
+    """Maps the number of each inotify watch to the path of its directory.
 
     It uses an SQLite table in memory. With one directory for each job, a dict would take too much
     memory.
@@ -131,22 +119,19 @@ class Places:
 
 
 class Side:
-    """A Side has the inotify watches on all directories of the live files, or of the shadow copy.
-
-    Its methods raise OSError.
-    """
+    """The inotify watches on all directories of one side. Its methods raise OSError."""
 
     def __init__(self) -> None:
         self.fd = -1
         self.retry_at = 0.0
-        # `tops` identifies the watched roots, as _directories_of() returns them.
+        # The watched roots, as _directories_of() returns them.
         self.tops: list[Inode | None] = []
-        # `fresh` has the paths that were written since the store asked last.
+        # The paths that were written since the store asked last.
         self.fresh: Paths = EVERYWHERE
-        # `taken` has the paths that the store was told of, but has not dealt with yet.
+        # The paths that the store was told of, but has not dealt with yet.
         self.taken: Paths = EVERYWHERE
         self._places = Places()
-        # `_locked` has the directories that we may not read. Each reading tries them again.
+        # The directories that we may not read. Each reading tries them again.
         self._locked: set[EntryPath] = set()
         self.is_partial = False  # Some directories were left without a watch on purpose.
 
@@ -171,8 +156,7 @@ class Side:
         """Return the inotify events that were queued for these file trees since the last call.
 
         If there are no watches yet, or events were lost, or the top of a file tree is another
-        directory now, set new watches. The result then has `lost` set, which means that any path
-        may have been written.
+        directory now, set new watches. The result then has `lost` set.
         """
         events = Events(lost=self.fd < 0 or self.tops != _directories_of(trees))
         try:
@@ -266,7 +250,7 @@ def _inodes_of(trees: Sequence[Tree]) -> tuple[int, ...]:
 
 
 class Watches:
-    """Watches tracks which paths were written in the live files and in the shadow copy.
+    """Tracks which paths were written in the live files and in the shadow copy.
 
     Any thread may use it. The inotify watches are set when the first result is requested.
     `listener` is called with all events of the live files, in the thread that happens to read them.
@@ -274,13 +258,12 @@ class Watches:
 
     def __init__(self, roots: Sequence[Root], append_only: Collection[str] = ()) -> None:
         self.journals = Journals(roots, append_only)
-        self.unseen = UnseenPaths()  # `unseen` has the paths that were written without an event.
+        self.unseen = UnseenPaths()
         self.listener: Callable[[Events], None] = lambda _: None
-        self.error: OSError | None = None  # `error` says why the live files are not watched.
-        # `switches` counts how often the live files and the shadow copy were exchanged.
+        self.error: OSError | None = None  # Why the live files are not watched.
         self.switches = 0
-        self.gaps = 0  # `gaps` counts how often events of the live files were lost.
-        self.ready = select.epoll()  # `ready` is readable while read() has something to report.
+        self.gaps = 0  # How often events of the live files were lost.
+        self.ready = select.epoll()  # Readable while read() has something to report.
         self._lock = threading.RLock()
         # The roots' own Tree objects cannot be used here, because they cache descriptors for the
         # store's thread.
@@ -288,7 +271,7 @@ class Watches:
         self._shadow_trees = [Tree(root.parent, root.shadow_path) for root in roots]
         self._live, self._shadow = Side(), Side()
         self._parents_fd = -1  # This inotify instance reports the roots themselves, by their names.
-        # `_names` has the index of each root, by the watch on its parent and its name.
+        # The index of each root, by the watch on its parent and its name.
         self._names: dict[tuple[int, bytes], int] = {}
 
     def close(self) -> None:
@@ -314,19 +297,13 @@ class Watches:
     # --- The live files ---
 
     def read(self) -> None:
-        """Read the queued inotify events of the live files, and remember the written paths.
-
-        The events are also passed to the callback `self.listener`.
-        """
+        """Read the queued events of the live files, remember their paths, and tell `listener`."""
         with self._lock:
             if not self.ready.closed:
                 self._report(self._read_live())
 
     def poll(self) -> Paths:
-        """Return the live paths written since the last call of this method or of since_version().
-
-        Return EVERYWHERE if the paths are not known.
-        """
+        """Return the live paths written since the last call of this method or since_version()."""
         with self._lock:
             self.read()
             return self._live.take()
@@ -334,8 +311,7 @@ class Watches:
     def since_version(self) -> Paths:
         """Return the paths of the live files that were written since the last version was taken.
 
-        Return EVERYWHERE if any path may have been written, for example because inotify has lost
-        events. The next poll() does not repeat these paths.
+        The next poll() does not repeat these paths.
         """
         self.poll()
         return self._live.taken
@@ -352,8 +328,7 @@ class Watches:
         """Make `paths` the only live paths that count as written since the last version.
 
         Use this after comparing the reported paths with that version, and pass those that really
-        differ. Writes since the last poll() are not forgotten. With EVERYWHERE, all paths count as
-        written.
+        differ. Writes since the last poll() are not forgotten.
         """
         self._live.taken = paths
 
@@ -407,9 +382,8 @@ class Watches:
     def since_survey(self) -> Paths:
         """Return the paths of the shadow copy that were written since the store last checked it.
 
-        The store reports such a check with surveyed(). Return EVERYWHERE if any path may have been
-        written. If STATE_FILE lists a single file, its shadow copy is always included, because only
-        directories are watched there.
+        The store reports such a check with surveyed(). If STATE_FILE lists a single file, its
+        shadow copy is always included, because only directories are watched there.
         """
         with self._lock:
             self._read_shadow()
@@ -442,8 +416,7 @@ class Watches:
     def needs_long_survey(self) -> bool:
         """Return whether it is worth checking the shadow copy for changes now, in idle time.
 
-        That is so if more than 200 of its paths may have been written. Return False if the shadow
-        copy has no inotify watches, because then the next update must check all paths anyway.
+        Without inotify watches it is not, because the next update must check all paths anyway.
         """
         return is_slow_to_scan(self.since_survey()) and self._shadow.fd >= 0
 

@@ -1,6 +1,4 @@
-"""This package supports two schedulers of HTCondor: the negotiator, and the schedd (the job
-queue).
-"""
+"""Support for HTCondor's negotiator and schedd."""
 
 from hadelect.schedulers.habits import Habits
 from hadelect.schedulers.htcondor.collector_ad import CollectorAd

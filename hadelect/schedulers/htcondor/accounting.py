@@ -43,11 +43,9 @@ def publish(tools: Tools, own: str, collectors: Sequence[str], *, is_only: bool)
 
 
 def ads_in(printed: str, quoted_name: str, now: int) -> Iterator[str]:
-    """Yield the ads with the users' priorities that are to be sent to the collectors.
+    """Yield the ads for the collectors, from the output of `condor_userprio -long`.
 
-    `printed` is the output of `condor_userprio -long`. There is an ad for each group, and for each
-    user who waits or had a slot in the last day. Each ad gets the negotiator's name, `quoted_name`,
-    and the time `now`.
+    There is an ad for each group, and for each user who waits or had a slot within SHOWN_SECONDS.
     """
     more = f'MyType = "Accounting"\nNegotiatorName = {quoted_name}\nLastUpdate = {now}\n'
     for ad in filter(None, map(str.strip, printed.split("\n\n"))):

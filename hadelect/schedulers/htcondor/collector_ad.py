@@ -1,8 +1,7 @@
-"""Shows this head node in HTCondor's collectors, as condor_had does: `condor_status -subsystem
-had`.
+"""Shows this head node in `condor_status -subsystem had`, as condor_had does.
 
-HTCondor's own condor_advertise sends the ad. A dead collector delays the next ad. If
-condor_advertise is not installed, nothing is sent.
+HTCondor's own condor_advertise sends the ad to the collectors. A dead collector delays the next ad.
+If condor_advertise is not installed, nothing is sent.
 """
 
 import os
@@ -24,7 +23,7 @@ from hadelect.core.vocabulary import Rules
 from hadelect.schedulers.machine import account_of
 from hadelect.supervisor.spec import NOT_FOR_CONTROLLEES
 
-UPDATE, WITHDRAW = "UPDATE_HAD_AD", "INVALIDATE_HAD_ADS"  # These are commands of condor_advertise.
+UPDATE, WITHDRAW = "UPDATE_HAD_AD", "INVALIDATE_HAD_ADS"  # Commands of condor_advertise.
 # condor_advertise gets so many seconds for all collectors. It waits 20 s for each dead one.
 LIMIT = 60.0
 MISSED = 3  # Collectors forget an ad that was not sent again for so many intervals.
@@ -39,14 +38,11 @@ Value = str | int | bool | None
 
 @frozen_struct
 class Identity:
-    """An Identity has the parts of a head node's ad in the collectors that never change.
+    """The parts of a head node's ad that never change."""
 
-    These are the ad's name, the machine, the address of HAD, and the version of HTCondor.
-    """
-
-    name: str  # A collector stores one ad for each `name`.
+    name: str  # A collector stores one ad for each name.
     machine: str
-    address: str  # `address` has the form <IP:PORT>, or is "" if it is unknown.
+    address: str  # HAD's <IP:PORT>, or "" if it is unknown.
     condor_version: str
 
 
@@ -65,7 +61,7 @@ def _rights_for(config: Config) -> dict[str, Any]:
 
 
 class CollectorAd:
-    """A CollectorAd is the `Advertiser` that sends this head node's ad to HTCondor's collectors."""
+    """The `Advertiser` for HTCondor's collectors."""
 
     def __init__(self) -> None:
         self._started = int(time.time())
@@ -105,9 +101,7 @@ class CollectorAd:
             raise OSError(f"condor_advertise: not all collectors know of this member: {because}")
 
     def _run(self, config: Config, program: str, command: str, ad: str = "") -> tuple[str, str]:
-        """Run condor_advertise with `ad` as its input. Return its output, and why it failed or
-        "".
-        """
+        """Send `ad` with condor_advertise. Return the tool's output, and why it failed or ""."""
         environment = {**os.environ, **dict(config.controllee.environment)}
         with subprocess.Popen(
             [*INDIRECT, program, command],
@@ -155,12 +149,7 @@ def sinful(entry: Address) -> str:
 
 
 def had_ad(config: Config, rules: Rules, identity: Identity, *, leads: bool) -> dict[str, Value]:
-    """Return the attributes of the ad that shows this member in HTCondor's collectors.
-
-    They are those that condor_had sends, plus HadelectVersion and ClassAdLifetime. `identity` has
-    the ad's name and address. `leads` says whether this member is the leader, and becomes
-    HadIsActive.
-    """
+    """Return the attributes that condor_had sends, plus HadelectVersion and ClassAdLifetime."""
     members = rules.identity.members
     return {
         "MyType": "HAD",
@@ -185,9 +174,6 @@ def withdrawal(name: str) -> str:
 
 
 def text_of(ad: Mapping[str, Value]) -> str:
-    """Return the ad with one `NAME = VALUE` on each line. Values that are "" or None are left
-    out.
-    """
     return "".join(
         f"{name} = {_literal(value)}\n" for name, value in ad.items() if value not in ("", None)
     )

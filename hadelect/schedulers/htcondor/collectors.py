@@ -27,15 +27,14 @@ KINDS = {"slots": (), "users with idle jobs": ("-submitters", "-constraint", "Id
 # -all -startd` would not work, because it needs the machines' late ads.
 SENDERS = {"slots": "-af MyAddress", "users with idle jobs": "-submitters -af MyAddress"}
 
-Counts = dict[str, int]  # This maps each kind in KINDS to the number of its ads.
+Counts = dict[str, int]  # The number of ads for each kind in KINDS.
 
 
 def lacks_ads(tools: Tools, me: Address, members: Sequence[Address]) -> str:
-    """Return a message if the collector on this head node (`me`) is too empty for a negotiator.
+    """Return a message if the collector of `me` is too empty for a negotiator, or "".
 
-    It is too empty if it does not answer, or if it knows less than 80% of the slots, or of the
-    users with idle jobs, that another collector on `members` knows. Return "" otherwise, and also
-    if no other collector answers.
+    The collector is too empty if it does not answer, or does not have ENOUGH of each kind of ad.
+    Return "" if no other collector answers.
     """
     collectors = tools.collectors_of([me.host, *(member.host for member in members)])
     counts = _ask_all(tools, collectors)
@@ -88,11 +87,9 @@ def _can_match(counts: Counts | None) -> bool:
 def _ask_all(
     tools: Tools, collectors: Mapping[str, str], *options: str
 ) -> dict[str, Counts | None]:
-    """Return, by host, how many slots and how many users with idle jobs its collector knows.
+    """Return the result of `_ask` for each host's collector.
 
-    `collectors` maps each host to its collector's address, and `options` are passed to
-    condor_status. The value is None for a collector that does not answer. All collectors are asked
-    at the same time, because a machine that is off takes long.
+    All collectors are asked at the same time, because a machine that is off takes long.
     """
     counts: dict[str, Counts | None] = dict.fromkeys(collectors)
 
@@ -110,10 +107,7 @@ def _ask_all(
 
 
 def _ask(tools: Tools, collector: str, *options: str) -> Counts | None:
-    """Return how many slots and how many users with idle jobs this collector knows.
-
-    Return None if it does not answer. `options` are passed to condor_status.
-    """
+    """Count this collector's ads with condor_status. Return None if it does not answer."""
     counts = {}
     for kind, selection in KINDS.items():
         words = ("condor_status", "-pool", collector, *selection, *options, "-af", "Name")

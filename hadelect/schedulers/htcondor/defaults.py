@@ -1,8 +1,4 @@
-"""Defines the environment variables and the probe that a daemon of HTCondor gets by default.
-
-For example, one variable makes the negotiator ask the collector beside it first. The probe checks
-that the kernel still runs the negotiator's process.
-"""
+"""The environment variables and the probe that a daemon of HTCondor gets by default."""
 
 from hadelect.config.model import ActionSpec, CheckSpec
 
@@ -12,7 +8,7 @@ from hadelect.config.model import ActionSpec, CheckSpec
 FAMILY_SESSION = "_CONDOR_SEC_USE_FAMILY_SESSION"
 # The first variable makes a negotiator ask the collector beside it, and not a random one that may
 # be dead (37 s without a match). The second keeps it from sending accounting ads, for which it
-# would wait 25 s for a dead collector. The third wakes it up every 5 s, so that the built-in probe
+# would wait 25 s for a dead collector. The third wakes it up regularly, so that the built-in probe
 # can tell an idle negotiator from a hung one.
 FOR_NEGOTIATORS = {
     "_CONDOR_HAD_USE_PRIMARY": "True",
@@ -22,10 +18,9 @@ FOR_NEGOTIATORS = {
 
 NOT_RESPONDING_TIMEOUT = 3600  # By default, condor_master ends a daemon that is silent this long.
 
-# This probe for condor_negotiator succeeds as soon as the kernel has run that process, and fails at
-# once if the process is stopped by a signal. It sends no request, because a healthy negotiator
-# answers none during a long cycle. An idle negotiator wakes up every 5 s (FOR_NEGOTIATORS). A
-# wrapper script only waits, so it always passes.
+# Succeeds as soon as the kernel has run condor_negotiator, and fails at once if that process is
+# stopped by a signal. The probe sends no request, because a healthy negotiator answers none during
+# a long cycle. A wrapper script only waits, so it always passes.
 NEGOTIATOR_RUNS = """
 cd "/proc/$HADELECT_PID" || exit 3
 head -zn 1 cmdline | grep -qz 'condor_negotiator$' || exit 0

@@ -31,7 +31,8 @@ class Queue:
     """The running jobs."""
 
     slots: set[str]
-    attempts: dict[str, int]  # Of each job that an earlier schedd has started, to reconnect.
+    # The number of attempts to reconnect, for each job that an earlier schedd has started.
+    attempts: dict[str, int]
 
 
 class Leftovers:

@@ -33,34 +33,26 @@ REPLACED_DAEMONS = {
     "REPLICATION": "it overwrites the state that hadelect replicates",
 }
 
-# This maps each host name that resolves to its IP addresses.
-Addresses = Mapping[str, frozenset[str]]
+Addresses = Mapping[str, frozenset[str]]  # The IP addresses of each host name that resolves.
 
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """A Machine is a host of the HTCondor pool, with its name and its IP address.
-
-    Once its condor_master has answered, it also has its settings DAEMON_LIST, COLLECTOR_HOST and
-    ALLOW_NEGOTIATOR.
-    """
+    """A host of the HTCondor pool."""
 
     name: str
     ip: str
-    # `values` has those settings of NAMES that are defined. It is None if the machine has not
-    # answered.
+    # Those settings of NAMES that are defined, or None if the machine has not answered.
     values: Mapping[str, str] | None = None
-    pool: tuple[str, ...] = ()  # `pool` has the options that choose a collector which knows it.
+    pool: tuple[str, ...] = ()  # The options that choose a collector which knows this machine.
 
     def words(self, name: str) -> list[str]:
-        """Return the entries of the list in this machine's setting `name`, or [""] if it is
-        unset.
-        """
+        """Return the entries of the setting `name`, or [""] if it is unset."""
         return re.split(r"[,\s]+", (self.values or {}).get(name, "").strip())
 
 
 class ToolError(Exception):
-    """A ToolError means that one of HTCondor's tools has failed. The text says why."""
+    """A failure of one of HTCondor's tools."""
 
 
 async def check_htcondor(pool: PoolView, seconds: float) -> Findings:
@@ -148,11 +140,9 @@ def parse_machines(listed: str) -> list[Machine]:
 
 
 async def ask_machine(machine: Machine, turns: asyncio.Semaphore, end: float) -> Machine:
-    """Return `machine` with its settings DAEMON_LIST, COLLECTOR_HOST and ALLOW_NEGOTIATOR filled
-    in.
+    """Return `machine` with the settings that its condor_master reports.
 
-    The machine's condor_master is asked for them. Return `machine` unchanged if there is no answer
-    before `end`, a time of the event loop. `turns` limits how many machines are asked at once.
+    Return `machine` unchanged if there is no answer before `end`, a time of the event loop.
     """
     try:
         async with asyncio.timeout_at(end), turns:
@@ -170,10 +160,7 @@ async def ask_machine(machine: Machine, turns: asyncio.Semaphore, end: float) ->
 
 
 def judge_machines(hosts: list[str], machines: Iterable[Machine], known: Addresses) -> Findings:
-    """Return what is wrong in the machines' DAEMON_LIST, COLLECTOR_HOST and ALLOW_NEGOTIATOR.
-
-    `hosts` are the head nodes, and `known` has the IP addresses of host names.
-    """
+    """Return what is wrong in the machines' settings. `hosts` are the head nodes."""
     machines = sorted(machines, key=lambda machine: machine.name)
     answered = [machine for machine in machines if machine.values is not None]
     managers = {
@@ -221,18 +208,12 @@ def judge_machines(hosts: list[str], machines: Iterable[Machine], known: Address
 
 
 def is_same_machine(host: str, name: str, ip: str, known: Addresses) -> bool:
-    """Return whether `host` is the machine that a collector lists with this name and this address.
-
-    `known` maps host names to their IP addresses.
-    """
+    """Return whether `host` is the machine that a collector lists with this name and address."""
     return host.lower() == name.lower() or ip in known.get(host, {host})
 
 
 def is_collector(host: str, machine: Machine, known: Addresses) -> bool:
-    """Return whether the machine's COLLECTOR_HOST lists `host`, under any of that host's names.
-
-    `known` maps host names to their IP addresses.
-    """
+    """Return whether the machine's COLLECTOR_HOST lists `host`, under any of that host's names."""
     for entry in machine.words("COLLECTOR_HOST"):
         other = host_of(entry)
         same = known.get(host, frozenset({host})) & known.get(other, frozenset({other}))
@@ -252,8 +233,7 @@ def host_of(entry: str) -> str:
 def refuses(machine: Machine, host: str, known: Addresses) -> bool:
     """Return whether the machine has a schedd that would refuse a negotiator on `host`.
 
-    `known` maps host names to their IP addresses. The answer is False if ALLOW_NEGOTIATOR is not
-    set, because HTCondor's defaults work.
+    The answer is False if ALLOW_NEGOTIATOR is not set, because HTCondor's defaults work.
     """
     patterns = [word for name in ALLOW for word in machine.words(name) if word]
     if not patterns or "SCHEDD" not in map(str.upper, machine.words("DAEMON_LIST")):
@@ -263,8 +243,7 @@ def refuses(machine: Machine, host: str, known: Addresses) -> bool:
 
 
 def admits(pattern: str, place: str) -> bool:
-    """Return whether `pattern`, an entry of an ALLOW_ list, matches the host name or address
-    `place`.
+    """Return whether this entry of an ALLOW_ list matches the host name or address `place`.
 
     The entry may begin with a user, which is ignored.
     """
@@ -278,7 +257,6 @@ def admits(pattern: str, place: str) -> bool:
 
 
 def names_of(machines: list[Machine]) -> str:
-    """Return the names of the first few machines for a message, and how many more there are."""
     shown = [machine.name for machine in machines[:SHOWN]]
     more = len(machines) - len(shown)
     return ", ".join(shown) + (f" and {more} more" if more else "")

@@ -1,7 +1,6 @@
 """Checks that HTCondor's negotiator can match jobs, and publishes the users' priorities.
 
-HAD uses this file with HAD_SCHEDULER = htcondor. docs/admin/htcondor.md describes the same
-behaviour for administrators.
+docs/admin/htcondor.md describes the same behaviour for administrators.
 """
 
 import contextlib
@@ -39,11 +38,6 @@ ONLY_ONE = "COLLECTOR_ALLOW_ONLY_ONE_NEGOTIATOR"
 
 
 class NegotiatorService(CondorService):
-    """A NegotiatorService checks for HAD that condor_negotiator and the collectors work.
-
-    On the leader, it also sends the users' priorities to the collectors.
-    """
-
     program = NEGOTIATOR
     harm_of_restore = ""
     compared: ClassVar = {
@@ -60,16 +54,14 @@ class NegotiatorService(CondorService):
 
     def __init__(self, config: Callable[[], Config]) -> None:
         super().__init__(config)
-        # `_usage` is the result of `_usage_of` for the negotiator at the last question.
-        self._usage = ""
-        # `_answering` is the host whose collector last knew the negotiator. It is asked first.
+        self._usage = ""  # The result of `_usage_of` at the last question.
+        # The host whose collector last knew the negotiator. It is asked first.
         self._answering = ""
-        # `_reported_pid` is the last negotiator process that this member's collector has known.
-        self._reported_pid = 0
+        self._reported_pid = 0  # The last negotiator that this member's collector has known.
         self._refusals, self._startds = Refusals(), Startds()
 
     def environment(self) -> dict[str, str]:
-        """Return the variable that makes the negotiator send its ad every 10 s.
+        """Make the negotiator send its ad more often.
 
         A collector that has just started then learns of the negotiator in seconds, not minutes.
         """
@@ -78,20 +70,18 @@ class NegotiatorService(CondorService):
     # --- Are users served? ---
 
     def ask(self, *, leads: bool) -> Answer:
-        """Check that the negotiator works, and return the outcome.
+        """Check that a collector knows the negotiator, and on the leader that it is not frozen.
 
-        The outcome is DONE if a collector knows the negotiator, and otherwise UNKNOWN. The leader
-        (`leads`) first checks that the negotiator's process is not frozen. The outcome is FAILED if
-        that process gets no processor time within the probe's timeout. The negotiator itself is not
-        asked, because a healthy one answers nothing during a long cycle.
+        The negotiator itself is not asked, because a healthy one answers nothing during a long
+        cycle.
         """
         config = self._config()
         if not leads:
             return self._ask_collectors([member.host for member in config.members])
         if not self._wait_for_activity(config.check.timeout):
             return Answer(Outcome.FAILED, f"it has not run for {config.check.timeout:g} s")
-        # The first probe comes before the negotiator's first ad, and the next probe only after 40
-        # s. So the first probe waits for that ad.
+        # The first probe comes before the negotiator's first ad, and the next probe comes only much
+        # later. So the first probe waits for that ad.
         pid, deadline = self.pid, time.monotonic() + REPORT_SECONDS
         while (answer := self._ask_collectors([config.me.host])).outcome is not Outcome.DONE:
             if pid == self._reported_pid or pid != self.pid or time.monotonic() > deadline:
@@ -115,10 +105,9 @@ class NegotiatorService(CondorService):
         return Answer(Outcome.UNKNOWN, because)
 
     def _wait_for_activity(self, seconds: float) -> bool:
-        """Wait until the kernel has run the negotiator since the last call. Return False at a
-        timeout.
+        """Wait until the kernel has run the negotiator since the last call.
 
-        Even an idle negotiator wakes up every 5 s.
+        Return False at a timeout. Even an idle negotiator wakes up (see defaults.py).
         """
         deadline = time.monotonic() + seconds
         while (usage := _usage_of(self.pid)) in {"", self._usage}:

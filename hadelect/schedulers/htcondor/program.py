@@ -1,7 +1,4 @@
-"""Answers questions about a daemon of HTCondor, from its options and with HTCondor's tools.
-
-For example, it says where the negotiator stores its state, and at which port a schedd listens.
-"""
+"""Answers questions about a daemon of HTCondor, from its options and with HTCondor's tools."""
 
 import os
 from collections.abc import Mapping, Sequence
@@ -21,10 +18,7 @@ ANSWER_SECONDS = 5.0
 
 
 class CondorDaemon(Program):
-    """A CondorDaemon answers hadelect's questions about the negotiator, such as where its state is.
-
-    It is also the `Program` for the other daemons of HTCondor, except the schedd.
-    """
+    """The `Program` for the negotiator, and for HTCondor's other daemons except the schedd."""
 
     no_configuration = "ONLY_ENV"
 
@@ -43,14 +37,7 @@ class CondorDaemon(Program):
 
     @staticmethod
     def default_environment(spec: ControlleeSpec) -> dict[str, str]:
-        """Return the default environment variables for a daemon of HTCondor, or {} for another
-        program.
-
-        They turn off SEC_USE_FAMILY_SESSION, which only works for the children of condor_master. So
-        condor_master itself gets {}. condor_negotiator gets further variables, which keep it from
-        waiting for a dead collector. A script is taken for a daemon of HTCondor if HAD_CONTROLLEE
-        is NEGOTIATOR.
-        """
+        """A script is taken for a daemon of HTCondor if HAD_CONTROLLEE is NEGOTIATOR."""
         started = Path(spec.argv[0]).name if spec.argv else ""
         is_daemon = spec.name.upper() == "NEGOTIATOR" or started.startswith("condor_")
         if not is_daemon or started == "condor_master":
@@ -71,10 +58,7 @@ class CondorDaemon(Program):
 
     @property
     def remedy_if_foreign(self) -> str:
-        """Return the advice to take the daemon out of DAEMON_LIST, unless it is condor_master.
-
-        HTCondor's own service must stay enabled, because it runs the collector.
-        """
+        """HTCondor's own service must stay enabled, because it runs the collector."""
         daemon = self.started.removeprefix("condor_").upper()
         if daemon == "MASTER":
             return super().remedy_if_foreign
@@ -118,8 +102,6 @@ class CondorDaemon(Program):
 
 
 class Schedd(CondorDaemon):
-    """A Schedd answers hadelect's questions about condor_schedd, such as which port it uses."""
-
     is_known_by_state = True
 
     @staticmethod
@@ -128,12 +110,7 @@ class Schedd(CondorDaemon):
 
     @staticmethod
     def foreground_option(name: str) -> str:
-        """Return "", which means that this class names no option to keep the program in the
-        foreground.
-
-        `hadelect check config` also asks `CondorDaemon`, which names the option for all daemons of
-        HTCondor.
-        """
+        """`CondorDaemon` already names the option for all daemons of HTCondor."""
         return ""
 
     def ports(self) -> list[int]:
@@ -141,9 +118,7 @@ class Schedd(CondorDaemon):
 
 
 def port_in(argv: Sequence[str]) -> list[int]:
-    """Return the port of the last -p option of a daemon as a list, or [] if there is no such
-    port.
-    """
+    """Return the port of the last -p option as a list, or [] if there is no such port."""
     given = [value for option, value in pairwise(argv) if option in {"-p", "-port"}]
     return [int(value) for value in given[-1:] if value.isdecimal()]
 

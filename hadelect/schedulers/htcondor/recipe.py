@@ -47,11 +47,7 @@ FOR_THE_MASTER = "99-hadelect.config"
 
 
 class CondorRecipe(Recipe):
-    """A CondorRecipe has what `init`, `activate` and `deactivate` need for both the negotiator and
-    the schedd.
-
-    It reads HTCondor's settings, and installs hadelect's file into HTCondor's configuration.
-    """
+    """What the recipes for the negotiator and for the schedd have in common."""
 
     example = "htcondor"
 
@@ -91,24 +87,18 @@ class CondorRecipe(Recipe):
             raise SetupError(f"HTCondor's {name} cannot be read ({error}); try again") from None
 
     def _environment(self, *more: str) -> str:
-        """Return the value for <X>_ENVIRONMENT: the variables `more`, and CONDOR_CONFIG if it is
-        set.
+        """Return the value for <X>_ENVIRONMENT: `more`, and CONDOR_CONFIG if that is set.
 
         The scheduler must read the same configuration as `init`.
         """
         return ";".join([*([f"CONDOR_CONFIG={self._conf}"] if self._conf else []), *more])
 
     def _place_of(self, name: str) -> Path:
-        """Return where hadelect installs its HTCondor configuration file `name`.
-
-        That is in the last directory of LOCAL_CONFIG_DIR.
-        """
+        """Return where hadelect installs its HTCondor configuration file `name`."""
         return Path(*self._list("LOCAL_CONFIG_DIR")[-1:], name)
 
     def _install_command(self, name: str, *more: str) -> str:
-        """Return the command that installs deploy/htcondor/`name`, with the lines `more`
-        appended.
-        """
+        """Return the command that installs deploy/htcondor/`name`, and appends the lines `more`."""
         ours, place = (
             shlex.quote(str(one)) for one in (deploy() / "htcondor" / name, self._place_of(name))
         )
@@ -135,9 +125,7 @@ class CondorRecipe(Recipe):
 
 
 class NegotiatorRecipe(CondorRecipe):
-    """A NegotiatorRecipe is the `Recipe` that moves condor_negotiator from condor_master to
-    hadelect.
-    """
+    """Moves condor_negotiator from condor_master to hadelect."""
 
     pool = "condor"
     staying_unit = "condor"
@@ -284,9 +272,8 @@ NEGOTIATOR_ARGS = -f
     def handback(self, pool: Pool) -> list[str]:
         """Return the commands that make condor_master run the negotiator again.
 
-        They remove 99-hadelect.config from HTCondor's configuration. If the administrator's own
-        files start no negotiator on this machine, they write that file anew, with a line that
-        starts one.
+        They remove the file FOR_THE_MASTER. If the administrator's own files start no negotiator on
+        this machine, they write that file anew, with a line that starts one.
         """
         ours = shlex.quote(str(self._place_of(FOR_THE_MASTER)))
         add = f"echo 'DAEMON_LIST = $(DAEMON_LIST), NEGOTIATOR' > {ours}"
@@ -294,10 +281,10 @@ NEGOTIATOR_ARGS = -f
         return [f"rm -f {ours}", f"{has_one} || {add}", self._as_user("condor_reconfig")]
 
     def _without_negotiator(self) -> list[str]:
-        """Return the commands that take NEGOTIATOR, HAD and REPLICATION out of DAEMON_LIST.
+        """Return the commands that take NOT_FOR_THE_MASTER out of DAEMON_LIST.
 
-        They install 99-hadelect.config into HTCondor's configuration. Return [] if that file exists
-        and has that effect, because the administrator may have edited it.
+        They install the file FOR_THE_MASTER. Return [] if that file exists and has that effect,
+        because the administrator may have edited it.
         """
         listed = values.entries(self._definition("DAEMON_LIST", "MASTER").value.upper())
         named = dict.fromkeys(("MASTER", "COLLECTOR", *listed))
@@ -337,9 +324,7 @@ def _is_listed(host: str, collectors: list[str]) -> bool:
 
 
 class ScheddRecipe(CondorRecipe):
-    """A ScheddRecipe is the `Recipe` for a new schedd, beside any schedd that condor_master
-    runs.
-    """
+    """Sets up a new schedd, beside any schedd that condor_master runs."""
 
     pool = "schedd"
     needs_address = True

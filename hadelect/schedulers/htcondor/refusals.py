@@ -36,21 +36,16 @@ SLOTS: tuple[str, ...] = ("-constraint", "SlotID == 1", "-limit", "200")
 
 
 class Refusals:
-    """A Refusals object follows the collector's log, and remembers which addresses were refused."""
+    """Follows the collector's log, and remembers which addresses were refused."""
 
     def __init__(self) -> None:
-        self._read = (0, 0)  # `_read` has the log's inode, and how far we have read the log.
-        # `_times` has the times of the last two refusals. The key is the address, and the kind of
-        # ad that would show that the address is accepted again.
+        self._read = (0, 0)  # The log's inode, and how far we have read the log.
+        # The times of the last two refusals. The key is the address, and the kind of ad that would
+        # show that the address is accepted again.
         self._times: dict[tuple[str, tuple[str, ...]], list[float]] = {}
 
     def obstacles(self, tools: Tools, collector: str, log: Path) -> Iterator[Obstacle]:
-        """Yield a fault if `log`, the log of this collector, shows that it keeps refusing some
-        machines.
-
-        If the collector knows no slot at all, the fault degrades the pool, and makes a standby not
-        ready.
-        """
+        """Yield a fault if the collector's log shows that it refuses machines again and again."""
         with contextlib.suppress(OSError):
             self._follow(log)
         self._times = {
@@ -93,9 +88,7 @@ class Refusals:
 
 
 def _time_of(stamp: str) -> float:
-    """Return a time stamp of the log in seconds since 1970, or 0 if its format is not the
-    default.
-    """
+    """Return a time stamp of the log in seconds since 1970, or 0 if it has another format."""
     try:
         return time.mktime(time.strptime(stamp.partition(".")[0], "%m/%d/%y %H:%M:%S"))
     except ValueError:

@@ -1,7 +1,6 @@
 """Checks that HTCondor's schedd serves its users, and keeps it from giving a cluster id twice.
 
-HAD uses this file with HAD_SCHEDULER = schedd. docs/admin/schedd.md describes the same behaviour
-for administrators.
+docs/admin/schedd.md describes the same behaviour for administrators.
 
 The schedd writes a job to the disk before it answers. So jobs are lost only if the next schedd
 starts on another copy of job_queue.log. An id here is a cluster id, and stands for all its jobs.
@@ -62,7 +61,7 @@ IP_FREEBIND = 15  # Linux's option for binding to an address that the machine do
 
 
 class ScheddService(CondorService):
-    """A ScheddService is the `Service` for a condor_schedd that listens at the service address."""
+    """The `Service` for a condor_schedd that listens at the service address."""
 
     program = SCHEDD
     harm_of_restore = (
@@ -82,17 +81,16 @@ class ScheddService(CondorService):
 
     def __init__(self, config: Callable[[], Config]) -> None:
         super().__init__(config)
-        self._settings: dict[str, str] = {}  # `_settings` has the last values that could be read.
-        # `_read` has the first line of job_queue.log, how far we have read, and the next id so far.
+        self._settings: dict[str, str] = {}  # The last values that could be read.
+        # The first line of job_queue.log, how far we have read, and the next id so far.
         self._read = (b"", 0, 0)
-        # `_times_unknown` counts the checks in a row in which no collector knew this schedd.
+        # The number of checks in a row in which no collector knew this schedd.
         self._times_unknown = 0
         self._why_unknown = ""
         self._leftovers = Leftovers(0)
 
     def environment(self) -> dict[str, str]:
-        """Return the environment variables that bind the schedd to the service address and its own
-        port.
+        """Return the variables that bind the schedd to the service address and its own port.
 
         Running jobs then find the next schedd after a failover, because it has the same address and
         port. Further variables make the schedd ask the collectors in a fixed order, and give it a
@@ -118,27 +116,18 @@ class ScheddService(CondorService):
         return {f"_CONDOR_{name}": value for name, value in settings.items()}
 
     def _read_settings(self) -> dict[str, str]:
-        """Ask condor_config_val for JOB_QUEUE_LOG, CONDOR_FSYNC and the settings for cluster ids,
-        and return the values by name.
-
-        The result is also stored in `_settings`. Raises OSError if condor_config_val fails.
-        """
+        """Read the settings of the queue, and cache them. Raises OSError."""
         self._settings = self._tools.settings("JOB_QUEUE_LOG", "CONDOR_FSYNC", *NUMBERS)
         return self._settings
 
     def _last_settings(self) -> dict[str, str]:
-        """Return the schedd's cached settings for its queue, reading them if none are cached.
-
-        Raises OSError.
-        """
+        """Return the cached settings, or read them if there are none. Raises OSError."""
         return self._settings or self._read_settings()
 
     # --- Are users served? ---
 
     def _endpoint(self) -> str:
-        """Return the schedd's IP:PORT, or "" if the service address or the port is not
-        configured.
-        """
+        """Return the schedd's IP:PORT, or "" if the address or the port is not configured."""
         address = self._config().service_address
         ports = port_in(self._argv)
         if address is None or not ports:
@@ -147,11 +136,10 @@ class ScheddService(CondorService):
         return f"[{ip}]:{ports[-1]}" if ip.version == 6 else f"{ip}:{ports[-1]}"
 
     def ask(self, *, leads: bool) -> Answer:
-        """Query the schedd with `condor_q` and `condor_ping`. The outcome is DONE if both succeed.
+        """Query the schedd with `condor_q` and `condor_ping`.
 
-        It is FAILED if the schedd cannot be reached or does not answer in time, and otherwise
-        UNKNOWN. Anybody may read the queue, so only the ping for WRITE proves that the schedd
-        trusts this member.
+        Anybody may read the queue, so only the ping for WRITE proves that the schedd trusts this
+        member.
         """
         endpoint, tools, seconds = self._endpoint(), self._tools, self._config().check.timeout
         if not endpoint:
@@ -182,13 +170,7 @@ class ScheddService(CondorService):
     # --- Could this member serve? ---
 
     def obstacles(self, *, leads: bool, in_doubt: bool) -> list[Obstacle]:
-        """Return the faults of this machine that would keep the schedd from serving users.
-
-        Examples are a missing spool, a job_queue.log outside STATE_FILE, a port that another
-        program has, and a full disk. Each makes a standby not ready. The leader (`leads`) hands
-        over only because of its disk, since the next leader would share its other mistakes.
-        `in_doubt` is not used.
-        """
+        """Only a bad disk moves the schedd, since the next leader would share the other faults."""
         if self._config().witness:
             return []
         grave = Severity.NOT_READY if leads else Severity.UNABLE
@@ -260,11 +242,7 @@ class ScheddService(CondorService):
         return self._ids().later(one, other)
 
     def counter(self) -> Counter | None:
-        """Return the next cluster id in job_queue.log, or None if it cannot be read.
-
-        The time of the save is given as now, because the schedd writes each change before it
-        answers.
-        """
+        """The time of the save is now, because the schedd writes each change before it answers."""
         try:
             log = Path(self._last_settings()["JOB_QUEUE_LOG"])
             if not log.stat().st_size:
@@ -289,14 +267,9 @@ class ScheddService(CondorService):
         return next_id
 
     def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
-        """Return a plan that skips cluster ids at the schedd's start if job_queue.log may lack
-        jobs.
+        """Skip cluster ids if job_queue.log may lack jobs.
 
-        Jobs may be lacking in two cases:
-
-        - The log's next id is below `given`, the next id that the members have recorded.
-        - The start follows a crash or a failover (`is_unplanned`), and the spool is replicated or
-          CONDOR_FSYNC is off.
+        A crash or a failover loses jobs only if the spool is replicated or CONDOR_FSYNC is off.
         """
         self._read = (b"", 0, 0)
         self._leftovers = Leftovers(time.time())
@@ -350,7 +323,10 @@ def _unknown_format(log: Path | str) -> str:
 
 
 def _is_taken(ip: str, port: int) -> bool:
-    """Return whether a listener is in the way. The trial keeps no schedd from binding."""
+    """Return whether a program listens at this address and port.
+
+    The trial socket does not keep a schedd from binding to the same port.
+    """
     try:
         with socket.socket(socket.AF_INET6 if ":" in ip else socket.AF_INET) as trial:
             trial.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -21,14 +21,9 @@ COPIES = 3  # Room for so many further copies of a journal lets it be compacted 
 
 
 class CondorService(Service):
-    """A CondorService has what HAD's checks of the negotiator and of the schedd have in common.
-
-    It runs HTCondor's tools, and compares HTCondor's settings between the head nodes.
-    """
-
     program: ClassVar[str]
-    # `compared` has the settings that must be equal on all head nodes. Each key is a name for
-    # messages, and stands for all settings that match its pattern.
+    # The settings that must be equal on all head nodes. Each key is a name for messages, and stands
+    # for all settings that match its pattern.
     compared: ClassVar[dict[str, str]]
 
     @property
@@ -46,7 +41,7 @@ class CondorService(Service):
         return Tools(self._argv, {**os.environ, **dict(spec.environment)}, spec.user)
 
     def patience(self) -> float:
-        """Return how long condor_master would bear a silent daemon, or infinity if that is unclear.
+        """Return how long condor_master would wait for a silent daemon, or infinity if unclear.
 
         Each daemon has one thread. A user's slow transaction or a slow server keeps it silent.
         """
@@ -55,11 +50,10 @@ class CondorService(Service):
         return int(text) if str(text).isdecimal() else math.inf
 
     def facts(self, *, leads: bool) -> Facts:
-        """Return checksums of the HTCondor settings that must be equal on all head nodes.
+        """Return a checksum for each group of `compared`, or () if the settings cannot be read.
 
-        Each pair has the name of a group of settings, such as `GROUP_*`, and its checksum. Return
-        () if the configuration cannot be read. Settings that have their default are left out,
-        because the defaults differ while HTCondor is being upgraded. `leads` is not used.
+        Settings that have their default are left out, because the defaults differ while HTCondor is
+        being upgraded.
         """
         try:
             changed = sorted(self._tools.changed_settings())

@@ -31,9 +31,7 @@ SLOT = re.compile(r"^(<[^\s'\"\\]+>)(?: (\d*).*)?$", re.MULTILINE)
 
 
 class Startds:
-    """A Startds object compares the execute nodes that the collector knows with those it knew
-    before.
-    """
+    """Compares the execute nodes that the collector knows with those that it knew before."""
 
     def __init__(self) -> None:
         self._asked_at = -math.inf
@@ -44,7 +42,7 @@ class Startds:
         """Yield a fault if a restarted collector still lacks many of the slots that it knew before.
 
         If there is no fault, the collector's nodes are stored in `state_dir` for the next
-        comparison. `its_address_file` is the collector's COLLECTOR_ADDRESS_FILE.
+        comparison.
         """
         if time.monotonic() - self._asked_at < AGAIN_SECONDS:
             return
@@ -94,11 +92,7 @@ def _slots_by_node(output: str) -> dict[str, list[int]]:
 
 
 def _missing(slots: dict[str, list[int]], nodes_before: int, file: Path) -> Obstacle | None:
-    """Return the fault that a restarted collector lacks slots, or None if it is full enough.
-
-    `slots` is the result of `_slots_by_node`. The message advises to reconfigure the nodes whose
-    addresses are in `file`.
-    """
+    """Return the fault that a restarted collector lacks slots, or None if it is full enough."""
     remedy = f"to fill it now, run `xargs condor_reconfig < {shlex.quote(str(file))}` there twice"
     if not slots:
         text = "its collector has known no slots since its start, so no job is matched there"
@@ -122,9 +116,7 @@ def _text_of(file: Path) -> str:
 
 
 def _replace(file: Path, text: str) -> None:
-    """Replace the file with `text`, and sync the content first, because it must survive a power
-    cut.
-    """
+    """Replace the file so that it survives a power cut."""
     new = file.with_suffix(".new")
     with new.open("w") as opened:
         opened.write(text)

@@ -43,7 +43,7 @@ class Definition:
 
 
 class Tools:
-    """A Tools object runs HTCondor's tools with the configuration that the scheduler reads."""
+    """Runs HTCondor's tools with the configuration that the scheduler reads."""
 
     def __init__(self, argv: Sequence[str], environ: Mapping[str, str], user: str = "") -> None:
         """Prepare to run tools for the daemon with this command line, environment and user.
@@ -63,7 +63,7 @@ class Tools:
     def run(
         self, *words: str, seconds: float = TOOL_SECONDS, given: str = "", **settings: str
     ) -> ToolResult:
-        """Run the tool `words[0]` with the other words as arguments, and return its result.
+        """Run the tool `words[0]` with the other words as arguments.
 
         `given` is the tool's standard input. `settings` override HTCondor's configuration.
         """
@@ -115,11 +115,7 @@ class Tools:
         return [(name.upper(), line or lines) for name, line, _, lines in found]
 
     def collectors_of(self, hosts: Sequence[str]) -> dict[str, str]:
-        """Return, for each host, its collector's address for the option `-pool` of HTCondor's
-        tools.
-
-        The address includes the port if COLLECTOR_HOST gives one.
-        """
+        """Return, for each host, its collector's address for the option `-pool`."""
         try:
             entries = list(values.entries(self.settings("COLLECTOR_HOST")["COLLECTOR_HOST"]))
         except OSError:

@@ -1,4 +1,4 @@
-"""This package supports Slurm's controller, slurmctld."""
+"""Support for Slurm's controller, slurmctld."""
 
 from hadelect.schedulers.habits import Habits
 from hadelect.schedulers.interface import Module

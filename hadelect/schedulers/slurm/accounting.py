@@ -33,7 +33,7 @@ def has_accounting(conf: SlurmConf | None) -> bool:
 
 
 class Accounting:
-    """What one run of slurmctld has shown. Times are seconds on the monotonic clock."""
+    """Watches slurmdbd for one run of slurmctld. Times are seconds on the monotonic clock."""
 
     def __init__(self, run: Callable[..., ToolResult]) -> None:
         self._run = run
@@ -42,14 +42,14 @@ class Accounting:
         self._hung_at = -math.inf
 
     def hangs(self) -> bool:
-        """Try a write. A slurmdbd that is down refuses it at once, and does no harm."""
+        """Try a write. A slurmdbd that is down refuses the write at once, and does no harm."""
         return self._run(*TRIAL, given="n\n").code is None
 
     def has_hung(self, now: float) -> bool:
         """Like `hangs`, for callers that ask again and again."""
         if now - self._hung_at > HANG_KEPT_SECONDS:
             self._hung_at = now if self.hangs() else -math.inf
-        elif self._run(*READ).code not in {0, None}:  # It has been stopped.
+        elif self._run(*READ).code not in {0, None}:  # slurmdbd has been stopped.
             self._hung_at = -math.inf
         return now - self._hung_at <= HANG_KEPT_SECONDS
 
@@ -62,7 +62,7 @@ class Accounting:
         self._size = size
         if size < before or not size:
             self._hung_at = -math.inf
-        # The oldest records go first. So those that are left of a short queue are new.
+        # The oldest records are sent first. So if a short queue has shrunk, its records are new.
         if not size or size < before <= BATCH:
             self._waits_since = math.inf
         if size:

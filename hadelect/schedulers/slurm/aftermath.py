@@ -44,7 +44,7 @@ class Aftermath:
 
     def __init__(self, lists: JobLists, loss: Loss, ids: IdRange, saved_at: float = 0) -> None:
         self._lists, self._loss, self._ids = lists, loss, ids
-        # The loss begins here, or 0. The clock of the member that saved may have been ahead.
+        # When the lost seconds begin, or 0. The clock of the member that saved may have been ahead.
         self._since = int(saved_at and min(saved_at, loss.at) - SAVE_SECONDS)
         # The ids of all jobs that were ever harmed. Slurm purges an ended job after MinJobAge.
         self._causes: set[int] = set()
@@ -163,7 +163,7 @@ class Aftermath:
         return Fate.RAN_TWICE if queued.submit == record.submit or is_requeued_for_it else None
 
     def _has_runaways(self, records: Sequence[Job], queued: Container[int]) -> bool:
-        """Return whether slurmdbd shows a job from before the loss as active that is gone."""
+        """Return whether slurmdbd shows a job from before the loss as active, but it is gone."""
         ids = [job.id for job in records if self._is_void(job.id) and job.state in ACTIVE]
         try:
             now = [*self._lists.records_of(ids[:IDS_AT_ONCE]), *self._lists.active_records()]

@@ -30,17 +30,12 @@ HOST_SETTINGS = ("slurmctldhost", "controlmachine", "controladdr", "backupcontro
 
 
 class ConfError(ValueError):
-    """A ConfError means that slurm.conf or a file that it includes cannot be read.
-
-    The text gives the file, the cause and the remedy.
-    """
+    """slurm.conf or an included file cannot be read. The text gives file, cause and remedy."""
 
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """A Line is the first setting on one line of Slurm's configuration, with its file and
-    number.
-    """
+    """The first setting on one line of Slurm's configuration."""
 
     name: str
     value: str
@@ -52,11 +47,7 @@ class Line:
 
 
 def neighbours_in(settings: Mapping[str, str]) -> dict[Path, str]:
-    """Return the directory SlurmdSpoolDir, mapped to the words by which messages call it.
-
-    Return {} if it is not a full path. That directory belongs to one machine, so it must not lie in
-    a replicated state.
-    """
+    """Return SlurmdSpoolDir as `StatePlace.neighbours`, or {} if it is not a full path."""
     text = settings.get("slurmdspooldir", DEFAULT_SLURMD_SPOOL)
     return {Path(text): f"SlurmdSpoolDir ({Path(text)})"} if is_path(text) else {}
 
@@ -72,13 +63,7 @@ def slurmctld_options(argv: Sequence[str]) -> Iterator[tuple[str, str]]:
 
 
 def conf_of(argv: Sequence[str], environ: Mapping[str, str]) -> Path | None:
-    """Return the slurm.conf that a slurmctld with these arguments and variables reads, or None if
-    unsure.
-
-    That is the file which -f or SLURM_CONF names. Without them, the file is known only for the
-    distribution's slurmctld, and only if exactly one of /etc/slurm/slurm.conf and
-    /etc/slurm-llnl/slurm.conf exists.
-    """
+    """Return the slurm.conf that a slurmctld reads, or None if the path could only be guessed."""
     named = dict(slurmctld_options(argv)).get("f", environ.get("SLURM_CONF", ""))
     if named:
         return Path(named)
@@ -88,10 +73,7 @@ def conf_of(argv: Sequence[str], environ: Mapping[str, str]) -> Path | None:
 
 
 def slurm_settings(conf: Path) -> list[tuple[str, str]]:
-    """Return all names and values in this slurm.conf, in their order. Raises ConfError.
-
-    The names are in lower case.
-    """
+    """Return `SlurmConf.settings` for this slurm.conf. Raises ConfError."""
     return SlurmConf(conf).settings
 
 
@@ -109,14 +91,14 @@ def number_in(settings: Mapping[str, str], name: str, default: int) -> int:
 
 
 class SlurmConf:
-    """A SlurmConf is the content of slurm.conf and of the files that it includes, at one moment."""
+    """The content of slurm.conf and of the files that it includes, at one moment."""
 
     def __init__(self, path: Path) -> None:
-        """Read the slurm.conf at `path`, and all files that it includes. Raises ConfError."""
+        """Read the files. Raises ConfError."""
         self.path = path
-        # `settings` has all names, in lower case, and their values, in the order of the files.
+        # All names, in lower case, and their values, in the order of the files.
         self.settings: list[tuple[str, str]] = []
-        self.values: dict[str, str] = {}  # `values` has the last value of each name.
+        self.values: dict[str, str] = {}  # The last value of each name.
         self._lines: dict[str, list[Line]] = {}
         self._by_file: dict[str, list[tuple[str, str]]] = {}
         self._stamps: dict[Path, tuple[int, int]] = {}
@@ -204,12 +186,10 @@ class SlurmConf:
     def _include(
         self, name: str, parent: Path, number: int, within: tuple[tuple[int, int], ...]
     ) -> None:
-        """Read the file `name`, which line `number` of the file `parent` includes. Raises
-        ConfError.
+        """Read the file `name`, which line `number` of `parent` includes. Raises ConfError.
 
         A relative name is looked up beside slurm.conf, and then beside `parent`, where Slurm looked
-        before 23.02. `within` has the device and the inode of each file whose Include lines lead
-        here.
+        before 23.02.
         """
         line, cluster = f"{parent}, line {number}", self.values.get("clustername", "").lower()
         self._includes += 1
@@ -240,8 +220,7 @@ class SlurmConf:
     def digests(self) -> tuple[tuple[str, str], ...]:
         """Return the name and a checksum of slurm.conf and of each file that it includes.
 
-        The head nodes compare these. A checksum leaves out comments, and the settings that name the
-        controller's machine, such as SlurmctldHost. All files after the tenth share one checksum.
+        The head nodes compare these. A checksum leaves out comments and HOST_SETTINGS.
         """
         kept = {
             name: [one for one in settings if one[0] not in HOST_SETTINGS]

@@ -1,9 +1,7 @@
 """Finds the settings in slurm.conf that work against hadelect, such as a wrong SlurmctldAddr.
 
-For a setting that breaks the pool, a function yields a `Step`: an instruction for the
-administrator, with the lines to write. For a setting that may be on purpose, it yields a sentence
-of advice, which never makes a command refuse. controllers.py handles the lines that name
-controllers.
+A setting that breaks the pool gives a `Step`. A setting that may be on purpose gives a sentence of
+advice, which never makes a command refuse. controllers.py handles the lines that name controllers.
 """
 
 import contextlib
@@ -28,13 +26,7 @@ CLEANED = ("/tmp", "/var/tmp", "/run", "/var/run", "/dev/shm")  # noqa: S108 - N
 
 
 def required_edits(conf: SlurmConf, ip: Ip) -> Iterator[Step]:
-    """Yield an instruction for each setting in slurm.conf that works against the service address
-    `ip`.
-
-    These are a SlurmctldAddr with another address, CommunicationParameters that keep slurmctld from
-    listening at `ip`, and a SlurmctldPrimaryOnProg or SlurmctldPrimaryOffProg whose script contains
-    `ip`.
-    """
+    """Yield a step for each setting in slurm.conf that works against the service address `ip`."""
     if (named := conf.values.get("slurmctldaddr")) and ip not in ips_of(named):
         yield removal_step(conf.lines("slurmctldaddr"), f"commands go there, and not to {ip}")
     yield from _communication(conf, ip)
@@ -44,14 +36,11 @@ def required_edits(conf: SlurmConf, ip: Ip) -> Iterator[Step]:
 
 
 def removal_step(lines: list[Line], because: str) -> Step:
-    """Return the step that tells the administrator to remove these lines of slurm.conf, and why."""
     return Step(f"On every machine, remove {' and '.join(map(str, lines))}: {because}.")
 
 
 def _communication(conf: SlurmConf, ip: Ip) -> Iterator[Step]:
-    """Yield an instruction to correct CommunicationParameters in slurm.conf, if that setting keeps
-    slurmctld from listening at the service address `ip`.
-    """
+    """Yield a step if CommunicationParameters keeps slurmctld from listening at `ip`."""
     name = "communicationparameters"
     harmful = ["NoCtldInAddrAny", *["DisableIPv4"] * (ip.version == 4)]
     causes = [f"with {word}" for word in harmful if conf.has_word(name, word)]
@@ -79,10 +68,7 @@ def _mentions(script: Path, ip: Ip) -> bool:
 
 
 def missing_prerequisites(conf: SlurmConf, environ: Mapping[str, str]) -> Iterator[Step]:
-    """Yield a step if this machine lacks SlurmUser's account, or the key for auth/slurm.
-
-    slurmctld does not start without them.
-    """
+    """Yield a step if slurmctld cannot start here for lack of SlurmUser or auth/slurm's key."""
     for line in conf.lines("slurmuser")[-1:]:
         if account_of(line.value) is None:
             yield Step(f"Make the user of {line} here, with the same uid as on the other machines.")
@@ -95,10 +81,9 @@ def missing_prerequisites(conf: SlurmConf, environ: Mapping[str, str]) -> Iterat
 def parse_errors(
     conf: SlurmConf, program: str, environ: Mapping[str, str], user: str
 ) -> Iterator[Step]:
-    """Yield an instruction to correct slurm.conf if `scontrol` cannot parse that file.
+    """Yield a step if `scontrol` cannot parse slurm.conf.
 
-    Nothing is checked unless `scontrol` is of the same installation as `program`, the path of
-    slurmctld.
+    Nothing is checked unless `scontrol` is of the same installation as the slurmctld `program`.
     """
     # Only Slurm knows all its keywords. With a wrong keyword, even the old slurmctld could not be
     # started again after a failed cut-over.
@@ -118,9 +103,8 @@ def _has_own_auth(conf: SlurmConf) -> bool:
 def timeout_lines(conf: SlurmConf) -> list[str]:
     """Return the lines of slurm.conf that make Slurm's commands wait long enough for a failover.
 
-    They raise MessageTimeout to 30 s, and UnkillableStepTimeout to five times MessageTimeout. A
-    line is left out if its timeout is long enough. Both lines are needed, because before Slurm
-    24.05 the second timeout does not grow with the first.
+    A line is left out if its timeout is long enough. Both lines are needed, because before Slurm
+    24.05 UnkillableStepTimeout does not grow with MessageTimeout.
     """
     present = number_in(conf.values, "messagetimeout", 10)
     unkillable = UNKILLABLE_FACTOR * max(present, MESSAGE_TIMEOUT)
@@ -149,7 +133,6 @@ def is_configless(conf: SlurmConf) -> bool:
 
 
 def configless_advice(conf: SlurmConf, server: str) -> str:
-    """Return the sentence that tells configless nodes to fetch slurm.conf from `server`."""
     port = conf.values.get("slurmctldport", "6817").partition("-")[0]
     return (
         f"configless machines must fetch slurm.conf from {server}, port {port}: name it in"
@@ -172,11 +155,7 @@ def advice_on(conf: SlurmConf) -> Iterator[str]:
 
 
 def doubtful_settings(conf: SlurmConf) -> Iterator[str]:
-    """Yield advice about settings that may harm the pool, but that only the administrator can
-    judge.
-
-    An example is a StateSaveLocation in /tmp, where the system may delete files.
-    """
+    """Yield advice about settings that may harm the pool, which only an administrator can judge."""
     for line in conf.lines(*PRIMARY_PROGRAMS):
         yield f"{line} runs at every move; remove that line if the program moves an address"
     yield from _accounting(conf)
@@ -196,9 +175,7 @@ def doubtful_settings(conf: SlurmConf) -> Iterator[str]:
 
 
 def _accounting(conf: SlurmConf) -> Iterator[str]:
-    """Yield advice if slurm.conf expects slurmdbd on a head node, since hadelect does not move
-    it.
-    """
+    """Yield advice if slurm.conf expects slurmdbd on a head node."""
     if not conf.has_word("accountingstoragetype", "slurmdbd"):
         return
     host = conf.values.get("accountingstoragehost", "localhost")

@@ -25,7 +25,7 @@ UNKNOWN_NAME = "HOSTNAME_OF_"
 
 @dataclass(frozen=True, slots=True)
 class Controller:
-    """A Controller is one SlurmctldHost line: its host names, and the address that clients use.
+    """One SlurmctldHost line: its host names, and the address that clients use.
 
     If the line has several names, any of these machines may be the controller.
     """
@@ -81,18 +81,13 @@ def ips_of(host: str) -> set[Ip]:
 
 
 def own_member(members: Sequence[Address]) -> Address | None:
-    """Return this machine's entry among `members`, or None if it cannot be identified."""
     with contextlib.suppress(Refused):
         return own_entry.find(tuple(members), None, own_entry.this_host())
     return None
 
 
 def in_place_of(conf: SlurmConf, *names: str) -> str:
-    """Return ", in place of LINES" for an instruction that tells the administrator to edit
-    slurm.conf.
-
-    LINES are the present lines that set one of `names`. Return "" if there are none.
-    """
+    """Return ", in place of LINES" with the lines that set one of `names`, or "" if none does."""
     lines = conf.lines(*names)
     return f", in place of {', '.join(map(str, lines))}" if lines else ""
 
@@ -101,7 +96,6 @@ def in_place_of(conf: SlurmConf, *names: str) -> str:
 
 
 def has_only_address(conf: SlurmConf, ip: Ip) -> bool:
-    """Return whether slurm.conf names exactly one controller, and its address is `ip`."""
     controllers = controllers_in(conf)
     return len(controllers) == 1 and ip in ips_of(controllers[0].address)
 
@@ -136,12 +130,10 @@ def moving_controller(conf: SlurmConf, members: Sequence[Address], ip: Ip) -> Co
 
 
 def _name_of(member: Address, me: Address | None, present: Sequence[Controller]) -> str:
-    """Return the short host name of the head node `member`, as a SlurmctldHost line must have it.
+    """Return the short host name of `member`, as a SlurmctldHost line must have it.
 
-    For this machine (`me`), that is its `hostname -s`. For another head node, it is the name in
-    `present`, the controllers that slurm.conf has. Failing that, it is the name in HAD_LIST,
-    provided that HAD_LIST also has this machine under its host name. Otherwise return a placeholder
-    for the administrator to replace.
+    The name in HAD_LIST is trusted only if HAD_LIST also has this machine under its host name. An
+    unknown name becomes a placeholder for the administrator to replace.
     """
     if member == me:
         return own_name()
@@ -196,9 +188,8 @@ def own_controller(members: Sequence[Address]) -> Controller:
 def is_reached_here(address: str, members: Sequence[Address], ip: Ip | None) -> bool:
     """Return whether clients that connect to `address` reach this machine, also without hadelect.
 
-    The answer is False if `address` is the service address `ip`, or belongs to another head node in
-    `members`. Any other address that resolves is presumed to lead here, as the public address of a
-    cloud machine does.
+    Any address that resolves is presumed to lead here, as the public address of a cloud machine
+    does. The exceptions are the service address `ip` and the addresses of other head nodes.
     """
     me, found = own_member(members), ips_of(address)
     others = (one.host for one in members if me is not None and one != me)

@@ -1,6 +1,4 @@
-"""Finds what would keep slurmctld from serving here, even with the same slurm.conf as the
-leader.
-"""
+"""Finds what would keep slurmctld from serving here, even with the leader's slurm.conf."""
 
 import contextlib
 import glob
@@ -42,9 +40,6 @@ def usable_files(conf: SlurmConf) -> Iterator[tuple[str, Path]]:
 
 
 def not_primary_here(conf: SlurmConf) -> Iterator[str]:
-    """Yield a message if slurm.conf would not make slurmctld the primary controller on this
-    host.
-    """
     controllers, short = controllers_in(conf), own_name()
     if controllers and not is_primary_here(controllers):
         yield (
@@ -71,7 +66,7 @@ def unwritable_state(conf: SlurmConf, state: Path) -> Iterator[str]:
 
 
 def locked_out_user(conf: SlurmConf, state: Path) -> int | None:
-    """Return the uid of SlurmUser if that user cannot use a directory of the jobs, or else None."""
+    """Return the uid of SlurmUser if that user cannot use a directory of the jobs."""
     user, buckets = conf.values.get("slurmuser", "root"), _job_directories(state)
     account = account_of(user)
     return account.pw_uid if account and closed_directory(user, buckets) in buckets else None

@@ -13,13 +13,16 @@ NEXT_JOB_ID = re.compile(r"^NEXT_JOB_ID\s*= (\d+)$", re.MULTILINE)
 
 
 class HeaderCheck:
-    """What one slurmctld has said. The header may lag behind that, but only until the next save."""
+    """Remembers the next job ids that one run of slurmctld has named.
+
+    The header may lag behind these ids, but only until the next save.
+    """
 
     def __init__(self, run: Callable[..., ToolResult]) -> None:
         self._run = run
         self._told = 0
-        # An id that slurmctld has given, and when we learned that. The next id that it names is no
-        # such bound, because it leaves out the ids of old jobs.
+        # An id that slurmctld has given, and when we learned that. The next save must reach this
+        # id. It need not reach NEXT_JOB_ID, which skips the ids that old jobs still have.
         self._given: tuple[int, float] | None = None
 
     def agrees(self, path: Path, ids: IdRange) -> bool | None:

@@ -31,8 +31,7 @@ def usual_confs(program: str) -> list[Path]:
 
 
 def default_conf(program: str) -> Path:
-    """Return the slurm.conf that the slurmctld at `program` reads if no option or variable names
-    one.
+    """Return the slurm.conf that this slurmctld reads if no option or variable names one.
 
     For a slurmctld that was built from source, the path of that build is preferred to /etc/slurm,
     where a package may have left a stale file.
@@ -61,13 +60,13 @@ def _built_in_conf(program: str) -> tuple[Path, ...]:
 
 @dataclass(frozen=True, slots=True)
 class UnitSettings:
-    """UnitSettings are the options and variables that slurmctld.service gives to slurmctld.
+    """The options and variables that slurmctld.service gives to slurmctld.
 
-    The unit takes them from /etc/default/slurmctld or /etc/sysconfig/slurmctld. Of the variables
-    that the unit sets in other ways, only those of FOR_INIT are here.
+    The unit takes them from UNIT_FILES. Of the variables that the unit sets in other ways, only
+    those of FOR_INIT are here.
     """
 
-    source: str = ""  # `source` names the files that set anything, for messages.
+    source: str = ""  # The files that set anything, for messages.
     options: tuple[tuple[str, str], ...] = ()  # Each option is a pair of its letter and its value.
     variables: tuple[tuple[str, str], ...] = ()
 
@@ -78,9 +77,7 @@ class UnitSettings:
 
 
 def unit_settings() -> UnitSettings:
-    """Read the options and variables that slurmctld.service gives to slurmctld. Raises
-    SetupError.
-    """
+    """Read the settings of slurmctld.service. Raises SetupError."""
     settings = unit_files.UnitFiles().settings_of("slurmctld.service")
     named = [Path(one.lstrip("-")) for one in unit_files.values_of(settings, "EnvironmentFile")]
     # As in systemd, a file overrides the unit's own lines.

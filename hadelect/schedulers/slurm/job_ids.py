@@ -42,11 +42,7 @@ CLOCKS_APART = 300  # The clocks of two machines differ by at most so many secon
 
 
 def id_range_of(settings: Mapping[str, str]) -> IdRange:
-    """Return the range of job ids that these settings of slurm.conf give.
-
-    The ids run from FirstJobId to below MaxJobId, and then begin again. The result's `margin` is
-    how many ids a start skips after a crash or a failover, because lost jobs may have had them.
-    """
+    """Return the range of job ids, which runs from FirstJobId to below MaxJobId."""
     first = number_in(settings, "firstjobid", 1)
     size = max(1, number_in(settings, "maxjobid", 0x03FF0000) - first)
     age = number_in(settings, "minjobage", 300)  # 0 means that jobs are kept for ever.
@@ -71,24 +67,17 @@ def unknown_format(path: Path) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Planner:
-    """A Planner decides which job ids the next start of slurmctld skips, and finds the lost
-    jobs.
-    """
+    """Decides which job ids the next start of slurmctld skips, and finds the lost jobs."""
 
-    state: Path  # `state` is StateSaveLocation.
+    state: Path  # StateSaveLocation.
     ids: IdRange
     copies: Path  # The scripts of lost jobs are copied to this directory.
-    # If `owner` is set, the repair must give the directories of the jobs back to this uid.
+    # If set, the repair must give the directories of the jobs back to this uid.
     owner: int | None = None
     is_misread: bool = False  # slurmctld has contradicted the header, so the format is unknown.
 
     def plan(self, given: int, *, is_unplanned: bool) -> StartPlan:
-        """Return how to repair the state before slurmctld starts, and which jobs are lost.
-
-        If jobs may be lost, the repair raises the next job id, so that no id is given twice.
-        `given` is the next job id that the members have recorded, or 0. `is_unplanned` means that
-        the state may lack the last changes, as after a crash or a failover. Raises OSError.
-        """
+        """Do the work of `Service.plan_start`. Raises OSError."""
         unfinished = repair.unfinished_saves(self.state)
         path = unfinished.get(self.state / repair.JOB_STATE, self.state / repair.JOB_STATE)
         finish = self._command(0, 0) if unfinished or self.owner is not None else ()
@@ -118,7 +107,7 @@ class Planner:
         return StartPlan(new, self._command(counter.next_id, new), void, self._save(jobs, deadline))
 
     def jobs_among(self, void: tuple[int, int]) -> tuple[LostJob, ...]:
-        """Return the jobs with these ids in a state that was put aside. Raises OSError."""
+        """Return the jobs with these ids in a saved copy. Raises OSError."""
         saved_at = (self.state / repair.JOB_STATE).stat().st_mtime
         found = self._jobs_after(Counter(void[0], saved_at - DAY), self.ids.steps(*void) + 1)
         return self._save(dict(found), math.inf)
@@ -138,8 +127,7 @@ class Planner:
         return (*python, str(self.state), str(old_id), str(new_id), *owner)
 
     def _jobs_after(self, counter: Counter, count: int) -> Iterator[tuple[int, Path]]:
-        """Yield the id and the directory of each job that was submitted after job_state was last
-        saved.
+        """Yield the id and the directory of each job that is newer than the last save.
 
         Only the `count` ids from `counter.next_id` on are searched. After the ids have wrapped
         around, an old job may have such an id. It is left out, because its directory is older than
@@ -155,12 +143,10 @@ class Planner:
                     yield int(digits), bucket / name
 
     def _save(self, jobs: Mapping[int, Path], deadline: float) -> tuple[LostJob, ...]:
-        """Copy the scripts of these lost jobs to the directory `self.copies`, and describe each
-        job.
+        """Copy the scripts of these lost jobs to `self.copies`, and describe each job.
 
-        `jobs` maps each id to the job's directory. At most MOST_NAMED jobs are returned, and the
-        work stops at `deadline`. Scripts that were copied more than 30 days ago are deleted first.
-        If the disk is full, the jobs are returned without scripts.
+        Copies that are older than KEPT_SECONDS are deleted first. If the disk is full, the jobs are
+        returned without scripts.
         """
         with contextlib.suppress(OSError):
             self.copies.mkdir(mode=0o700, exist_ok=True)

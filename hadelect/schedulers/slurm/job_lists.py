@@ -16,7 +16,7 @@ REQUEUED = ("REQUEUED", "PREEMPTED", "NODE_FAIL", "RESIZING")  # Slurm itself ha
 
 @dataclass(frozen=True, slots=True)
 class Job:
-    """One line of either tool. A time is in seconds since 1970, or 0 if there is none."""
+    """One line of `sacct` or `squeue`. A time is in seconds since 1970, or 0 if there is none."""
 
     id: int  # Each task of an array gets an id of its own when it starts.
     name: str  # The id as users know it, such as 19, 19_24 or 19_[25-30].
@@ -51,7 +51,7 @@ class JobLists:
         return list(_jobs(lines, "|", 10))
 
     def ran_between(self, earliest_ago: int, latest_ago: int) -> list[Job]:
-        """Return the records of the jobs that ran at any time between so many seconds ago."""
+        """Return the records of the jobs that ran in this period, which is given in seconds ago."""
         times = (f"--starttime=now-{earliest_ago}", f"--endtime=now-{latest_ago}")
         return self._records("--state=RUNNING", *times)
 

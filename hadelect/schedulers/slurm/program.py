@@ -1,7 +1,4 @@
-"""Answers questions about slurmctld from its options and from slurm.conf.
-
-For example, it says where the state is, and which lines of slurm.conf break the pool.
-"""
+"""Answers questions about slurmctld from its options and from slurm.conf."""
 
 import contextlib
 import os
@@ -25,19 +22,13 @@ from hadelect.schedulers.slurm.installation import usual_confs
 
 
 class Slurmctld(Program):
-    """A Slurmctld answers hadelect's questions about slurmctld, such as where its state is."""
-
     @staticmethod
     def is_called(name: str) -> bool:
         return name == "slurmctld"
 
     @staticmethod
     def foreground_option(name: str) -> str:
-        """Return the option that keeps the program `name` in the foreground: -D for slurmdbd,
-        otherwise "".
-
-        slurmctld should run without -D, because it then survives a failed `scontrol reconfigure`.
-        """
+        """Name no option for slurmctld: without -D it survives a failed `scontrol reconfigure`."""
         return "-D" if name == "slurmdbd" else ""
 
     def state_place(self) -> StatePlace | None:
@@ -66,8 +57,7 @@ class Slurmctld(Program):
                 yield from advice_on(conf)
 
     def conflicts(self, config: Config) -> list[str]:
-        """Return a message for a mistake in slurm.conf, or for each line that does not fit the
-        service address.
+        """Report a mistake in slurm.conf, or each line that does not fit the service address.
 
         The list is empty if it is not certain which slurm.conf slurmctld reads. It is not checked
         here whether SlurmctldHost names this machine.
@@ -85,7 +75,7 @@ class Slurmctld(Program):
         return [" ".join((step.text, *step.commands)) for step in steps]
 
     def _certain_conf(self) -> SlurmConf | None:
-        """Read and return the slurm.conf that this slurmctld reads. Raises ConfError.
+        """Return the slurm.conf that this slurmctld reads. Raises ConfError.
 
         Return None if the file's path could only be guessed or is relative, or if this user may not
         read the file.

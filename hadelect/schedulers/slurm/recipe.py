@@ -34,8 +34,6 @@ WAIT_FOR_SESSIONS = Step(
 
 
 class SlurmRecipe(Recipe):
-    """A SlurmRecipe is the `Recipe` for slurmctld. Its steps say what to change in slurm.conf."""
-
     pool, example = "slurm", "slurm"
     needs_address = True
     unit = "slurmctld"
@@ -43,9 +41,6 @@ class SlurmRecipe(Recipe):
     read_by_init = (*installation.FOR_INIT, *map(str, installation.UNIT_FILES))
 
     def __init__(self, spec: ControlleeSpec | None = None) -> None:
-        """Find slurmctld, and read its slurm.conf and the settings of its unit. Raises
-        SetupError.
-        """
         super().__init__(_program_of(spec), spec)
         self._default = installation.default_conf(self.program)
         self._unit = installation.unit_settings()
@@ -86,10 +81,9 @@ class SlurmRecipe(Recipe):
     def _settings_of_unit(self) -> tuple[list[tuple[str, str]], dict[str, str]]:
         """Return the options and the variables for slurmctld that `init` writes into hadelect.conf.
 
-        The options are those of slurmctld's own unit, without -D, -d, -c and -i. The variables are
-        SLURM_CONF and PATH, each only if Slurm is not at its usual paths. If SLURM_CONF in the
-        administrator's shell names another file than the unit does, that file is used, and there
-        are no options.
+        SLURM_CONF and PATH are set only if Slurm is not at its usual paths. If SLURM_CONF in the
+        administrator's shell names another file than the unit does, that file is used, without the
+        unit's options.
         """
         asked = os.environ.get("SLURM_CONF")
         if asked and not _is_same(Path(asked), self._unit_conf):
@@ -141,13 +135,7 @@ SLURMCTLD_START_GRACE  = 120
         return steps
 
     def hindrances(self, pool: Pool) -> list[Step]:
-        """Return what the administrator must change before `activate` lets hadelect run slurmctld
-        here.
-
-        Examples are a missing SlurmUser account, an error in slurm.conf, and a SlurmctldHost line
-        without the service address. A short MessageTimeout or UnkillableStepTimeout alone gives no
-        step.
-        """
+        """A short MessageTimeout or UnkillableStepTimeout alone is no hindrance."""
         conf, ip = self._conf, _ip_of(pool)
         steps = list(conflicts.missing_prerequisites(conf, self.environ))
         steps += conflicts.parse_errors(conf, self.program, self.environ, self.user)
@@ -182,16 +170,12 @@ SLURMCTLD_START_GRACE  = 120
         return sessions_at(here, self._conf, self.program, self.environ, self.user)
 
     def _names_the_pool(self, ip: Ip) -> bool:
-        """Return whether slurm.conf has only one controller, with this host and the address
-        `ip`.
-        """
+        """Return whether slurm.conf has only one controller, with this host and this address."""
         is_primary = controllers.is_primary_here(controllers_in(self._conf))
         return is_primary and controllers.has_only_address(self._conf, ip)
 
     def _missing_names(self, pool: Pool, ip: Ip) -> Controller | None:
-        """Return a SlurmctldHost line for all head nodes, or None if the present line lacks
-        none.
-        """
+        """Return a SlurmctldHost line for all head nodes, or None if the present line has them."""
         (present,) = controllers_in(self._conf)
         is_short = len(present.names) < len(pool.members) and present.names != ("localhost",)
         if is_short or controllers.UNKNOWN_NAME in str(present):
@@ -201,8 +185,8 @@ SLURMCTLD_START_GRACE  = 120
     def _edit(self, controller: Controller | None) -> list[Step]:
         """Return one step for each file of Slurm's configuration that needs new lines.
 
-        The lines are the SlurmctldHost line `controller`, unless that is None, and a longer value
-        for each timeout that is too short for a failover. Return [] if there is no such line.
+        The lines are `controller`, and a longer value for each timeout that is too short for a
+        failover.
         """
         conf = self._conf
         lines = [*([str(controller)] if controller else []), *conflicts.timeout_lines(conf)]
@@ -219,8 +203,7 @@ SLURMCTLD_START_GRACE  = 120
     def _without_address(self, pool: Pool) -> list[Step]:
         """Return the step that makes this machine the primary controller, or [] if it is already.
 
-        This is for a pool without a service address. Each head node then needs a slurm.conf that
-        names only that head node.
+        Without a service address, each head node needs a slurm.conf that names only that head node.
         """
         if controllers.is_primary_here(controllers_in(self._conf)):
             return []
@@ -232,11 +215,9 @@ SLURMCTLD_START_GRACE  = 120
         return [Step(text, (str(controllers.own_controller(pool.members)),))]
 
     def _old_controllers(self, pool: Pool) -> Iterator[Step]:
-        """Yield an instruction to stop slurmctld on each controller in slurm.conf that is not a
-        head node.
+        """Yield a step that stops slurmctld on each controller that is not a head node.
 
-        For the primary controller, the instruction also copies its state to a head node, if the
-        pool replicates. The administrator must do this by hand, because `activate` reaches only
+        The administrator must stop it and fetch its state by hand, because `activate` reaches only
         members, and finds no state on a witness.
         """
         primary = controllers_in(self._conf)[:1]
@@ -283,11 +264,9 @@ SLURMCTLD_START_GRACE  = 120
     # --- Steps for `deactivate` ---
 
     def _conf_without_pool(self) -> SlurmConf:
-        """Return the slurm.conf that slurmctld reads when its own unit starts it. Raises
-        SetupError.
+        """Return the slurm.conf that slurmctld reads under its own unit. Raises SetupError.
 
-        This may differ from the file that slurmctld reads under hadelect, if SLURMCTLD_ARGS names a
-        file with -f.
+        Under hadelect, SLURMCTLD_ARGS may name another file with -f.
         """
         is_only_ours = "f" in dict(self._options) and self.unit == SlurmRecipe.unit
         if is_only_ours and self._unit_conf.exists():
@@ -321,9 +300,8 @@ SLURMCTLD_START_GRACE  = 120
     def _names_this_machine(conf: SlurmConf, pool: Pool) -> bool:
         """Return whether `conf` lets slurmctld run on this machine without hadelect.
 
-        This machine must be the primary controller, and no controller may be at the service
-        address. If the pool replicates, `conf` must name no backup controller, because that one
-        would start on its own old copy of the state.
+        If the pool replicates, `conf` must name no backup controller, because that controller would
+        start on its own old copy of the state.
         """
         present, ip = controllers_in(conf), _ip_of(pool)
         return (

@@ -22,11 +22,7 @@ TIME_LIMIT = 2**33
 
 
 def unfinished_saves(state: Path) -> dict[Path, Path]:
-    """Return the files in `state` that are missing because slurmctld crashed while it saved them.
-
-    The result maps each missing path, such as job_state, to the file that has its content, such as
-    job_state.new.
-    """
+    """Map each file whose save a crash has interrupted to the file NAME.new with its content."""
     # slurmctld writes job_state.new, links job_state to job_state.old, deletes job_state, and links
     # the new file in its place. After a crash just before that last step, Slurm 25.05 starts
     # without jobs.
@@ -66,11 +62,10 @@ def give_back(state: Path, uid: int) -> None:
 
 
 def _give(name: str, parent: int | None, uid: int, depth: int) -> None:
-    """Make `uid` the owner of the file or directory `name`, with read and write permission.
+    """Make `uid` the owner of `name` and of `depth` levels below it, with the right to write.
 
-    The same is done for `depth` levels below it. `name` is relative to the open directory `parent`,
-    unless that is None. No link is followed, because SlurmUser may have made it. Errors are
-    ignored.
+    `name` is relative to the open directory `parent`, unless that is None. No link is followed,
+    because SlurmUser may have made it. Errors are ignored.
     """
     with contextlib.suppress(OSError), contextlib.ExitStack() as opened:
         fd = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=parent)
@@ -88,9 +83,7 @@ def _give(name: str, parent: int | None, uid: int, depth: int) -> None:
 def repair(state: Path, old_id: int, new_id: int) -> None:
     """Finish slurmctld's interrupted saves in `state`, and change the next job id there.
 
-    If a crash has left a state file only as NAME.new, that file is renamed to NAME. Then the id in
-    job_state is changed from `old_id` to `new_id`, unless both are equal. Raises SystemExit if
-    job_state does not have `old_id`.
+    Raises SystemExit if the id must change, and job_state does not have `old_id`.
     """
     for file, new in unfinished_saves(state).items():
         sys.stdout.write(f"slurmctld was interrupted while it saved {file}: taking {new}\n")

@@ -1,7 +1,6 @@
 """Checks that slurmctld serves its users, and prepares its stops and starts.
 
-HAD uses this file with HAD_SCHEDULER = slurm. docs/admin/slurm.md describes the same behaviour for
-administrators.
+docs/admin/slurm.md describes the same behaviour for administrators.
 """
 
 import contextlib
@@ -70,8 +69,7 @@ CONSENT = "handover --even-if-not-ready --force --reason WHY"
 DEFAULT_OPTIONS = ("SQUEUE_", "SCONTROL_", "SACCT_", "SLURM_CLUSTERS")
 # Without --local, `squeue` waits for every cluster of a federation.
 QUERY = ("squeue", "--local", "--noheader", "--me", "--format=%i")
-# These are names in the result of `facts`. The facts are Slurm's release, the path of each further
-# file that slurm.conf needs, and the digests of slurm.conf and of the files that it includes.
+# Names in the result of `facts`: Slurm's release, and the prefix for a file that slurm.conf needs.
 RELEASE, NEEDS = "release", "needs "
 # A Slurm command says one of these if slurmctld refuses the connection, or is silent.
 NO_ANSWER = re.compile(r"connect failure|timed out|Connection (refused|reset)|Zero Bytes")
@@ -81,10 +79,6 @@ REFUSE = "tcp flags & (syn | ack) == syn reject with tcp reset"
 
 
 class SlurmService(Service):
-    """A SlurmService is the `Service` for slurmctld. It reads slurm.conf, and runs Slurm's
-    tools.
-    """
-
     # slurmctld could be made to ask every node at once, but would end the jobs in a Prolog.
     advice_after_loss = (
         "a job of sbatch that ended in those seconds may stay RUNNING for half an hour: if `sstat"
@@ -94,11 +88,10 @@ class SlurmService(Service):
 
     def __init__(self, config: Callable[[], Config]) -> None:
         super().__init__(config)
-        self._conf: SlurmConf | None = None  # `_conf` is the last slurm.conf that could be read.
-        # `_answered_with` is the slurm.conf with which `squeue` last succeeded.
+        self._conf: SlurmConf | None = None  # The last slurm.conf that could be read.
+        # The slurm.conf with which `squeue` last succeeded.
         self._answered_with: SlurmConf | None = None
-        # `_has_served` is True once the slurmctld that this member started last has answered.
-        self._has_served = False
+        self._has_served = False  # The slurmctld that this member started last has answered.
         self._has_failed = False  # The last `squeue` that has ended got no answer.
         # The ctimes of slurmctld and squeue, and the release that they had then.
         self._installed: tuple[list[int], str] = ([], "")
@@ -124,9 +117,7 @@ class SlurmService(Service):
         return next(filter(Path.exists, places), places[0])
 
     def _read_conf(self) -> SlurmConf:
-        """Return slurm.conf, and read it again first if it has changed. Raises OSError,
-        ValueError.
-        """
+        """Return slurm.conf, read again if it has changed. Raises OSError or ValueError."""
         path, conf = self._conf_path(), self._conf
         if conf is None or conf.path != path or conf.has_changed():
             conf = self._conf = SlurmConf(path)
@@ -175,9 +166,8 @@ class SlurmService(Service):
     # --- Are users served? ---
 
     def ask(self, *, leads: bool) -> Answer:
-        """Query slurmctld with `squeue`. The outcome is DONE if slurmctld has answered.
+        """Query slurmctld with `squeue`.
 
-        It is UNKNOWN if a restart would not help, as when munge is broken, and otherwise FAILED.
         `scontrol ping` would not do, because it passes on a slurmctld whose jobs are locked for
         ever.
         """
@@ -217,16 +207,6 @@ class SlurmService(Service):
 
     def obstacles(self, *, leads: bool, in_doubt: bool) -> list[Obstacle]:
         """Return the faults of this machine that would keep slurmctld from serving users.
-
-        `leads` is True if this member is the leader. `in_doubt` is False if slurmctld has just
-        answered this member. Each of these faults makes a standby not ready:
-
-        - The unit slurmctld.service is enabled. On a witness, nothing else is checked.
-        - The installed release cannot read the state.
-        - SlurmUser cannot write into the state directory.
-        - slurm.conf does not make this machine the primary controller.
-        - The disk of the state is full or read-only. A nearly full disk is only a warning.
-        - Slurm rejects slurm.conf, or munge does not work. Both are checked only if `in_doubt`.
 
         A leader hands over because of munge, and because of the disk unless many accepted jobs are
         only in slurmctld's memory. It hands over because it is not the primary controller only if
@@ -278,7 +258,7 @@ class SlurmService(Service):
         return list(disk_obstacles(state, sum(one.stat().st_size for one in state.glob("*_state"))))
 
     def _unsaved_jobs(self, conf: SlurmConf, disk: list[Obstacle]) -> str:
-        """Say so if the faults of the `disk` would make a stop lose more jobs than a crash."""
+        """Return a warning if the `disk` would make a stop lose more jobs than a crash, or ""."""
         counter = (
             self.counter() if any(it.severity is Severity.CANNOT_SAVE for it in disk) else None
         )
@@ -302,10 +282,7 @@ class SlurmService(Service):
         return why and f"slurmctld cannot start with {self._conf_path()} ({why}); correct the file"
 
     def _munge(self, conf: SlurmConf | None) -> Iterator[Obstacle]:
-        """Yield a fault if Slurm uses munge, and munge cannot make a credential here.
-
-        The fault makes a leader hand over, and keeps a planned move away from a standby.
-        """
+        """Yield a fault if Slurm uses munge, and munge cannot make a credential here."""
         values, tool = conf.values if conf else {}, find_tool("munge", self._program.argv[0])
         if tool is None or "munge" not in values.get("authtype", "munge"):
             return
@@ -322,12 +299,7 @@ class SlurmService(Service):
             )
 
     def facts(self, *, leads: bool) -> Facts:
-        """Return (name, value) pairs that describe Slurm here, for the comparison with the leader.
-
-        They are Slurm's release, checksums of slurm.conf and its included files, and the paths of
-        other files that slurmctld needs, such as gres.conf. On the leader (`leads`), the release is
-        the one that was started, even if another one has been installed since.
-        """
+        """Return Slurm's release, the checksums of its configuration, and the `usable_files`."""
         conf = self._last_conf() if leads else self._conf_or_none()
         name = self._running_release() if leads and self.pid else self._installed_release()
         release = ((RELEASE, name),) if name else ()

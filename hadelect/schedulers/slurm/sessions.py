@@ -28,7 +28,8 @@ FOR_COMMANDS = re.compile(
     r"|auth(type|info)|credtype|hashplugin|tls(type|parameters)|selecttype"
 )
 COLUMNS = "BatchFlag:|,JobID:|,UserName:|,AllocNodes:|"
-# An option before the script may have a value. A word after the script may be mistaken for one.
+# An option before the script may have a value, so all words are searched. An argument of the script
+# may therefore be mistaken for an option of sbatch.
 WAITS = re.compile(r"\s(--wait|-[HOQsv]*W[HOQsv]*)(\s|$)")
 
 Tool = Callable[..., ToolResult]
@@ -37,7 +38,7 @@ Tool = Callable[..., ToolResult]
 def sessions_at(
     here: Controller, conf: SlurmConf, program: str, environ: Mapping[str, str], user: str
 ) -> list[str]:
-    """Return words for each session, or [] if no slurmctld listens here. Raises SetupError."""
+    """Describe each session, or return [] if no slurmctld listens here. Raises SetupError."""
     port = conf.values.get("slurmctldport", "6817").partition("-")[0]
     if port not in map(str, listening_ports()):
         return []

@@ -27,14 +27,11 @@ NEW_PLACE = "/var/spool/slurmctld"
 
 
 def state_of(conf: SlurmConf) -> Path:
-    """Return StateSaveLocation, or Slurm's default if slurm.conf does not set it."""
     return Path(conf.values.get("statesavelocation", DEFAULT_STATE))
 
 
 def files_of_others(conf: SlurmConf) -> dict[Path, str]:
-    """Return the paths that must not lie in a replicated state, each with a description for
-    messages.
-    """
+    """Return the paths that must not lie in a replicated state, with descriptions for messages."""
     named = (line for name in FILES_OF_SLURMD for line in conf.lines(name)[-1:])
     found = neighbours_in(conf.values)
     found |= {Path(one.value): f"{one.name} ({one.value})" for one in named if is_path(one.value)}

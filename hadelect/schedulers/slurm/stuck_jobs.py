@@ -56,7 +56,8 @@ def stuck_jobs(
         if job.name not in ending and (_waits_for(job, ending) or _broken(job, (), causes))
     ]:
         ending.update(name for job in more for name in _names(job))
-    # To a dependency, a cancelled job is the same as a failed one. So only these lose their result.
+    # To a dependency, a cancelled job is the same as a failed one. So `scancel` changes the result
+    # only for the jobs that have completed.
     belied = ending & completed
     for job in pending:
         # A requeued job gets a new time of submission.
@@ -96,7 +97,7 @@ def _is_needed(job: Job, needed: set[str]) -> bool:
 
 
 def _broken(job: Job, ending: Container[str], causes: Container[int]) -> list[tuple[str, str]]:
-    """Return the conditions that have failed, or will fail when the jobs in `ending` are cancelled.
+    """Return the conditions that have failed, or will fail once the jobs in `ending` are cancelled.
 
     The list is empty unless the loss is why `job` waits for ever.
     """

@@ -1,4 +1,4 @@
-"""This package supports TORQUE's pbs_server."""
+"""Support for TORQUE's pbs_server."""
 
 from hadelect.schedulers.interface import Module
 from hadelect.schedulers.torque.program import PbsServer

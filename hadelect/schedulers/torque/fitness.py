@@ -55,21 +55,15 @@ def _is_genuine(name: str, process: Path) -> bool:
 
 
 class Daemons:
-    """A Daemons object watches the daemons that pbs_server needs: trqauthd, and one that starts
-    jobs.
-    """
+    """Watches the daemons that pbs_server needs: trqauthd, and one that starts jobs."""
 
     def __init__(self) -> None:
         self._running: Mapping[str, str] = {}
-        # `_last_starter` is the last daemon that was seen to start jobs here since HAD started.
+        # The last daemon that was seen to start jobs here since HAD started.
         self._last_starter = ""
 
     def running(self) -> Mapping[str, str]:
-        """Return the pids of trqauthd and of pbs_sched, Maui or Moab, by name, for those that run
-        now.
-
-        All of /proc is searched only if a daemon is missing among the pids of the last call.
-        """
+        """Return `running_daemons`, but search all of /proc only if a daemon is missing."""
         running = running_daemons(self._running.values())
         if AUTHORIZER not in running or len(running) < 2:
             running = running_daemons()
@@ -79,11 +73,9 @@ class Daemons:
     def obstacles(self, *, leads: bool) -> Iterator[Obstacle]:
         """Yield a fault if trqauthd, or the daemon that starts jobs, does not run on this machine.
 
-        The fault makes a leader hand over, and keeps a planned move away from a standby. The daemon
-        that starts jobs, such as pbs_sched, may be on another host. So it is expected only if it
-        was seen here before, or if its unit is enabled here.
-
-        A leader without such a daemon stays despite trqauthd, because other hosts have their own.
+        The daemon that starts jobs may be on another host. So it is expected only if it was seen
+        here before, or if its unit is enabled here. A leader without such a daemon stays even if
+        its trqauthd is down, because the other hosts have their own trqauthd.
         """
         running = self.running()
         enabled = (
@@ -108,12 +100,7 @@ def starter_among(names: Iterable[str]) -> str:
 
 
 def missing_daemon(daemon: str, harm: str, other_daemon: str = "") -> Obstacle:
-    """Return the fault that `daemon` does not run, with the advice to restart it.
-
-    The fault makes a leader hand over, and keeps a planned move away from a standby. `harm` is the
-    consequence for the message, such as "no job starts". `other_daemon` must be restarted, too,
-    unless it is "".
-    """
+    """Return the fault that `daemon` does not run, with the advice to restart both daemons."""
     units = f"{daemon} {other_daemon}".strip()
     text = f"{daemon} does not run, so {harm} there; run `systemctl restart {units}`"
     return Obstacle(Severity.UNABLE, text, FaultName.TORQUE_DAEMON_DOWN)
@@ -129,23 +116,16 @@ def name_of(ip: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """A Destination says whether the hosts in the file server_name lead clients to this machine.
+    """Where the hosts in the file server_name lead TORQUE's clients."""
 
-    If they lead to the service address, it also has the host name of that address.
-    """
-
-    # `is_here` means that clients would find a pbs_server on this machine. In doubt it is True.
-    is_here: bool
-    # `address_name` is the name of the service address if clients go there, and otherwise "".
-    address_name: str = ""
+    is_here: bool  # Clients would find a pbs_server on this machine. True in doubt.
+    address_name: str = ""  # The name of the service address if clients go there, or else "".
 
 
 @functools.lru_cache(maxsize=1)
 def destination_of(servers: tuple[str, ...], service_ip: str, _period: int) -> Destination:
-    """Return whether TORQUE's clients would find a pbs_server on this machine.
+    """Return where `servers`, the entries of the file server_name, lead TORQUE's clients.
 
-    `servers` are the entries of the file server_name, where clients look for pbs_server. If one
-    resolves to the service address `service_ip`, the result also has the host name of that address.
     The result is cached. Pass a new `_period` to have the names resolved again.
     """
     hosts = set(map(host_in, servers))

@@ -6,7 +6,7 @@ lose jobs.
 
 1. Before a start that may lack the last jobs, the next id is raised above all ids that may have
    been given. TORQUE has no limit on jobs from which to derive that distance, so it is a fixed
-   10,000 ids (MARGIN).
+   MARGIN.
 2. The ids that lost jobs may have had are reported as "void". A copy may have the serverdb that was
    saved for a job, and lack that job. So the void ids begin after the last job that the state has,
    or whose end is in the accounting log.
@@ -43,7 +43,7 @@ KEPT_SECONDS = 30 * 86_400  # Our copies of the scripts are deleted after this t
 # On a slow disk, the search for lost jobs must not delay the start for longer than this.
 NAMING_SECONDS = 5.0
 NUMBER = re.compile(r"\d+")
-# This matches the accounting record of a job that has ended, or was deleted or aborted.
+# The accounting record of a job that has ended, or was deleted or aborted.
 ENDED = re.compile(rb"^[^;\n]*;[EDA];(\d+)", re.MULTILINE)
 QUEUED = re.compile(rb"^[^;\n]*;Q;(\d+)", re.MULTILINE)
 OWNER = re.compile(r"<Job_Owner\b[^>]*>([^<@]+)")
@@ -53,7 +53,7 @@ DIRECTORY = re.compile(r"<init_work_dir\b[^>]*>([^<]+)|PBS_O_WORKDIR=([^<,\n]+)"
 def later(one: int, other: int) -> int:
     """Return the one of two job ids that TORQUE gives later. 0 stands for no id.
 
-    A very low id is later than a very high one, because the ids begin again after 100 million.
+    A very low id is later than a very high one, because the ids begin again after IDS.
     """
     low, high = sorted((one, other))
     has_begun_again = low > 0 and high < IDS and high - low > IDS - IDS // 10
@@ -88,34 +88,22 @@ def unknown_format(state: Path) -> str:
 
 @dataclass(slots=True)
 class JobFiles:
-    """JobFiles holds the job ids that were found in the state, grouped by the files that each job
-    has.
+    """The job ids in the state, by the files that each job has. An array has only one id."""
 
-    `whole` has the jobs with an intact job file, `damaged` those whose job file is cut off, and
-    `scripts` those with a script. All tasks of an array have one id.
-    """
-
-    whole: set[int] = field(default_factory=set)
-    damaged: dict[int, Path] = field(default_factory=dict)
+    whole: set[int] = field(default_factory=set)  # The job file is intact.
+    damaged: dict[int, Path] = field(default_factory=dict)  # The job file is cut off.
     scripts: dict[int, Path] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
 class Planner:
-    """A Planner decides which job ids the next start of pbs_server skips, and finds the lost
-    jobs.
-    """
+    """Decides which job ids the next start of pbs_server skips, and finds the lost jobs."""
 
-    state: Path  # `state` is the directory server_priv.
+    state: Path  # The directory server_priv.
     copies: Path  # The scripts of lost jobs are copied to this directory.
 
     def plan(self, given: int, *, is_unplanned: bool) -> StartPlan:
-        """Return how to repair the state before pbs_server starts, and which jobs are lost.
-
-        If jobs may be lost, the repair raises the next job id, so that no id is given twice.
-        `given` is the next job id that the members have recorded, or 0. `is_unplanned` means that
-        the state may lack the last changes, as after a crash or a failover. Raises OSError.
-        """
+        """Do the work of `Service.plan_start`. Raises OSError."""
         deadline, files = time.monotonic() + NAMING_SECONDS, list(repair.job_files(self.state))
         finish = self._command(0, 0) if any(one.name.endswith(COPY) for one in files) else ()
         if not (self.state / SERVERDB).exists():
@@ -153,13 +141,10 @@ class Planner:
     def _classify(
         self, files: Iterable[tuple[int, os.DirEntry[str]]], counter: Counter, deadline: float
     ) -> JobFiles:
-        """Sort the jobs in `files` into those with an intact job file, a damaged one, or a recent
-        script.
+        """Sort the jobs into those with an intact job file, a damaged one, or a recent script.
 
-        `files` has a job id with each file of the state. Only a recent job file is read to see
-        whether it is damaged. A file is recent unless it is more than 60 s older than
-        `counter.saved_at`, the last save of serverdb. After `deadline`, the remaining job files are
-        taken for intact.
+        Only a recent job file (RECENT_SECONDS) is read to see whether it is damaged. After
+        `deadline`, the remaining job files are taken for intact.
         """
         by_id, mended = JobFiles(), set[Path | None]()
         for number, entry in sorted(files, key=lambda file: -file[0]):
@@ -181,12 +166,11 @@ class Planner:
         return by_id
 
     def _ended(self, whole: set[int], deadline: float) -> set[int] | None:
-        """Return the ids of the jobs whose end is in the newest accounting logs, or None if none
-        can be read.
+        """Return the ids of the jobs whose end is in the accounting logs, or None without logs.
 
         Each day has its own log, and the newest is read first. The search stops at `deadline`, or
-        after a log in which a job was queued that has ended or is still in the state. `whole` has
-        the ids of the jobs whose files in the state are intact.
+        after a log in which a job was queued that has ended or is in `whole`. A log that cannot be
+        read gives None, too.
         """
         logs = sorted((self.state / "accounting").glob("[0-9]" * 8), reverse=True)
         ended = set[int]()
@@ -214,12 +198,10 @@ class Planner:
         return self._lost_jobs(set(by_id.scripts), by_id, deadline)
 
     def _lost_jobs(self, lost: set[int], by_id: JobFiles, deadline: float) -> tuple[LostJob, ...]:
-        """Copy the scripts of the jobs `lost` to the directory `self.copies`, and describe each
-        job.
+        """Copy the scripts of these lost jobs to `self.copies`, and describe each job.
 
-        `by_id` has the paths of their files. At most MOST_NAMED jobs are returned, and the work
-        stops a second after `deadline`. Scripts that were copied more than 30 days ago are deleted
-        first. If the disk is full, the jobs are returned without scripts.
+        Copies that are older than KEPT_SECONDS are deleted first. If the disk is full, the jobs are
+        returned without scripts.
         """
         with contextlib.suppress(OSError):
             self.copies.mkdir(mode=0o700, exist_ok=True)

@@ -27,15 +27,7 @@ REMEDY = (
 
 
 class Nodes:
-    """A Nodes object tracks which compute nodes report to pbs_server.
-
-    On a standby, it also checks whether their pbs_mom accepts connections from this head node.
-    """
-
     def __init__(self, run: Callable[..., ToolResult]) -> None:
-        """Begin without any known node. `run` is the function that runs one of TORQUE's
-        commands.
-        """
         self._run = run
         # The names of at most SAMPLE nodes that report to pbs_server.
         self._reporting: list[str] = []
@@ -45,9 +37,8 @@ class Nodes:
     def refresh(self, *server: str) -> None:
         """Ask `pbsnodes` which compute nodes report to pbs_server, and remember the answer.
 
-        `server` has the options that choose the pbs_server, such as `-s localhost:15001`. While
-        some nodes report, `pbsnodes` is run only every 30 s. Offline nodes are ignored, because
-        they need not report.
+        `server` has the options that choose the pbs_server, such as `-s localhost:15001`. Offline
+        nodes are ignored, because they need not report.
         """
         if self._reporting and time.monotonic() - self._listed_at < AGAIN_SECONDS:
             return
@@ -63,9 +54,9 @@ class Nodes:
             self._silent_since = self._listed_at
 
     def silence_obstacles(self) -> Iterator[Obstacle]:
-        """Yield a fault if no compute node has reported to pbs_server for 55 s.
+        """Yield a fault if no compute node has reported to pbs_server for SILENT_SECONDS.
 
-        The fault degrades the pool. The leader does not hand over, because all nodes may be off.
+        The leader does not hand over, because all nodes may be off.
         """
         since = self._silent_since
         if since is not None and time.monotonic() - since > SILENT_SECONDS:
@@ -73,12 +64,7 @@ class Nodes:
             yield Obstacle(Severity.NOT_READY, text, FaultName.NODES_REFUSE)
 
     def refusal_obstacles(self, *, in_doubt: bool) -> Iterator[Obstacle]:
-        """Yield a fault if the compute nodes refuse connections from this standby.
-
-        The fault makes the standby not ready, and keeps a planned move away from it. Up to three
-        nodes are asked with `momctl`, and all of them must refuse. After a good result, they are
-        not asked again for 30 s. `in_doubt` forces a new check, as before a planned move.
-        """
+        """Yield a fault if the compute nodes refuse connections from this standby."""
         nodes = self._reporting
         if not nodes or (not in_doubt and time.monotonic() - self._accepted_at < AGAIN_SECONDS):
             return

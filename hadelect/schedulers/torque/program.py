@@ -1,7 +1,4 @@
-"""Answers questions about pbs_server from its options and from the file server_name.
-
-For example, it says where the state is, and at which hosts clients look for pbs_server.
-"""
+"""Answers questions about pbs_server from its options and from the file server_name."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise
@@ -16,10 +13,6 @@ FOREGROUND = {"pbs_server": "-D", "pbs_server.bin": "-D", "pbs_sched": "-D", "ma
 
 
 class PbsServer(Program):
-    """A PbsServer answers hadelect's questions about TORQUE's pbs_server, such as where its state
-    is.
-    """
-
     wrapper = "pbs-server"  # This script is in deploy/pbs, for the pools of earlier releases.
 
     @staticmethod

@@ -40,8 +40,6 @@ RESTART_PBS_SCHED = (
 
 
 class TorqueRecipe(Recipe):
-    """A TorqueRecipe is the `Recipe` for pbs_server. It reads the file server_name."""
-
     pool, example = "pbs", "pbs"
     unit = "pbs_server"
 
@@ -105,12 +103,9 @@ PBS_SERVER_START_GRACE  = 120
         ]
 
     def hindrances(self, pool: Pool) -> list[Step]:
-        """Return what the administrator must change before `activate` lets hadelect run pbs_server
-        here.
+        """Check the file server_name, and that root at the service address may start jobs.
 
-        The file server_name must say where pbs_server will be. Root at the service address must be
-        among the managers or operators of pbs_server, or no job starts. That second point is
-        checked only on the machine where pbs_server runs.
+        The second point is checked only on the machine where pbs_server runs.
         """
         steps = self._server_name_of_heads(pool)
         if pool.address and (name := name_of(str(pool.address.interface.ip))):
@@ -167,11 +162,9 @@ PBS_SERVER_START_GRACE  = 120
         return f"echo {','.join(host + self._port for host in hosts)} > {self._quoted(SERVER_NAME)}"
 
     def _server_name_of_heads(self, pool: Pool) -> list[Step]:
-        """Return the instruction to correct the file server_name on the head nodes, or [] if it is
-        right.
+        """Return the step that corrects the file server_name, or [] if that file is right.
 
-        That file tells TORQUE's programs where pbs_server is. Another name for the right address is
-        accepted.
+        Another name for the right address is accepted.
         """
         wanted, named = self._wanted_servers(pool), list(map(host_in, self._servers))
         found = resolve_within_limit([*wanted, *named])

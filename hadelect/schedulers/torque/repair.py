@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 SERVERDB = "serverdb"
-# These are the suffixes of a job's files. COPY is the temporary file of a save.
+# The suffixes of a job's files. COPY is the temporary file of a save.
 JOB, ARRAY, COPY, SCRIPT = ".JB", ".TA", ".JC", ".SC"
 NEXT_ID = re.compile(rb"\A<server_db>\s.*?<nextjobid>(\d+)</nextjobid>", re.DOTALL)
 BOTH_IDS = re.compile(rb"(<(?:nextjobid|next_job_number)>)\d+")
@@ -34,7 +34,7 @@ def is_whole(job: bytes) -> bool:
 
 
 def is_cut(job: bytes) -> bool:
-    """Return whether this content of a job's file is damaged. Another format than XML is not."""
+    """Return whether this content of a job's file is cut-off XML, or has nothing but zeros."""
     return not is_whole(job) and (job.startswith(b"<") or not job.strip(b"\0"))
 
 
@@ -84,10 +84,7 @@ def set_aside(path: Path) -> None:
 
 
 def skip_ids(state: Path, old_id: int, new_id: int) -> None:
-    """Change the next job id in serverdb from `old_id` to `new_id`.
-
-    Raises SystemExit if serverdb does not have `old_id`.
-    """
+    """Change the next job id in serverdb. Raises SystemExit if that id is not `old_id`."""
     path = state / SERVERDB
     content, new = path.read_bytes(), path.with_name(f"{SERVERDB}.new")
     if next_id_in(content) != old_id:
@@ -102,11 +99,7 @@ def skip_ids(state: Path, old_id: int, new_id: int) -> None:
 
 
 def repair(state: Path, old_id: int, new_id: int) -> None:
-    """Change the next job id in serverdb from `old_id` to `new_id`, and recover half-saved jobs.
-
-    A job is half-saved if a crash of pbs_server has left it only in a temporary `.JC` file. Such
-    jobs are recovered even if the id cannot be changed.
-    """
+    """Change the next job id, and finish the interrupted saves even if that change fails."""
     try:
         if old_id != new_id:
             skip_ids(state, old_id, new_id)

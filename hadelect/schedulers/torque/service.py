@@ -1,7 +1,6 @@
 """Checks that pbs_server serves its users, stops it with `qterm`, and prepares its starts.
 
-HAD uses this file with HAD_SCHEDULER = torque. docs/admin/torque.md describes the same behaviour
-for administrators.
+docs/admin/torque.md describes the same behaviour for administrators.
 """
 
 import contextlib
@@ -46,7 +45,7 @@ NAMES_SECONDS = 60.0  # The hosts of server_name are resolved again after this t
 TCP_SECONDS = {"tcp_timeout": 300, "tcp_incoming_timeout": 600}  # `qstat` omits some defaults.
 PROMPT_CYCLE_SECONDS = 60  # With a longer scheduler_iteration, jobs may wait long after a start.
 LOST_JOBS = "lost-jobs"  # This directory in HAD_STATE_DIR gets the scripts of lost jobs.
-# RELEASE and STARTER are names in the result of `facts`. NOT_INSTALLED is a value of RELEASE.
+# Two names in the result of `facts`, and the release of a pbs_server that is missing.
 RELEASE, STARTER, NOT_INSTALLED = "release", "starter", "none"
 REFUSED = re.compile(r"errno=111\b")
 # A command says one of these if pbs_server refuses the connection, or is silent.
@@ -58,21 +57,15 @@ SETTING = re.compile(r"^\s+(\w+) = (.*)$", re.MULTILINE)
 
 
 class TorqueService(Service):
-    """A TorqueService is the `Service` for pbs_server. It asks with `qstat`, and stops with
-    `qterm`.
-    """
-
     def __init__(self, config: Callable[[], Config]) -> None:
         super().__init__(config)
         self._daemons = Daemons()
-        # `_release` has the inode and ctime of pbs_server's file, and the release of that file.
+        # The inode and ctime of pbs_server's file, and the release of that file.
         self._release = ((0, 0), "")
         self._begin_run()
 
     def _begin_run(self) -> None:
-        """Forget what was learned from the last pbs_server here, such as its settings and its
-        nodes.
-        """
+        """Forget what was learned from the last pbs_server here."""
         self._has_served = False
         self._settings: dict[str, str] = {}
         self._nodes = Nodes(self._run)
@@ -101,21 +94,16 @@ class TorqueService(Service):
             return []
 
     def _own_server(self) -> str:
-        """Return the server name, such as `localhost:15001`, that reaches only this member's
-        pbs_server.
-        """
+        """Return a name such as `localhost:15001` that reaches only this member's pbs_server."""
         named = option_in(self._program.argv, "p") or next(iter(self._servers()), "")
         port = re.search(r"(?:^|:)(\d+)$", named)
         return f"localhost:{port[1]}" if port else "localhost"
 
     def _run(self, tool: str, *words: str, seconds: float = TOOL_SECONDS) -> ToolResult:
-        """Run one of TORQUE's commands for at most `seconds`, and return its result.
+        """Run one of TORQUE's commands as PBS_SERVER_USER, who may own the command.
 
-        In the result, `output` has stdout and then stderr. `complaint`, the line for error
-        messages, is the last line that does not say "Unknown error", because TORQUE's commands
-        often print the real cause before that.
-
-        The command runs as PBS_SERVER_USER if that is set, because that user may own the command.
+        In the result, `output` has stdout and then stderr. `complaint` is the last line that does
+        not say "Unknown error", because TORQUE's commands often print the real cause before that.
         """
         program = self._program
         argv = (find_tool(tool, program.argv[0]) or tool, *words)
@@ -128,13 +116,7 @@ class TorqueService(Service):
     # --- Are users served? ---
 
     def ask(self, *, leads: bool) -> Answer:
-        """Query pbs_server with `qstat`, and return whether it serves users.
-
-        The outcome is DONE if pbs_server answers. It is FAILED if pbs_server is silent, or refuses
-        jobs after a SIGTERM. It is UNKNOWN if `qstat` fails for another reason, as when trqauthd is
-        down. The leader (`leads`) asks its own pbs_server. The other members find the server as
-        users do.
-        """
+        """The leader asks its own pbs_server. The other members find the server as users do."""
         ran = self._stat_of_own_server() if leads else self._stat()
         settings = dict(SETTING.findall(ran.output.replace("\n\t", "")))
         if ran.code != 0 or "server_state" not in settings:
@@ -164,11 +146,9 @@ class TorqueService(Service):
         return self._run("qstat", f"0{server}", seconds=self._patience).code is None
 
     def _stat_of_own_server(self) -> ToolResult:
-        """Run `qstat -B -f` for this member's pbs_server, and wait up to 30 s for a new one to
-        listen.
+        """Run `qstat -B -f` for this member's pbs_server, and wait for a new one to listen.
 
-        Without this wait the first probe would always fail, and the next probe comes only after 40
-        s.
+        Without this wait the first probe would always fail, and the next probe comes much later.
         """
         deadline = time.monotonic() + LISTEN_SECONDS
         while True:
@@ -188,7 +168,7 @@ class TorqueService(Service):
         return Answer(Outcome.FAILED if is_silent else Outcome.UNKNOWN, because)
 
     def patience(self) -> float:
-        """Return how long pbs_server waits for a silent node or client, perhaps with a lock."""
+        """Return how long pbs_server waits for a silent node or client, maybe holding a lock."""
         return max(self._number(name) or default for name, default in TCP_SECONDS.items())
 
     def _number(self, setting: str) -> int:
@@ -219,12 +199,7 @@ class TorqueService(Service):
         return fitness.destination_of(tuple(self._servers()), ip, period)
 
     def _unknown_to_clients(self, severity: Severity) -> Iterator[Obstacle]:
-        """Yield a fault if the hosts in the file server_name would not lead clients to this
-        machine.
-
-        The fault gets `severity`, which decides, for example, whether a planned move to this
-        machine is refused.
-        """
+        """Yield a fault if the file server_name would not lead clients to this machine."""
         if not self._destination().is_here:
             yield Obstacle(
                 severity,
@@ -237,8 +212,8 @@ class TorqueService(Service):
         """Yield a fault if pbs_server refuses the daemon that starts jobs, such as pbs_sched.
 
         That happens if root at the service address is neither a manager nor an operator of
-        pbs_server. The fault degrades the pool. The leader does not hand over, because the next
-        leader would have the same managers.
+        pbs_server. The leader does not hand over, because the next leader would have the same
+        managers.
         """
         name = self._destination().address_name if self._settings else ""
         starter = fitness.starter_among(self._daemons.running())
@@ -271,12 +246,6 @@ class TorqueService(Service):
             )
 
     def facts(self, *, leads: bool) -> Facts:
-        """Return (name, value) pairs that describe TORQUE here, for the comparison with the leader.
-
-        They are TORQUE's release, the hosts in the file server_name, and the name of the daemon
-        that starts jobs. On the leader (`leads`), the release is the one that runs, even if another
-        one has been installed since.
-        """
         # An upgrade under a running pbs_server does not change the format that it writes.
         running = self._settings.get("pbs_version", "") if leads else ""
         found = {
@@ -330,9 +299,6 @@ class TorqueService(Service):
 
     def shut_down(self) -> bool:
         """Stop pbs_server with `qterm -t quick`.
-
-        Return False, which asks for another attempt, if `qterm` has failed although trqauthd runs.
-        Otherwise return True.
 
         After SIGTERM alone, pbs_server would refuse new jobs, and go on until no job runs. A
         wrapper script cannot run `qterm`, because trqauthd refuses a client in the PID namespace of
