@@ -36,15 +36,17 @@ from hadelect.config.model import Address, Config
 from hadelect.core.texts import pool_name
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import promise_in_words
-from hadelect.runtime import refused_start, stand_in
-from hadelect.runtime.exits import BUG, CONFIGURATION, bug_in, end, refuse, to_stderr
-from hadelect.runtime.member import Member, MemberDeps
-from hadelect.runtime.net.ports import PortError
-from hadelect.runtime.startup_checks import Arguments, Prepared, UsageError, parse, prepare
-from hadelect.runtime.supervisor_client import SupervisorClient
+from hadelect.had import stand_in
+from hadelect.had.member import Member, MemberDeps
+from hadelect.had.supervision.client import SupervisorClient
+from hadelect.net.ports import PortError
+from hadelect.startup.arguments import Arguments, UsageError, parse
+from hadelect.startup.startup_checks import Prepared, prepare
+from hadelect.state_dir import refused_start
 from hadelect.supervisor import child_process
 from hadelect.supervisor.death_watch import LifeMutex
 from hadelect.supervisor.linux import Notifier
+from hadelect.system.exits import BUG, CONFIGURATION, bug_in, end, refuse, to_stderr
 
 PASSING = LOST = 75  # EX_TEMPFAIL: no name server answers, or the supervisor is gone.
 # A clean stop is abandoned after this time, plus the time limits of the scheduler's stop and of the

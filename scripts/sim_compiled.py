@@ -132,7 +132,7 @@ def {name}(self) -> {returns}:
 
 
 def is_compiled(file: Path) -> bool:
-    """Not what the simulated operator needs of the runtime, to read `status`."""
+    """Not what the simulated operator needs of the daemon, to read `status`."""
     is_hot = file.is_relative_to("hadelect/core") or file.is_relative_to("tests")
     return is_hot and file.name not in INTERPRETED
 

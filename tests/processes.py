@@ -2,7 +2,7 @@
 
 Whole pools are in other places, one for each kind of test:
 
-- members in one process, with real sockets: runtime/members.py
+- members in one process, with real sockets: had/members.py
 - members on hosts of their own, judged by the schedulers' journal: e2e/lab.py, also for the benches
 - members on loopback: hadelect/demo/pool.py
 - one supervisor with a stand-in for its daemon: supervisor/harness.py

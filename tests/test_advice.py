@@ -9,7 +9,7 @@ import pytest
 from hadelect.cli.main import COMMANDS
 from hadelect.core.texts import pool_name
 from hadelect.core.texts.log_events import Kind, logged
-from hadelect.runtime.admin.http import web_page
+from hadelect.web.server import web_page
 from tests.processes import ROOT
 
 WORDS = {name for name, value in vars(pool_name).items() if isinstance(value, pool_name.Word)}

@@ -9,7 +9,7 @@ from grafana_foundation_sdk.cog.encoder import JSONEncoder
 from grafana_foundation_sdk.cog.plugins import register_default_plugins
 from grafana_foundation_sdk.models.dashboard import Dashboard
 
-from hadelect.runtime.telemetry.metrics import Metrics
+from hadelect.had.telemetry.metrics import Metrics
 
 DASHBOARD = Path(__file__).parents[1] / "deploy" / "grafana" / "hadelect.json"
 

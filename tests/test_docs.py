@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 from prometheus_client import CollectorRegistry
 
+from hadelect.had.telemetry.metrics import Metrics
 from hadelect.replication.metrics import Metrics as ReplicationMetrics
-from hadelect.runtime.telemetry.metrics import Metrics
 
 ROOT = Path(__file__).parents[1]
 LINK = re.compile(r"\]\(([^)#\s]*)(?:#([^)\s]*))?\)")

@@ -29,9 +29,9 @@ FOREIGN = {
         "|[Tt]imed? out|Connection reset|End of File",
     },
     "cli/targets.py": {"too long"},  # Python
-    "runtime/admin/commands.py": {"failed to connect"},  # gRPC
+    "had/admin/commands.py": {"failed to connect"},  # gRPC
     "faults/notices.py": {"no leader: no member that is reachable is fit"},  # Release 0.2.0
-    "runtime/net/transport.py": {  # gRPC
+    "net/transport.py": {  # gRPC
         *("failed to connect", "handshake failed", "socket closed", "Internal error from Core"),
     },
 }
@@ -106,7 +106,7 @@ SCRIPT_READS = re.compile(
 
 
 def test_the_web_page_reads_no_sentences():
-    page = (ROOT / "hadelect/runtime/admin/web_page.html").read_text()
+    page = (ROOT / "hadelect/web/web_page.html").read_text()
     assert set(SCRIPT_READS.findall(page)) == PAGE_READS
 
 

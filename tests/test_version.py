@@ -10,8 +10,8 @@ import pytest
 from packaging.version import Version
 
 from hadelect.config.model import Config
-from hadelect.runtime import member
-from tests.runtime.members import led, pool_of, until
+from hadelect.had import member
+from tests.had.members import led, pool_of, until
 
 ROOT = Path(__file__).parent.parent
 RELEASE = "0.5.0"

@@ -39,10 +39,6 @@ from hadelect.pb.control_pb2 import (
     StatusReply,
     StatusRequest,
 )
-from hadelect.runtime import activation, refused_start
-from hadelect.runtime.activation import Activation, Stage
-from hadelect.runtime.admin import unfinished_restore
-from hadelect.runtime.config_checks import INIT_CHECKS
 from hadelect.schedulers.recipe import Check, SetupError, Step
 from hadelect.schedulers.unit_files import UnitFiles
 from hadelect.setup import dependents, steps
@@ -59,6 +55,9 @@ from hadelect.setup.dependents import Advice
 from hadelect.setup.own_scheduler import POLL_SECONDS, OwnScheduler
 from hadelect.setup.sessions import Sessions
 from hadelect.setup.site_settings import advice_on_units
+from hadelect.startup.config_checks import INIT_CHECKS
+from hadelect.state_dir import activation, refused_start, unfinished_restore
+from hadelect.state_dir.activation import Activation, Stage
 
 
 @dataclass(slots=True)

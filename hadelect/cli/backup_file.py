@@ -15,9 +15,9 @@ import grpc.aio
 from hadelect.cli.client import reason_of
 from hadelect.cli.output import Exit, Failure
 from hadelect.core.texts.pool_name import REPLICATION_UNIT
+from hadelect.had.admin.restore import is_unknown_call
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
-from hadelect.runtime.admin.restore import is_unknown_call
 
 SECONDS = 3600.0  # A command that hangs must not keep a version on the daemon's disk for ever.
 REQUEST_BYTES = 120 << 10  # The daemon takes no message above 128 KiB.

@@ -26,14 +26,13 @@ from hadelect.cli.replication import SOCKET
 from hadelect.cli.status import console
 from hadelect.cli.tables import Table
 from hadelect.cli.targets import check_socket, own_entry_of, pool_of
-from hadelect.config.errors import printable
 from hadelect.config.model import Address, PoolView, TlsSpec
 from hadelect.config.parser import read_file
 from hadelect.config.places import conf_of
 from hadelect.core.texts import pool_name
 from hadelect.core.texts.pool_name import HADELECT
+from hadelect.net.tls import DAY, WARNED
 from hadelect.pb.control_pb2 import ReloadRequest
-from hadelect.runtime.net.tls import DAY, WARNED
 from hadelect.schedulers.recipe import SetupError, Step
 from hadelect.setup.carried_file import CarriedFile, Purpose, read_carried_file
 from hadelect.setup.certificates import (
@@ -56,6 +55,7 @@ from hadelect.setup.installation import own_entry_among
 from hadelect.setup.layout import Layout, identity_files
 from hadelect.setup.pool import entry_of, with_value
 from hadelect.setup.steps import carry
+from hadelect.system.text import printable
 
 days_option = click.option(
     "--days",

@@ -16,7 +16,7 @@ from hadelect.cli.options import ConfigSource, LazyGroup, config_options, format
 from hadelect.cli.output import counted, end_as_plugin
 from hadelect.cli.pool_option import CONFIG
 from hadelect.config import commands
-from hadelect.config.errors import ConfigError, in_full, printable
+from hadelect.config.errors import ConfigError, in_full
 from hadelect.config.load import load, load_pool
 from hadelect.config.model import Address, Config, failover_bound, survives
 from hadelect.config.own_entry import is_loopback
@@ -24,10 +24,11 @@ from hadelect.config.service_address import ips_of
 from hadelect.config.shared_place import place_advice
 from hadelect.core.frozen import replace as changed
 from hadelect.core.texts.sentences import promise_in_words
-from hadelect.runtime.config_checks import CHECKS, Check, Refusal, Subject, findings
-from hadelect.runtime.membership import rules_of
 from hadelect.schedulers.table import advice_on
+from hadelect.startup.config_checks import CHECKS, Check, Refusal, Subject, findings
+from hadelect.state_dir.membership import rules_of
 from hadelect.supervisor.linux import lacks
+from hadelect.system.text import printable
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,7 +34,6 @@ from hadelect.cli.targets import (
     require_same_pool,
     status_json,
 )
-from hadelect.config.errors import printable
 from hadelect.config.model import Address, PoolView, TlsSpec
 from hadelect.config.values import address
 from hadelect.core.fault_names import FaultName
@@ -44,8 +43,9 @@ from hadelect.faults.notices import hold_warning, notices_of, put_notices
 from hadelect.faults.rows import LEADER, UNREACHABLE
 from hadelect.pb.control_pb2 import MemberStatus, Notice, StatusReply, StatusRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
-from hadelect.runtime import refused_start
-from hadelect.runtime.threads import in_a_daemon_thread
+from hadelect.state_dir import refused_start
+from hadelect.system.text import printable
+from hadelect.system.threads import in_a_daemon_thread
 
 LOCAL_SECONDS = 0.3  # A healthy local member answers in milliseconds.
 POOL_SECONDS = 1.0  # With LOCAL_SECONDS and the start of Python, an answer takes at most 2 s.
@@ -205,7 +205,7 @@ async def _fetch_status(
     member: str, where: tuple[str, int], names: list[str]
 ) -> StatusReply | NoAnswer:
     """Fetch a status by HTTP. It must come from one of `names`, unless that list is empty."""
-    from hadelect.runtime.admin.status_json import reply_in  # noqa: PLC0415 - rarely needed
+    from hadelect.status.status_json import reply_in  # noqa: PLC0415 - rarely needed
 
     try:
         async with asyncio.timeout(POOL_SECONDS):

@@ -1,6 +1,6 @@
 """Moves the scheduler to each head node in turn, and back to the first leader: `hadelect drill`.
 
-The members' part is in runtime/admin/drill.py. It moves the scheduler back if this command dies.
+The members' part is in had/admin/drill.py. It moves the scheduler back if this command dies.
 
 A head node fails only by a fault of its own. If anything else ends its trial, such as a colleague's
 `pause` or a leader that cannot hand over, the drill ends without a verdict on that head node.

@@ -126,8 +126,8 @@ def reset(source: ConfigSource, port: int | None) -> None:
     """Make this member use the list of members in its hadelect.conf. Raises Failure."""
     from hadelect.config.errors import ConfigError  # noqa: PLC0415 - no start needs it
     from hadelect.config.load import load  # noqa: PLC0415 - no start needs it
-    from hadelect.runtime import membership  # noqa: PLC0415 - no start needs it
-    from hadelect.runtime.store import StoreError  # noqa: PLC0415 - no start needs it
+    from hadelect.state_dir import membership  # noqa: PLC0415 - no start needs it
+    from hadelect.state_dir.record_file import StoreError  # noqa: PLC0415 - no start needs it
 
     try:
         config = load(source.path, source.settings, port=port, member=source.member)
@@ -136,7 +136,7 @@ def reset(source: ConfigSource, port: int | None) -> None:
         code = Exit.TEMPORARY if error.passing else Exit.CONFIG
         raise Failure("\n".join(error.lines), code) from error
     except StoreError as error:
-        from hadelect.runtime.startup_checks import is_passing  # noqa: PLC0415 - It loads gRPC.
+        from hadelect.startup.startup_checks import is_passing  # noqa: PLC0415 - It loads gRPC.
 
         raise Failure(str(error), Exit.TEMPORARY if is_passing(error) else Exit.CONFIG) from error
     for warning in warnings:

@@ -8,9 +8,9 @@ import textwrap
 
 import click
 
-from hadelect.config.errors import printable
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT, REPLICATION_UNIT
 from hadelect.faults.explanations import explanations, groups
+from hadelect.system.text import printable
 
 WIDEST = 100
 LINK = re.compile(r"\[([^]]*)\]\(([^)#]*)#?([^)]*)\)")

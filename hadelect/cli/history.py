@@ -34,12 +34,12 @@ from hadelect.config.model import PoolView
 from hadelect.config.values import address
 from hadelect.core.texts.sentences import position
 from hadelect.faults.rows import RUNNING
+from hadelect.history.history_file import FILE, Excerpt, for_anybody, for_operator
+from hadelect.history.history_file import entry_of as change_of
+from hadelect.history.leaders import Answers, in_order
+from hadelect.history.milestones import Milestone, Source, milestone_of
 from hadelect.pb.control_pb2 import HistoryReply, HistoryRequest, StatusReply, StatusRequest
-from hadelect.runtime.clock import seconds_of
-from hadelect.runtime.telemetry.history import FILE, Excerpt, for_anybody, for_operator
-from hadelect.runtime.telemetry.history import entry_of as change_of
-from hadelect.runtime.telemetry.leaders import Answers, in_order
-from hadelect.runtime.telemetry.milestones import Milestone, Source, milestone_of
+from hadelect.system.clock import seconds_of
 
 FOLLOW_SECONDS = 0.5  # How often --follow looks for new lines.
 ANSWER_SECONDS = 2.0  # A member has this long to send one piece of its history.

@@ -24,7 +24,6 @@ from hadelect.config.places import conf_of
 from hadelect.config.replication import daemons_of
 from hadelect.config.values import Settings
 from hadelect.core.texts import pool_name
-from hadelect.runtime.config_checks import INIT_CHECKS
 from hadelect.schedulers.recipe import SetupError, Step
 from hadelect.schedulers.table import NAMES, recipe_named
 from hadelect.setup.carried_file import read_carried_file
@@ -34,6 +33,7 @@ from hadelect.setup.installation import Installation, first_machine, other_machi
 from hadelect.setup.layout import Layout
 from hadelect.setup.other_pools import ports_for
 from hadelect.setup.pool import HAD_PORT, entry_of, has_port, settings_in
+from hadelect.startup.config_checks import INIT_CHECKS
 
 UNITS = "etc/systemd/system"
 CORRECT_FIRST = Step(

@@ -11,8 +11,8 @@ from hadelect.cli.options import ConfigSource, reason_option
 from hadelect.cli.targets import pool_to_change
 from hadelect.config.model import PoolView
 from hadelect.config.shared_place import is_private, unmounted
+from hadelect.had.lock_file import LockDirectory
 from hadelect.pb.control_pb2 import CommandReply
-from hadelect.runtime.lock_file import LockDirectory
 
 
 @click.group()

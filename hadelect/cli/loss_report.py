@@ -9,9 +9,9 @@ from typing import Any
 
 from hadelect.cli.history import Entry
 from hadelect.core.texts.log_events import Kind
-from hadelect.runtime.clock import stamp_at
-from hadelect.runtime.service.ledger import MENTIONED_SECONDS
-from hadelect.runtime.telemetry.milestones import event_of
+from hadelect.history.milestones import event_of
+from hadelect.state_dir.ledger import MENTIONED_SECONDS
+from hadelect.system.clock import stamp_at
 
 Loss = dict[str, Any]
 Job = dict[str, Any]

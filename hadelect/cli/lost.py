@@ -13,7 +13,7 @@ from hadelect.cli.options import TIME_HELP, ConfigSource, Time, config_options, 
 from hadelect.cli.output import counted, print_line, print_wrapped
 from hadelect.cli.targets import pool_to_ask
 from hadelect.core.texts.log_events import Kind, logged
-from hadelect.runtime.telemetry.milestones import event_of
+from hadelect.history.milestones import event_of
 
 HEADINGS = {
     "jobs": "lost, and must be submitted again",

@@ -47,7 +47,7 @@ from hadelect.cli.status import console
 from hadelect.cli.tables import Table
 from hadelect.cli.targets import entry_named, loaded, pool_of, pool_to_change
 from hadelect.config import values
-from hadelect.config.errors import Refused, printable
+from hadelect.config.errors import Refused
 from hadelect.config.load import load_lease
 from hadelect.config.model import Address, PoolView
 from hadelect.core.frozen import replace as changed
@@ -63,7 +63,8 @@ from hadelect.pb.control_pb2 import (
     StatusReply,
     StatusRequest,
 )
-from hadelect.runtime.admin.status import file_difference
+from hadelect.status.reply import file_difference
+from hadelect.system.text import printable
 
 STATUS_SECONDS = 10.0
 NEWCOMER_SECONDS = 3.0  # A new member has this long to answer one request.

@@ -26,7 +26,6 @@ from hadelect.cli.history import HistoryUnreadable, RemoteHistory
 from hadelect.cli.options import TIME_HELP, ConfigSource, Time, config_options, format_option
 from hadelect.cli.output import Exit, Failure, end_as_plugin, print_line
 from hadelect.cli.targets import loaded, pool_of
-from hadelect.config.errors import printable
 from hadelect.config.load import load_monitor
 from hadelect.config.model import MonitorSpec, PoolView
 from hadelect.core.frozen import replace
@@ -34,6 +33,8 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.faults.finder import faults_of
 from hadelect.faults.notices import hold_warning
 from hadelect.faults.rows import RUNNING
+from hadelect.history.history_file import Excerpt, entry_of
+from hadelect.history.milestones import Milestone, Source, milestone_of
 from hadelect.monitor import memory as remembering
 from hadelect.monitor.failures import (
     CLOCKS_APART,
@@ -46,9 +47,8 @@ from hadelect.monitor.failures import Failure as Found
 from hadelect.monitor.memory import DAY, Known, Memory, Reading
 from hadelect.pb.control_pb2 import HistoryReply, MemberStatus
 from hadelect.replication.files.disk import NewerError
-from hadelect.runtime.clock import seconds_of, stamp_at, stamp_of
-from hadelect.runtime.telemetry.history import Excerpt, entry_of
-from hadelect.runtime.telemetry.milestones import Milestone, Source, milestone_of
+from hadelect.system.clock import seconds_of, stamp_at, stamp_of
+from hadelect.system.text import printable
 
 MOST_AT_ONCE = 100  # One announcement has at most this many failures. The next run sends the rest.
 MOST_JUDGED = 10_000  # Only this many of the newest events are judged, which takes about a second.

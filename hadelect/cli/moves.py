@@ -13,16 +13,10 @@ from hadelect.cli.output import age
 from hadelect.core.frozen import replace
 from hadelect.core.texts.sentences import without_operator
 from hadelect.core.vocabulary import Cause
-from hadelect.runtime.clock import stamp_at
-from hadelect.runtime.telemetry.leaders import (
-    Answers,
-    Span,
-    leaderships,
-    reason_for,
-    scheduler_runs,
-)
-from hadelect.runtime.telemetry.milestones import Mark, Milestone
-from hadelect.runtime.telemetry.splits import Split, splits
+from hadelect.history.leaders import Answers, Span, leaderships, reason_for, scheduler_runs
+from hadelect.history.milestones import Mark, Milestone
+from hadelect.history.splits import Split, splits
+from hadelect.system.clock import stamp_at
 
 Move = dict[str, Any]
 

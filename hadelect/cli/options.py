@@ -141,7 +141,7 @@ class Time(click.ParamType[str]):
         found = parse_time(value, datetime.now(UTC))
         if found is None:
             self.fail(f"{value!r} is no time; write {TIME_HELP}", param, ctx)
-        from hadelect.runtime.clock import stamp  # noqa: PLC0415 - `had` does not wait for it
+        from hadelect.system.clock import stamp  # noqa: PLC0415 - `had` does not wait for it
 
         return stamp(found)
 

@@ -155,6 +155,6 @@ def close_stdout() -> None:
 
 
 def _printable(text: str) -> str:
-    from hadelect.config.errors import printable  # noqa: PLC0415 - It is slow to import.
+    from hadelect.system.text import printable  # noqa: PLC0415 - It is slow to import.
 
     return printable(text)

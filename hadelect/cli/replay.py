@@ -31,8 +31,8 @@ from hadelect.core.record import (
 )
 from hadelect.core.texts.sentences import happening, line
 from hadelect.core.vocabulary import Millis, public_name
-from hadelect.runtime.clock import stamp
-from hadelect.runtime.telemetry.recorder import DIRECTORY, Flight, Unreadable, files_in
+from hadelect.had.telemetry.recorder import DIRECTORY, Flight, Unreadable, files_in
+from hadelect.system.clock import stamp
 
 # All builds up to 438c4c2 have this version number, with different cores.
 AMBIGUOUS_VERSION = "0.1.0"

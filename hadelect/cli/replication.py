@@ -46,17 +46,17 @@ from hadelect.cli.targets import (
     pool_to_change,
     require_same_pool,
 )
-from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
 from hadelect.core.fault_names import FaultName
 from hadelect.core.queries import lag_in_words
 from hadelect.core.texts.pool_name import REPLICATION_UNIT
 from hadelect.faults.copies import copy_faults
+from hadelect.had.admin.restore import is_unknown_call
+from hadelect.had.admin.restored_ids import NEW_POOL, OPTION
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.control_pb2 import CommandReply, RestoreStateRequest, StatusReply, StatusRequest
 from hadelect.pb.replication_pb2_grpc import StateStub
-from hadelect.runtime.admin.restore import is_unknown_call
-from hadelect.runtime.admin.restored_ids import NEW_POOL, OPTION
+from hadelect.system.text import printable
 
 ANSWER_SECONDS = 5.0
 COMMAND_SECONDS = 600.0  # A restore copies a whole state.

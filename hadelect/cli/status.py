@@ -35,7 +35,6 @@ from hadelect.cli.options import ConfigSource, config_options, format_option
 from hadelect.cli.output import Exit, Failure, age, counted
 from hadelect.cli.tables import Table
 from hadelect.cli.targets import own_entry_of, pool_to_ask
-from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
 from hadelect.config.values import address
 from hadelect.core.queries import UNKNOWN_LAG_SECONDS
@@ -46,9 +45,10 @@ from hadelect.faults.finder import scheduler_state, scheduler_words
 from hadelect.faults.health import Health, TakesOver, Verdict, judge_pool, standbys
 from hadelect.faults.rows import RUNNING, UNREACHABLE, leaders
 from hadelect.pb.control_pb2 import ExplainReply, ExplainRequest, MemberStatus, StatusReply
-from hadelect.runtime.admin.explanation import explain_dict
-from hadelect.runtime.admin.status_json import status_dict
-from hadelect.runtime.clock import seconds_of, stamp_of
+from hadelect.status.explanation import explain_dict
+from hadelect.status.status_json import status_dict
+from hadelect.system.clock import seconds_of, stamp_of
+from hadelect.system.text import printable
 
 STALE_SECONDS = 3.0
 REFRESHES = 2  # `--watch` redraws the screen this often in a second.

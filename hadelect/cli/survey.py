@@ -12,10 +12,10 @@ from hadelect.config.values import address
 from hadelect.core.vocabulary import Arbitration
 from hadelect.faults.rows import LEADER, RUNNING
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply, StatusRequest
-from hadelect.runtime import activation
-from hadelect.runtime.activation import Stage
 from hadelect.setup.cutover import Survey, Voter
 from hadelect.setup.own_scheduler import OwnScheduler
+from hadelect.state_dir import activation
+from hadelect.state_dir.activation import Stage
 
 ANSWER_SECONDS = 5.0
 

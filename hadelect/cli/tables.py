@@ -16,7 +16,7 @@ from rich.console import Console, ConsoleOptions, RenderResult
 from rich.text import Text
 
 from hadelect.cli.output import line_spans
-from hadelect.config.errors import printable
+from hadelect.system.text import printable
 
 Row = Mapping[str, str | Text]  # The keys of a row are the names of the columns.
 

@@ -10,11 +10,12 @@ from typing import Any, ParamSpec, TypeVar
 
 from hadelect.cli.options import ConfigSource
 from hadelect.cli.output import Exit, Failure, print_line
-from hadelect.config.errors import ConfigError, Refused, printable
+from hadelect.config.errors import ConfigError, Refused
 from hadelect.config.load import load_in_spite_of_errors, load_pool
 from hadelect.config.model import Address, PoolView
 from hadelect.config.own_entry import find, this_host
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
+from hadelect.system.text import printable
 
 P = ParamSpec("P")
 T = TypeVar("T")

@@ -1,7 +1,7 @@
 """The configuration as one frozen object.
 
 Code outside this package never sees the configuration's text, the environment or a default. All
-times are in seconds. `rules_of` in runtime/membership.py converts them for the core.
+times are in seconds. `rules_of` in state_dir/membership.py converts them for the core.
 """
 
 from ipaddress import IPv4Interface, IPv6Interface
@@ -87,7 +87,7 @@ class CheckSpec:
     failures: int = 3  # After so many failures in a row, the scheduler is restarted.
     timeout: float = MODULE_PROBE_SECONDS  # For each request of HAD_SCHEDULER's probe.
     # HAD_SCHEDULER is set, and the administrator has neither set a probe nor tuned it. Failed
-    # probes then restart nothing: runtime/service/hangs.py decides that.
+    # probes then restart nothing: had/service/hangs.py decides that.
     is_built_in: bool = False
 
 

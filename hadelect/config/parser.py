@@ -15,9 +15,10 @@ from enum import Enum
 from pathlib import Path
 
 from hadelect.config import places, schema
-from hadelect.config.errors import ConfigError, Finding, Place, Refused, printable
+from hadelect.config.errors import ConfigError, Finding, Place, Refused
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.texts import pool_name
+from hadelect.system.text import printable
 
 # --- Names, their definitions, and the value of `$(NAME)` ---
 #

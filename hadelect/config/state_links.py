@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from pathlib import Path
 
-from hadelect.config.errors import printable
 from hadelect.config.mounts import file_system_of, mounts_within
 from hadelect.config.shared_place import CLUSTER
+from hadelect.system.text import printable
 
 MOST_NAMED = 3
 # The other head nodes probably see the same files there.

@@ -1,6 +1,6 @@
-"""The effects: everything that the core can ask the runtime to do.
+"""The effects: everything that the core can ask the daemon to do.
 
-If an effect takes time, the runtime reports its end with an event.
+If an effect takes time, the daemon reports its end with an event.
 """
 
 from collections.abc import Iterable
@@ -31,7 +31,7 @@ class Send:
 
 @frozen_struct
 class SendDatagram:
-    """Sends a message by UDP. For a Probe, the runtime also opens a new connection to the peer."""
+    """Sends a message by UDP. For a Probe, the daemon also opens a new connection to the peer."""
 
     to: Name
     message: Probe | ProbeReply
@@ -156,7 +156,7 @@ class Run:
     """Starts a hook, a probe, the fence command, or a request to the replication daemon.
 
     An ActionFinished with the same `id` reports the result. If a reload has removed the hook
-    meanwhile, the runtime reports the hook as done, so that it cannot prevent a start.
+    meanwhile, the daemon reports the hook as done, so that it cannot prevent a start.
     """
 
     id: int
@@ -234,7 +234,7 @@ Effect = (
 
 
 class EffectHandler(Protocol):
-    """Implemented by runtime/driver.py, and by daemon.py and small.py in tests/simulator."""
+    """Implemented by had/driver.py, and by daemon.py and small.py in tests/simulator."""
 
     def send(self, effect: Send) -> None: ...
     def send_datagram(self, effect: SendDatagram) -> None: ...

@@ -32,7 +32,7 @@ class Tick:
 class Received:
     """A message from a peer has arrived.
 
-    The runtime has already checked the pool, the sender and (except in a Hello) the sender's
+    The daemon has already checked the pool, the sender and (except in a Hello) the sender's
     settings.
     """
 
@@ -42,7 +42,7 @@ class Received:
 
 @frozen_struct
 class PeerRefused:
-    """The runtime has refused a connection with `sender`.
+    """The daemon has refused a connection with `sender`.
 
     For example, that HAD has another mode or list of members, uses our own name, or speaks another
     protocol. In mode lock, this event also reports that the lock file cannot be used. `sender` is
@@ -134,7 +134,7 @@ class ServiceChanged:
 
 @frozen_struct
 class ServiceLogged:
-    """An event for the log and the history, from the runtime's checks of the scheduler."""
+    """An event for the log and the history, from the daemon's checks of the scheduler."""
 
     event: LogEvent
     warning: bool = False

@@ -1,6 +1,6 @@
 """The entry points of the core.
 
-The runtime calls `boot` once, `step` for every event, and `wake_at` to learn when the next Tick is
+The daemon calls `boot` once, `step` for every event, and `wake_at` to learn when the next Tick is
 due.
 
 1. Before a leader handles an event, it checks that its lease has not ended.
@@ -363,7 +363,7 @@ def on_persisted(rules: Rules, state: Draft, written: Persisted) -> None:
 
 
 def on_peer_refused(rules: Rules, state: Draft, refused: PeerRefused) -> None:
-    """Mark a peer that the runtime has refused as incompatible, and log the reason if it is new.
+    """Mark a peer that the daemon has refused as incompatible, and log the reason if it is new.
 
     If both that peer and this member lead, this member may have to step down.
     """
@@ -755,7 +755,7 @@ def tick_leader(rules: Rules, state: Draft) -> None:
 
 
 def wake_at(own: Rules, state: State) -> Millis:
-    """Return when the runtime must send the next Tick. A time in the past means at once."""
+    """Return when the daemon must send the next Tick. A time in the past means at once."""
     rules = pool_config.rules_in_force(own, state)
     if state.quit_serial:
         return NEVER

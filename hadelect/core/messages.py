@@ -1,8 +1,8 @@
-"""The messages between members. `runtime/net/wire.py` encodes them.
+"""The messages between members. `net/wire.py` encodes them.
 
 Every `sent_at` is a time on the clock of the member that asked. A receiver only sends it back, and
 does not calculate with it. Every message travels in an envelope (pool, sender, protocol version,
-identity digest, config digest) that the runtime checks. From an incompatible peer, only the Hello
+identity digest, config digest) that the daemon checks. From an incompatible peer, only the Hello
 is read.
 """
 

@@ -552,7 +552,7 @@ class Draft(State, frozen=False):
         return Decision(State(*astuple(self)[:-1]), self.effects)
 
     def do(self, *effects: Effect) -> None:
-        """Add effects, which the runtime carries out in this order after the step."""
+        """Add effects, which the daemon carries out in this order after the step."""
         self.effects += effects
 
     def send(self, peers: Iterable[Name], message: Message) -> None:

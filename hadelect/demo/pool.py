@@ -26,7 +26,7 @@ from typing import Self
 from hadelect.cli.output import Exit, Failure
 from hadelect.demo import toy_scheduler
 from hadelect.demo.journal import Blow
-from hadelect.runtime.telemetry.history import FILE, excerpt
+from hadelect.history.history_file import FILE, excerpt
 
 EXIT_SECONDS = 10.0  # A member whose supervisor got a signal exits within this time.
 END_SECONDS = 8.0  # A stop by SIGTERM takes milliseconds. After this time, SIGKILL follows.

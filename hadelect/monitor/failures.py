@@ -22,9 +22,9 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Cause
 from hadelect.faults.fault import Effect, Fault
 from hadelect.faults.health import HEADLINES
-from hadelect.runtime.telemetry.leaders import PROVEN, Answers, Span, in_order, scheduler_runs
-from hadelect.runtime.telemetry.milestones import Mark, Milestone
-from hadelect.runtime.telemetry.splits import Split, splits
+from hadelect.history.leaders import PROVEN, Answers, Span, in_order, scheduler_runs
+from hadelect.history.milestones import Mark, Milestone
+from hadelect.history.splits import Split, splits
 
 # --- All failures ---
 

@@ -20,10 +20,10 @@ import msgspec
 
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.texts.pool_name import HADELECT
+from hadelect.history.milestones import Milestone
 from hadelect.monitor.failures import Failure, What, is_renamed
 from hadelect.replication.files.disk import check_format
 from hadelect.replication.store.json_files import write
-from hadelect.runtime.telemetry.milestones import Milestone
 
 # The version of the file's format. It rises when an existing key changes its meaning.
 FORMAT = 1

@@ -30,16 +30,16 @@ from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.replication import policy
 from hadelect.core.texts import pool_name
+from hadelect.net.ports import PortError
 from hadelect.replication.daemon import turns
 from hadelect.replication.daemon.daemon import DIRECTORY, Daemon, MemberDeps, Prepared, prepare
 from hadelect.replication.files.disk import EmptyStateError, LockedError, StoreError
-from hadelect.runtime.exits import BUG, CONFIGURATION, bug_in, end, refuse, to_stderr
-from hadelect.runtime.net.ports import PortError
-from hadelect.runtime.stand_in import HAD_PID
-from hadelect.runtime.startup_checks import Arguments, UsageError, is_passing, parse
 from hadelect.schedulers.table import habits_of
+from hadelect.startup.arguments import HAD_PID, Arguments, UsageError, parse
+from hadelect.startup.startup_checks import is_passing
 from hadelect.supervisor.child_process import raise_fd_limit
 from hadelect.supervisor.linux import Notifier
+from hadelect.system.exits import BUG, CONFIGURATION, bug_in, end, refuse, to_stderr
 
 # EX_TEMPFAIL, for example if no name server answers, if a disk is full, or if a scheduler runs.
 TRANSIENT = 75

@@ -18,7 +18,7 @@ from prometheus_client import (
 from hadelect import __version__
 from hadelect.core.replication.versions import Replica
 from hadelect.core.vocabulary import Name
-from hadelect.runtime.net.tls import NEVER
+from hadelect.net.tls import NEVER
 
 WORK_BUCKETS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300)
 LAG_BUCKETS = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5)

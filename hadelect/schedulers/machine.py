@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from hadelect.config.errors import printable
 from hadelect.core.fault_names import FaultName
 from hadelect.schedulers.recipe import SYSTEM_PATH
 from hadelect.schedulers.service import Obstacle, Severity
+from hadelect.system.text import printable
 
 MB = 1024 * 1024
 # A disk is full unless it has room for one save and for a margin, which lets a planned move end.

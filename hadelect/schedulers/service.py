@@ -12,7 +12,7 @@ HAD_SCHEDULER selects the subclass. Its methods answer these questions:
 | What must be repaired after an unplanned end? | `plan_start`, `clean_up` |
 | Which jobs were lost? | `plan_start`, `lost_in`, `note_loss`, `survey` |
 
-The callers are in runtime/service/. These rules hold for all methods but the constructor,
+The callers are in had/service/. These rules hold for all methods but the constructor,
 `environment` and `later_id`:
 
 1. Each call runs in a separate thread, so a method may block without delaying a heartbeat.
@@ -208,7 +208,7 @@ class Service(ABC):
            failure. If a head node gets no DONE for 25 s, the pool is degraded. If only one standby
            gets no DONE, that standby is not ready. If only the leader gets DONE, and two other
            members do not, the leader hands over.
-           FAILED on the leader is one of the signs of a hang (runtime/service/hangs.py). UNKNOWN
+           FAILED on the leader is one of the signs of a hang (had/service/hangs.py). UNKNOWN
            never causes a restart.
         2. Unless <X>_CHECK is set, the leader calls it as its probe, by default every 40 s. FAILED
            probes cause a restart only if the administrator has set one of the probe's limits.

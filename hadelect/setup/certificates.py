@@ -19,7 +19,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from hadelect.config.values import is_literal
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.runtime.net.tls import KeyPair, TlsError, admits, try_pair
+from hadelect.net.tls import KeyPair, TlsError, admits, try_pair
 from hadelect.schedulers.recipe import SetupError
 from hadelect.setup.files import content_of
 

@@ -18,8 +18,8 @@ from dataclasses import dataclass
 from enum import Enum
 
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
-from hadelect.runtime.activation import Stage
 from hadelect.schedulers.recipe import SetupError
+from hadelect.state_dir.activation import Stage
 
 LAST = "The one where the scheduler runs, or ran, comes last."
 LEADING = (Stage.ACTIVE, Stage.CUTTING_OVER)  # A head node in one of these stages may lead.

@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from hadelect.config import own_entry
 from hadelect.config.model import Address
-from hadelect.runtime.net.knock import HTTP2
+from hadelect.net.knock import HTTP2
 from hadelect.setup.certificates import Certificate, certificate_of
 
 SECONDS = 3.0  # A machine that is off delays the command by this time.

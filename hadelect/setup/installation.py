@@ -15,7 +15,7 @@ from hadelect.config.mounts import file_system_of
 from hadelect.config.service_address import ips_of, owned_by
 from hadelect.config.values import Settings
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
-from hadelect.runtime.net.knock import Found
+from hadelect.net.knock import Found
 from hadelect.schedulers.recipe import Pool, Recipe, SetupError, Step
 from hadelect.schedulers.state_faults import files_of_others
 from hadelect.schedulers.table import recipe_for

@@ -15,7 +15,7 @@ from pathlib import Path
 from hadelect.config.model import Config
 from hadelect.core.frozen import replace
 from hadelect.core.texts.pool_name import HAD_UNIT, REPLICATION_UNIT
-from hadelect.runtime.foreign import find_foreign, scheduler_of
+from hadelect.had.foreign import find_foreign, scheduler_of
 from hadelect.schedulers.machine import listening_ports, run_tool
 from hadelect.schedulers.recipe import SYSTEM_PATH, Check, Pool, Recipe, SetupError
 from hadelect.schedulers.table import recipe_for

@@ -14,17 +14,18 @@ from pathlib import Path
 
 from hadelect.config import own_entry, values
 from hadelect.config.checks import LONGEST_SOCKET_PATH
-from hadelect.config.errors import Refused, printable
+from hadelect.config.errors import Refused
 from hadelect.config.model import Address
 from hadelect.config.shared_place import unmounted
 from hadelect.config.values import Settings
-from hadelect.runtime.net.knock import Found, InForce, ask_at, ask_with_tls, knock
-from hadelect.runtime.net.tls import KeyPair
-from hadelect.runtime.net.transport import Endpoint
+from hadelect.net.knock import Found, InForce, ask_at, ask_with_tls, knock
+from hadelect.net.tls import KeyPair
+from hadelect.net.transport import Endpoint
 from hadelect.schedulers.recipe import Pool
 from hadelect.setup.certificates import Identity
 from hadelect.setup.files import content_of
 from hadelect.setup.pool import settings_with_config_d
+from hadelect.system.text import printable
 
 KNOCK_SECONDS = 1.5  # A machine that is off delays `init` by this time.
 ANSWER_SECONDS = 5.0

@@ -8,7 +8,7 @@ from hadelect.config.model import Address
 from hadelect.config.mounts import file_system_of
 from hadelect.config.shared_place import LOCAL_FILE_SYSTEMS
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT, REPLICATION_UNIT
-from hadelect.runtime.foreign import find_foreign
+from hadelect.had.foreign import find_foreign
 from hadelect.schedulers.recipe import Pool, Recipe, Step
 from hadelect.setup.carried_file import Purpose
 from hadelect.setup.layout import Layout

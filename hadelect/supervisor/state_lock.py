@@ -55,7 +55,7 @@ def restoring_path(lock: str) -> str:
     """Return the path of the file state.restoring, which lies beside the file `lock`.
 
     That file marks an unfinished restore of the state, and no scheduler starts while it exists. See
-    runtime/admin/unfinished_restore.py.
+    state_dir/unfinished_restore.py.
     """
     return os.path.join(os.path.dirname(lock), "state.restoring")
 

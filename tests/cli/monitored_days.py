@@ -7,10 +7,10 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from hadelect.core.effects import Emit
+from hadelect.history.history_file import entry_for
+from hadelect.history.milestones import Milestone, Source, milestone_of
 from hadelect.monitor.failures import Failure, Limits, Present, find
-from hadelect.runtime.clock import stamp_at
-from hadelect.runtime.telemetry.history import entry_for
-from hadelect.runtime.telemetry.milestones import Milestone, Source, milestone_of
+from hadelect.system.clock import stamp_at
 from tests.simulator.daemon import Daemon
 from tests.simulator.trace import Script, blocks
 

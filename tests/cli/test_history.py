@@ -16,8 +16,8 @@ from queue import Empty, Queue
 import pytest
 
 from hadelect.cli.options import parse_time
-from hadelect.runtime.clock import stamp
-from hadelect.runtime.telemetry.history import excerpt
+from hadelect.history.history_file import excerpt
+from hadelect.system.clock import stamp
 from tests.cli.conftest import Terminal
 from tests.cli.stand_in_members import Pool, healthy
 from tests.processes import command_line, completed, our_environment

@@ -5,9 +5,9 @@ import time
 from hadelect.cli.loss_report import losses_in
 from hadelect.cli.lost import commands_of, lines_of
 from hadelect.core.texts.log_events import Kind, logged
-from hadelect.runtime.clock import stamp_at
-from hadelect.runtime.service.loss_events import MOST_SURVEYED, events_of, job_lost
+from hadelect.had.service.loss_events import MOST_SURVEYED, events_of, job_lost
 from hadelect.schedulers.service import Fate, Loss, LostJob, Survey
+from hadelect.system.clock import stamp_at
 
 
 def entry(member, kind, **fields):

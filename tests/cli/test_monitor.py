@@ -12,12 +12,12 @@ import pytest
 from hadelect.cli import monitor
 from hadelect.config.model import MonitorSpec
 from hadelect.core.frozen import replace
+from hadelect.history.milestones import Mark, Milestone
 from hadelect.monitor import memory
 from hadelect.monitor.failures import CRITICAL, Failure, What
 from hadelect.monitor.memory import Known, Memory, Reading
 from hadelect.pb.control_pb2 import ReplicaStatus
-from hadelect.runtime.clock import stamp
-from hadelect.runtime.telemetry.milestones import Mark, Milestone
+from hadelect.system.clock import stamp
 from tests.cli.conftest import Terminal
 from tests.cli.stand_in_members import Member, Pool, healthy
 from tests.processes import ROOT, command_line, completed, typed

@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Cause
 from hadelect.faults.fault import Fault, Severity
+from hadelect.history.milestones import Mark, Milestone, Source, milestone_of
 from hadelect.monitor import memory
 from hadelect.monitor.failures import CLOCKS_APART, Failure, Limits, Present, What, find
-from hadelect.runtime.telemetry.milestones import Mark, Milestone, Source, milestone_of
 from tests.cli.monitored_days import lived
 
 RELEASED = Path(__file__).parents[1] / "formats/history-1"

@@ -3,8 +3,8 @@
 import pytest
 
 from hadelect.cli.moves import move_line, moves_in
-from hadelect.runtime.telemetry.leaders import Answers, in_order
-from hadelect.runtime.telemetry.milestones import Mark, Milestone, Source, milestone_of
+from hadelect.history.leaders import Answers, in_order
+from hadelect.history.milestones import Mark, Milestone, Source, milestone_of
 from tests.cli.monitored_days import lived
 
 

@@ -15,8 +15,8 @@ from hadelect.pb.control_pb2 import (
     StatusReply,
     TaggedWarning,
 )
-from hadelect.runtime.admin.status import NOBODY_FIT
-from hadelect.runtime.admin.status_json import status_dict
+from hadelect.status.reply import NOBODY_FIT
+from hadelect.status.status_json import status_dict
 from tests.cli.stand_in_members import leading, row, view
 
 A, B, C = "a:1", "b:2", "c:3"

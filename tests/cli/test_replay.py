@@ -11,15 +11,15 @@ from hadelect.cli.main import cli
 from hadelect.core.events import Drain, Persisted, Tick
 from hadelect.core.texts import pool_name
 from hadelect.core.vocabulary import Millis
-from tests.runtime.telemetry.test_recorder import Life
+from tests.had.telemetry.test_recorder import Life
 
 
 @pytest.fixture
 def flight(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The flight record of a single member that becomes leader, by the same release."""
-    monkeypatch.setattr("hadelect.runtime.telemetry.recorder.__version__", "1.0")
+    monkeypatch.setattr("hadelect.had.telemetry.recorder.__version__", "1.0")
     monkeypatch.setattr("hadelect.cli.replay.__version__", "1.0")
-    monkeypatch.setattr("hadelect.runtime.telemetry.recorder.LAST_SECONDS", 60)
+    monkeypatch.setattr("hadelect.had.telemetry.recorder.LAST_SECONDS", 60)
     life = Life(tmp_path / "flight")  # It has heard of its disk and its supervisor.
     life.feed(Tick(Millis(20)), 20)
     life.feed(Persisted(2), 10)

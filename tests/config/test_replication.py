@@ -10,8 +10,8 @@ from hadelect.config.errors import ConfigError
 from hadelect.config.load import load, load_replication
 from hadelect.config.model import Config
 from hadelect.config.schema import Change
-from hadelect.runtime.membership import rules_of
-from hadelect.runtime.reload import differences, reloaded
+from hadelect.startup.reload import differences, reloaded
+from hadelect.state_dir.membership import rules_of
 
 USE = (
     "HAD_USE_REPLICATION = true",

@@ -3,7 +3,7 @@
 import pytest
 
 from hadelect.config.errors import ConfigError
-from hadelect.runtime.membership import rules_of
+from hadelect.state_dir.membership import rules_of
 from tests.config.test_external import COMMANDS, KILL, MAJORITY
 
 LONG = (MAJORITY, "HAD_LEASE_DURATION=60")

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from hadelect.config.service_address import parse
-from hadelect.runtime.address_place import place_of, protect_later_addresses
-from hadelect.runtime.clock import boottime_ms
-from hadelect.runtime.net.neighbours import ETH_P_ARP, REPLY
-from hadelect.runtime.service_address import ANNOUNCE_AFTER_MS, AddressHolder, NoOwner, rivals_for
+from hadelect.had.service_address import ANNOUNCE_AFTER_MS, AddressHolder, NoOwner, rivals_for
+from hadelect.net.address_place import place_of, protect_later_addresses
+from hadelect.net.neighbours import ETH_P_ARP, REPLY
 from hadelect.supervisor import netlink
+from hadelect.system.clock import boottime_ms
 from tests.e2e import lan
 from tests.e2e.administrator import says, typed
 from tests.e2e.host import ROOT, Host, Part, environment

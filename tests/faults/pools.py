@@ -20,7 +20,7 @@ from hadelect.core.vocabulary import (
     Role,
     Rules,
 )
-from hadelect.runtime.admin.status import Facts, status_of
+from hadelect.status.reply import Facts, status_of
 
 A, B, C = "cm1:1", "cm2:1", "cm3:1"
 NOW = 100_000

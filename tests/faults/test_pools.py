@@ -12,11 +12,11 @@ from hadelect.core.membership.pool_config import settings_of
 from hadelect.core.vocabulary import PoolConfig
 from hadelect.faults.fault import Severity
 from hadelect.faults.health import judge_pool
+from hadelect.had.telemetry.metrics import Metrics
 from hadelect.pb.control_pb2 import StatusReply
-from hadelect.runtime.admin.status import status_of
-from hadelect.runtime.admin.status_json import reply_in, status_dict
-from hadelect.runtime.telemetry.metrics import Metrics
 from hadelect.schedulers.interface import Findings
+from hadelect.status.reply import status_of
+from hadelect.status.status_json import reply_in, status_dict
 from tests.faults.pools import NOW, POOLS, A, B, C, copy, paths, pool, view_of
 
 HERE = Path(__file__).parent

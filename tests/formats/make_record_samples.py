@@ -9,11 +9,11 @@ import tempfile
 from pathlib import Path
 
 from hadelect.core.effects import Record
-from hadelect.runtime import store
+from hadelect.state_dir import record_file
 from hadelect.supervisor import previous_run, spec
 
 BOOT = "b0070000-0000-4000-8000-000000000001"
-VOTERS = store.Voters(("cm1:51450", "cm2:51450"), ("w:51450",))
+VOTERS = record_file.Voters(("cm1:51450", "cm2:51450"), ("w:51450",))
 OLDER = Record(
     serial=6,
     term=64,
@@ -54,11 +54,11 @@ EXTERNAL = {
 
 
 def election_record(directory: Path) -> bytes:
-    made = store.Store(directory, VOTERS)
+    made = record_file.Store(directory, VOTERS)
     for record in (OLDER, NEWER):
-        made._write(store.Memory(VOTERS, BOOT, record))
+        made._write(record_file.Memory(VOTERS, BOOT, record))
     made.close(60)
-    return (directory / store.FILE).read_bytes()
+    return (directory / record_file.FILE).read_bytes()
 
 
 def tree(directory: Path, kind: str, cgroup: str, besides: spec.External | None) -> bytes:
@@ -68,7 +68,7 @@ def tree(directory: Path, kind: str, cgroup: str, besides: spec.External | None)
 
 
 def make(samples: Path, home: Path) -> None:
-    store.boot_id = previous_run.boot_id = lambda: BOOT
+    record_file.boot_id = previous_run.boot_id = lambda: BOOT
     previous_run.start_time = lambda _: 4711
     other = spec.optional_external(EXTERNAL, lambda _: {})
     for name, content in {

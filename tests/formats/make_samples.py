@@ -35,6 +35,8 @@ from hadelect.core.vocabulary import (
     VoteDenial,
     public_name,
 )
+from hadelect.history.history_file import History, entry_for
+from hadelect.net.wire import Wire, put_version
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.files.manifest import BlockRef
 from hadelect.replication.network import wire
@@ -42,19 +44,15 @@ from hadelect.replication.network.peers import LocalMember, MessageSealer, Seal,
 from hadelect.replication.store.json_files import put_note
 from hadelect.replication.watching.detached_files import Origin, OriginsFile
 from hadelect.replication.watching.scheduler_processes import Run
-from hadelect.runtime import activation, store
-from hadelect.runtime.admin import unfinished_restore
-from hadelect.runtime.memory import Memory
-from hadelect.runtime.net.wire import Wire, put_version
-from hadelect.runtime.service import ledger
-from hadelect.runtime.telemetry.history import History, entry_for
 from hadelect.setup import carried_file, certificates
+from hadelect.state_dir import activation, ledger, record_file, unfinished_restore
+from hadelect.state_dir.record_codec import Memory
 from hadelect.supervisor import death_notice
 from tests.e2e.lab import Lab, Pool
 from tests.e2e.test_log import Log
 from tests.formats.test_record_files import BOOT, CHANGING, MARK, MARKED, VOTERS
+from tests.had.members import until
 from tests.replication.machines import Member
-from tests.runtime.members import until
 
 A, B, C = (Name(f"cm{number}:51450") for number in (1, 2, 3))
 IDENTITY = Identity("pool", (A, B), (C,), Arbitration.MAJORITY, "NEGOTIATOR")
@@ -251,10 +249,10 @@ def election_record(into: Path, scratch: Path) -> None:
     """With every optional part."""
     settings = replace(MARKED.config.now, machines=((VOTERS.witnesses[0], "c0ffee"),))
     record = replace(MARKED, config=replace(MARKED.config, now=settings))
-    made = store.Store(scratch, VOTERS)
+    made = record_file.Store(scratch, VOTERS)
     made._write(Memory(VOTERS, BOOT, record))
     made.close(60)
-    shutil.copy(scratch / store.FILE, into)
+    shutil.copy(scratch / record_file.FILE, into)
 
 
 def small_files(into: Path) -> None:

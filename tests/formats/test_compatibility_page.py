@@ -6,18 +6,17 @@ from pathlib import Path
 import pytest
 
 from hadelect.core import record
+from hadelect.had import lock_file, replication_client
+from hadelect.history import history_file
 from hadelect.monitor import memory
+from hadelect.net import wire
 from hadelect.replication.files import catalog
 from hadelect.replication.network import wire as replication_wire
 from hadelect.replication.store import backup_file, json_files, provenance_file, saved_copies
 from hadelect.replication.watching import detached_files
-from hadelect.runtime import activation, lock_file, replication_client
-from hadelect.runtime import memory as member_memory
-from hadelect.runtime.admin import drill_results, unfinished_restore
-from hadelect.runtime.net import wire
-from hadelect.runtime.service import ledger
-from hadelect.runtime.telemetry import history
 from hadelect.setup import carried_file
+from hadelect.state_dir import activation, drill_results, ledger, unfinished_restore
+from hadelect.state_dir import record_codec as member_memory
 from hadelect.supervisor import death_notice, previous_run, state_lock
 
 HERE = Path(__file__).parent
@@ -37,8 +36,8 @@ FORMATS = [
     ("`replication/aside/*/why.json`", saved_copies.FORMAT, "why.json"),
     ("`replication/provenance.json`", provenance_file.FORMAT, "provenance.json"),
     ("`replication.unsaid`", json_files.FORMAT, "replication.unsaid"),
-    ("`history`", history.FORMAT, "history"),
-    ("`history.private`", history.FORMAT, "history.private"),
+    ("`history`", history_file.FORMAT, "history"),
+    ("`history.private`", history_file.FORMAT, "history.private"),
     ("`activation.json`", activation.FORMAT, "activation.json"),
     ("`monitor.json`", memory.FORMAT, "monitor.json"),
     ("`job-ids.json`", ledger.FORMAT, "job-ids.json"),

@@ -15,9 +15,9 @@ from hadelect.core.events import SupervisorReady
 from hadelect.core.frozen import replace
 from hadelect.core.record import FORMAT
 from hadelect.core.vocabulary import Millis
-from hadelect.runtime.telemetry import recorder
+from hadelect.had.telemetry import recorder
 from tests.core.member import rules_of
-from tests.runtime.telemetry.test_recorder import Life
+from tests.had.telemetry.test_recorder import Life
 
 SAMPLE = Path(__file__).with_name("flight-2.jsonl.gz")
 Change = Callable[[dict[str, Any]], None]

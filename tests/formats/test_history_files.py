@@ -5,8 +5,8 @@ from pathlib import Path
 
 from hadelect.cli.history import HistorySource
 from hadelect.config.model import Config
-from hadelect.runtime.telemetry.history import Excerpt, History, excerpt
-from tests.runtime.members import led, pool_of
+from hadelect.history.history_file import Excerpt, History, excerpt
+from tests.had.members import led, pool_of
 
 SAMPLE = Path(__file__).with_name("history-1")
 NEWER = json.dumps({"format": 2, "when": 5, "what": ["another", "way", "to", "say", "it"]})

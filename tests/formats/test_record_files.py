@@ -15,9 +15,9 @@ from hadelect.core.effects import Record
 from hadelect.core.frozen import replace
 from hadelect.core.replication.versions import StateMark
 from hadelect.core.vocabulary import Hold, Millis, Name, PoolConfig, PoolSettings, Term
-from hadelect.runtime import store
-from hadelect.runtime.memory import FORMAT, Memory, Voters, encode
-from hadelect.runtime.store import Store, StoreError
+from hadelect.state_dir import record_file
+from hadelect.state_dir.record_codec import FORMAT, Memory, Voters, encode
+from hadelect.state_dir.record_file import Store, StoreError
 from hadelect.supervisor import double_slot_file, previous_run
 from hadelect.supervisor.spec import ConfigurationError
 
@@ -83,7 +83,7 @@ def opened(directory: Path) -> Store:
 
 def test_a_sample_of_the_record_opens_whole(tmp_path: Path) -> None:
     """Every promise in it, and the voters' list."""
-    shutil.copy(HERE / "election.record-1", tmp_path / store.FILE)
+    shutil.copy(HERE / "election.record-1", tmp_path / record_file.FILE)
     found = opened(tmp_path)
     assert found.found == Memory(VOTERS, BOOT, NEWEST)
     assert (found.voters, found.warnings) == (VOTERS, ())
@@ -94,7 +94,7 @@ def test_a_record_that_lacks_a_key_is_damaged(tmp_path: Path, key: str) -> None:
     """It has no default: what is missing may have been a promise."""
     record = body_of(HERE / "election.record-1")["record"]
     del record[key]
-    changed("election.record-1", tmp_path / store.FILE, record=record)
+    changed("election.record-1", tmp_path / record_file.FILE, record=record)
     with pytest.raises(StoreError, match=f"is damaged .*{key} is missing"):
         opened(tmp_path)
 
@@ -102,7 +102,7 @@ def test_a_record_that_lacks_a_key_is_damaged(tmp_path: Path, key: str) -> None:
 def test_the_machine_that_counts_for_a_name_is_stored(tmp_path: Path) -> None:
     """The key is optional. It names a voter by its place in the lists."""
     agreed = body_of(HERE / "election.record-5")["agreed"] | {"machines": [[2, "c0ffee"]]}
-    changed("election.record-5", tmp_path / store.FILE, agreed=agreed)
+    changed("election.record-5", tmp_path / record_file.FILE, agreed=agreed)
     found = opened(tmp_path).found
     assert found.record.config.now.machines == (("w:51450", "c0ffee"),)
     assert json.loads(encode(found))["agreed"] == agreed
@@ -110,7 +110,7 @@ def test_the_machine_that_counts_for_a_name_is_stored(tmp_path: Path) -> None:
 
 def test_a_newer_record_is_refused_and_left_alone(tmp_path: Path) -> None:
     """With the remedy; unless it says that ours can read it."""
-    path = tmp_path / store.FILE
+    path = tmp_path / record_file.FILE
     content = changed("election.record-1", path, format=99, record={"new": "words"})
     with pytest.raises(StoreError, match=REMEDY):
         opened(tmp_path)
@@ -123,21 +123,21 @@ def test_a_newer_record_is_refused_and_left_alone(tmp_path: Path) -> None:
 def test_a_sample_with_an_agreed_configuration_opens_whole(tmp_path, number, record):
     """A change of the members was under way, and a pause began."""
     sample = HERE / f"election.record-{number}"
-    shutil.copy(sample, tmp_path / store.FILE)
+    shutil.copy(sample, tmp_path / record_file.FILE)
     assert opened(tmp_path).found == Memory(VOTERS, BOOT, record)
     assert body_of(sample)["readable_by"] == number
 
 
 def test_a_sample_with_the_mode_opens_whole(tmp_path):
     """0.2.0 can read it, too."""
-    shutil.copy(HERE / "election.record-4", tmp_path / store.FILE)
+    shutil.copy(HERE / "election.record-4", tmp_path / record_file.FILE)
     assert opened(tmp_path).found == Memory(VOTERS, BOOT, replace(TIMED, mode="majority"))
     assert body_of(HERE / "election.record-4")["readable_by"] == 3
 
 
 def test_a_sample_with_the_state_mark_opens_whole(tmp_path):
     """0.2.0 and 0.3.0 can read it, too."""
-    shutil.copy(HERE / "election.record-5", tmp_path / store.FILE)
+    shutil.copy(HERE / "election.record-5", tmp_path / record_file.FILE)
     assert opened(tmp_path).found == Memory(VOTERS, BOOT, MARKED)
     assert body_of(HERE / "election.record-5")["readable_by"] == 3
 
@@ -145,7 +145,7 @@ def test_a_sample_with_the_state_mark_opens_whole(tmp_path):
 @pytest.mark.parametrize("mark", [[64, 0], [-1, 0, ""], [64, 0, "../x"], "64"])
 def test_a_record_with_a_wrong_mark_is_damaged(tmp_path, mark):
     record = body_of(HERE / "election.record-5")["record"] | {"mark": mark}
-    changed("election.record-5", tmp_path / store.FILE, record=record)
+    changed("election.record-5", tmp_path / record_file.FILE, record=record)
     with pytest.raises(StoreError, match=r"is damaged .*mark is"):
         opened(tmp_path)
 
@@ -153,12 +153,12 @@ def test_a_record_with_a_wrong_mark_is_damaged(tmp_path, mark):
 def test_the_last_release_can_read_our_record(tmp_path: Path) -> None:
     """It skips keys that it does not know; all that it does know must be there, in its way."""
     opened(tmp_path)
-    shutil.copy(HERE / "election.record-1", tmp_path / store.FILE)
+    shutil.copy(HERE / "election.record-1", tmp_path / record_file.FILE)
     again = Store(tmp_path, VOTERS)
     agreed = replace(CHANGING, number=1, before=None)
     again._write(Memory(VOTERS, BOOT, replace(NEWEST, config=agreed)))
     again.close(60)
-    written, sample = body_of(tmp_path / store.FILE), body_of(HERE / "election.record-1")
+    written, sample = body_of(tmp_path / record_file.FILE), body_of(HERE / "election.record-1")
     assert (written["format"], written["readable_by"]) == (FORMAT, 1)
     assert written["record"] | sample.pop("record") == written["record"]
     assert written | sample == written

@@ -13,20 +13,19 @@ from hadelect.cli.lost import losses_in
 from hadelect.core.frozen import replace
 from hadelect.core.messages import JobIds
 from hadelect.core.replication.versions import BreakCause
+from hadelect.history import history_file
+from hadelect.history.milestones import event_of
 from hadelect.monitor import memory as monitor_memory
+from hadelect.net.wire import Wire
 from hadelect.pb.election_pb2 import Envelope
 from hadelect.replication.store.json_files import NoteFile, put_note
 from hadelect.replication.watching.detached_files import Origin, OriginsFile
 from hadelect.replication.watching.scheduler_processes import Run
-from hadelect.runtime import activation
-from hadelect.runtime.admin import unfinished_restore
-from hadelect.runtime.memory import Memory
-from hadelect.runtime.net.wire import Wire
-from hadelect.runtime.service.ledger import Ledger
-from hadelect.runtime.telemetry import history
-from hadelect.runtime.telemetry.milestones import event_of
 from hadelect.setup.carried_file import CarriedFile, Purpose, read_carried_file
 from hadelect.setup.certificates import Identity
+from hadelect.state_dir import activation, unfinished_restore
+from hadelect.state_dir.ledger import Ledger
+from hadelect.state_dir.record_codec import Memory
 from hadelect.supervisor.linux import boot_id
 from tests.formats.test_flight_files import typed
 from tests.formats.test_record_files import BOOT, MARKED, VOTERS, opened
@@ -98,7 +97,7 @@ def test_the_catalog_and_its_saved_copy(tmp_path: Path) -> None:
 
 
 def test_the_history() -> None:
-    lines = history.excerpt(SAMPLES / "history").lines
+    lines = history_file.excerpt(SAMPLES / "history").lines
     assert list(lines) == (SAMPLES / "history").read_text().splitlines()
     assert all(event_of(json.loads(line))[0] for line in lines)
 
@@ -106,10 +105,10 @@ def test_the_history() -> None:
 def test_a_loss_in_the_history(state_dir: Path) -> None:
     """HAD's start moves the job's owner to the private file, from which operators read it."""
     path = (state_dir / "history-loss").replace(state_dir / "history")
-    history.History(path, 0).close()
+    history_file.History(path, 0).close()
     private = SAMPLES.with_name("history.private-1").read_bytes()
     assert (state_dir / "history.private").read_bytes() == private
-    (loss,) = losses_in(map(json.loads, history.for_operator(path, "", "").lines))
+    (loss,) = losses_in(map(json.loads, history_file.for_operator(path, "", "").lines))
     assert (loss["first_void_id"], loss["last_void_id"]) == (10_008, 20_008)
     job = {"id": 10_008, "user": "alice", "directory": "/home/alice", "script": "/a/job"}
     assert contains(loss["jobs"][0], job)

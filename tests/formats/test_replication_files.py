@@ -22,11 +22,11 @@ from hadelect.replication.files.disk import StoreError
 from hadelect.replication.store.json_files import NoteFile, UnsentMessages
 from hadelect.supervisor import state_lock
 from tests.e2e.releases import RELEASED, unpacked
+from tests.had.members import addresses
 from tests.ports import free_ports
 from tests.processes import completed, configure
 from tests.replication.daemons import config, running
 from tests.replication.machines import Member
-from tests.runtime.members import addresses
 
 HERE = Path(__file__).parent
 REMEDY = "was written by a newer hadelect .*: install the release that wrote it"

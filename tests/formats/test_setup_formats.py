@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.runtime import activation
-from hadelect.runtime.activation import Activation, Stage
-from hadelect.runtime.admin.drill_results import DrillResults
 from hadelect.setup.carried_file import CarriedFile, Purpose, read_carried_file
 from hadelect.setup.certificates import Authority, Identity
+from hadelect.state_dir import activation
+from hadelect.state_dir.activation import Activation, Stage
+from hadelect.state_dir.drill_results import DrillResults
 
 HERE = Path(__file__).parent
 

@@ -15,6 +15,8 @@ from google.protobuf.json_format import MessageToDict
 from hadelect.core.frozen import replace
 from hadelect.core.replication.versions import BreakCause, as_break
 from hadelect.core.vocabulary import Arbitration, Identity, Name
+from hadelect.net.transport import StreamEnded
+from hadelect.net.wire import Wire
 from hadelect.pb import election_pb2, replication_pb2
 from hadelect.replication.network import wire
 from hadelect.replication.network.peers import (
@@ -26,8 +28,6 @@ from hadelect.replication.network.peers import (
     read_word,
     transcript,
 )
-from hadelect.runtime.net.transport import StreamEnded
-from hadelect.runtime.net.wire import Wire
 from hadelect.supervisor import death_notice
 from tests.e2e.releases import RELEASED, unpacked
 from tests.replication.daemons import Running, pool, until

@@ -20,8 +20,8 @@ from hadelect.cli import activate
 from hadelect.cli.main import cli
 from hadelect.cli.output import Exit, PluginStatus
 from hadelect.config import schema
+from hadelect.had.telemetry import metrics as had_metrics
 from hadelect.replication import metrics as replication_metrics
-from hadelect.runtime.telemetry import metrics as had_metrics
 from tests.interface.listing import REQUIRES, Listing
 
 ANY = "*"  # The value that we give to a label, in order to learn its name.

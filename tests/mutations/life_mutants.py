@@ -138,15 +138,15 @@ RELOADS = (
         'words=("none", "majority", "lock"), change=NEVER,',
         'words=("none", "majority", "lock"), change=LIVE,',
         "one member counts votes by other rules than those who give them",
-        test("runtime/test_reload.py::test_what_must_be_equal_is_refused_as_a_whole"),
+        test("startup/test_reload.py::test_what_must_be_equal_is_refused_as_a_whole"),
     ),
     Mutant(
         "what must be equal is not refused",
-        "runtime/reload.py",
+        "startup/reload.py",
         "    if never:\n",
         "    if never is None:\n",
         "half of a file is taken whose other half is another pool's",
-        test("runtime/test_reload.py::test_what_must_be_equal_is_refused_as_a_whole"),
+        test("startup/test_reload.py::test_what_must_be_equal_is_refused_as_a_whole"),
     ),
     Mutant(
         "a new primary asks for its place at once",
@@ -169,11 +169,11 @@ MISFITS = (
     ),
     Mutant(
         "whoever comes last has the name",
-        "runtime/net/peers.py",
+        "had/network/peers.py",
         "        if hello.life == self.life:\n",
         "        if hello:\n",
         "a second daemon under the leader's name cuts the leader off",
-        test("runtime/net/test_peers.py::test_who_is_heard_keeps_its_name"),
+        test("had/network/test_peers.py::test_who_is_heard_keeps_its_name"),
     ),
     Mutant(
         "a majority does not mind a leader in mode none",

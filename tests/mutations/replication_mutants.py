@@ -15,7 +15,7 @@ REPLICATION = (
     ),
     Mutant(
         "the verdict does not ask whether a start needs consent",
-        "runtime/admin/status.py",
+        "status/reply.py",
         "= needs_consent(rules, state, copy)",
         "= False",
         "status is OK while the only standby has no copy",
@@ -23,7 +23,7 @@ REPLICATION = (
     ),
     Mutant(
         "status shows half of the lag",
-        "runtime/admin/status.py",
+        "status/reply.py",
         "lag_seconds=seconds(replica.lag_ms)",
         "lag_seconds=seconds(replica.lag_ms // 2)",
         "a failover loses more than was shown",
@@ -31,7 +31,7 @@ REPLICATION = (
     ),
     Mutant(
         "the verdict counts voters that the standby cannot reach",
-        "runtime/takeover.py",
+        "status/takeover.py",
         "return other in said[one].hears and one in said[other].hears",
         "return True",
         "status is OK, and nobody is elected after the leader's death",

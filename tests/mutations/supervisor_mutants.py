@@ -195,7 +195,7 @@ DAEMON = (
         "    os.fdatasync(fd)\n",
         "",
         "a vote is said that a loss of power forgets",
-        test("runtime/test_store.py::test_a_write_has_happened_once_it_is_synced"),
+        test("state_dir/test_record_file.py::test_a_write_has_happened_once_it_is_synced"),
     ),
     Mutant(
         "the newest record is written over",
@@ -204,38 +204,38 @@ DAEMON = (
         "slot.sequence % 1 * SLOT_BYTES)\n",
         "interrupted, nothing whole is left",
         test(
-            "runtime/test_store.py::test_a_torn_slot_leaves_the_other",
-            "runtime/test_store.py::test_what_was_written_is_found",
+            "state_dir/test_record_file.py::test_a_torn_slot_leaves_the_other",
+            "state_dir/test_record_file.py::test_what_was_written_is_found",
         ),
     ),
     Mutant(
         "a torn record is taken for a clean stop",
-        "runtime/store.py",
+        "state_dir/record_file.py",
         "        if found.torn and memory.record:",
         "        if found.torn and not memory.record:",
         "what was torn may have been a promise",
-        test("runtime/test_store.py::test_a_torn_slot_leaves_the_other"),
+        test("state_dir/test_record_file.py::test_a_torn_slot_leaves_the_other"),
     ),
     Mutant(
         "a failed write is told as done",
-        "runtime/store.py",
+        "state_dir/record_file.py",
         '                failed = f"{self.path}: {error}"\n',
         '                failed = ""\n',
         "votes leave that are on no disk",
-        test("runtime/test_store.py::test_a_full_disk_is_said_and_a_later_success_too"),
+        test("state_dir/test_record_file.py::test_a_full_disk_is_said_and_a_later_success_too"),
     ),
     Mutant(
         "a failed write lets go what waited for it",
-        "runtime/driver.py",
+        "had/driver.py",
         "            self.hear(PersistFailed(serial, failed))\n"
         "            return\n        carry_out(",
         "            self.hear(PersistFailed(serial, failed))\n        carry_out(",
         "votes leave that are on no disk",
-        test("runtime/test_driver.py::test_what_waits_for_the_disk_leaves_after_it"),
+        test("had/test_driver.py::test_what_waits_for_the_disk_leaves_after_it"),
     ),
     Mutant(
         "no watch over supervisor and init",
-        "runtime/supervisor_acks.py",
+        "had/supervision/acks.py",
         "            return min(self.end_due, ",
         "            return max(self.end_due, ",
         "a frozen supervisor is noticed when it is too late",
@@ -243,11 +243,11 @@ DAEMON = (
     ),
     Mutant(
         "who wakes first takes the others for dead",
-        "runtime/supervisor_client.py",
+        "had/supervision/client.py",
         "        elif now > self._acks.due + LATE_MS and not was_asleep:\n",
         "        elif now < 0:\n",
         "a machine that slept a second kills its controllee without need",
-        test("runtime/test_supervisor_client.py::test_a_machine_that_slept"),
+        test("had/test_supervisor_client.py::test_a_machine_that_slept"),
     ),
     Mutant(
         "a look that failed is not repeated",
@@ -259,7 +259,7 @@ DAEMON = (
     ),
     Mutant(
         "a supervisor that wakes up was not told to stop",
-        "runtime/supervisor_client.py",
+        "had/supervision/client.py",
         "        self._send(stop_body(self._term, because, kill=True))\n"
         "        self._stop_watching()\n",
         "        self._stop_watching()\n",
@@ -268,7 +268,7 @@ DAEMON = (
     ),
     Mutant(
         "the daemon says STOPPED without a look",
-        "runtime/supervisor_client.py",
+        "had/supervision/client.py",
         "        if self._fence is None:  # What may run",
         "        if self._fence:\n            return self._on_killed(because)\n"
         "        if self._fence is None:  # What may run",

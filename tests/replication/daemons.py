@@ -27,8 +27,8 @@ from hadelect.replication.files.disk import Worker
 from hadelect.replication.files.manifest import BlockRef
 from hadelect.replication.store.version_store import Options, Store
 from hadelect.supervisor.linux import Notifier
+from tests.had.members import addresses, config_of, until
 from tests.replication import small_policy
-from tests.runtime.members import addresses, config_of, until
 
 __all__ = ["Had", "Running", "Settings", "addresses", "pool", "running", "until"]
 

@@ -20,8 +20,8 @@ from hadelect.replication.files.file_tree import EntryPath
 from hadelect.replication.store import shadow
 from hadelect.replication.watching import file_watcher, inotify, watches
 from hadelect.replication.watching.watches import Watches
+from tests.had.members import until
 from tests.replication.machines import Member, fill, replicate, same, tree
-from tests.runtime.members import until
 
 # Logs, then a file that is written over: at every instant `first` is at most one line ahead.
 LOGS_THEN_FILE = """

@@ -13,12 +13,12 @@ import pytest
 
 from hadelect.core.replication.events import Failure, LeaderUpdate
 from hadelect.core.replication.versions import Lineage
+from hadelect.net.wire import ProtocolError
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
 from hadelect.replication.daemon.daemon import CALLS, WAITING_CALLS
 from hadelect.replication.network.peers import SIZE, Seal
 from hadelect.replication.network.wire import take_daemons
-from hadelect.runtime.net.wire import ProtocolError
 from tests.replication.daemons import Had, Running, addresses, config, pool, running, until
 
 MIB = 1 << 20

@@ -19,10 +19,10 @@ from hadelect.replication.store import snapshot, store_parts
 from hadelect.replication.watching import inotify, watches
 from hadelect.replication.watching.file_watcher import SnapshotTrigger
 from hadelect.schedulers.table import MODULES, habits_of
+from tests.had.members import until
 from tests.replication.daemons import addresses, config
 from tests.replication.journal_writer import NAME, Writer, counted_reads, edit
 from tests.replication.machines import Member, compare, follow, replicate, same, tree
-from tests.runtime.members import until
 
 SIZE = 40 * BLOCK + 1
 MIDDLE = 20 * BLOCK

@@ -13,10 +13,10 @@ from hadelect.core.replication.events import UNKNOWN_MS, Advert
 from hadelect.core.replication.records import Confirmation, LagRecord, Match
 from hadelect.core.replication.versions import BreakCause, Lineage, TermEnd, Version, as_break
 from hadelect.core.vocabulary import Millis, Name, Term
+from hadelect.net.wire import put_version
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.network import wire
 from hadelect.replication.store.json_files import NOTE_FILE, NoteFile, put_note, wall_ms, write
-from hadelect.runtime.net.wire import put_version
 
 KNOWN = Version(Term(64), 7, "ab" * 32)
 

@@ -14,6 +14,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication.events import Advert, Failure
 from hadelect.core.replication.versions import Version
 from hadelect.core.vocabulary import Name, Term
+from hadelect.net.transport import StreamEnded
 from hadelect.replication.daemon.driver import SnapshotCommand
 from hadelect.replication.files.manifest import BlockRef
 from hadelect.replication.network import transfer, wire
@@ -27,10 +28,9 @@ from hadelect.replication.network.peers import (
     transcript,
 )
 from hadelect.replication.network.transfer import MAX_BACKLOG, SMALL, PeerError, RateLimit
-from hadelect.runtime.net.transport import StreamEnded
 from tests.certificates import certify
 from tests.replication.daemons import Had, Running, Settings, pool, until
-from tests.runtime.test_reload import written
+from tests.startup.test_reload import written
 
 MIB = 1 << 20
 

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from hadelect.runtime.net.wire import fit_warnings
+from hadelect.net.wire import fit_warnings
 from hadelect.schedulers.htcondor.leftovers import WATCHED_SECONDS, Leftovers
 from hadelect.schedulers.htcondor.tools import Tools
 from tests.schedulers.condor_tools import install

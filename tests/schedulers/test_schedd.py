@@ -16,7 +16,7 @@ from hadelect.config.model import CheckSpec, ControlleeSpec, ServiceAddress
 from hadelect.core.frozen import replace
 from hadelect.core.messages import JobIds
 from hadelect.core.vocabulary import Outcome
-from hadelect.runtime.service.saved_jobs import SavedJobs
+from hadelect.had.service.saved_jobs import SavedJobs
 from hadelect.schedulers.htcondor import job_log
 from hadelect.schedulers.htcondor.service import journal_obstacles
 from hadelect.schedulers.instance import PoolScheduler, Process

@@ -14,7 +14,7 @@ from hadelect.config.model import Address, CheckSpec, ControlleeSpec
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Outcome
-from hadelect.runtime.net.wire import put_facts, take_facts
+from hadelect.net.wire import put_facts, take_facts
 from hadelect.schedulers import machine
 from hadelect.schedulers.service import Counter, Severity
 from hadelect.schedulers.slurm import service as slurm_service

@@ -14,7 +14,7 @@ import pytest
 from hadelect.config.model import Address, CheckSpec, ControlleeSpec, ServiceAddress
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Outcome
-from hadelect.runtime.net.wire import put_facts, take_facts
+from hadelect.net.wire import put_facts, take_facts
 from hadelect.schedulers import machine
 from hadelect.schedulers.recipe import deploy
 from hadelect.schedulers.service import Severity

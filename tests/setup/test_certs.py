@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.config.load import load
-from hadelect.runtime.net.tls import read_and_try
+from hadelect.net.tls import read_and_try
 from hadelect.schedulers.recipe import Pool
 from hadelect.setup.carried_file import CarriedFile, Purpose, read_carried_file
 from hadelect.setup.certificates import Authority, Identity, certificates_in, is_of_client, names_of

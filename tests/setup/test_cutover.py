@@ -5,7 +5,6 @@ from dataclasses import dataclass, replace
 
 import pytest
 
-from hadelect.runtime.activation import Stage
 from hadelect.schedulers.recipe import SetupError
 from hadelect.setup.cutover import (
     LEADING,
@@ -16,6 +15,7 @@ from hadelect.setup.cutover import (
     plan_activation,
     plan_deactivation,
 )
+from hadelect.state_dir.activation import Stage
 
 ME, RUNS = Voter("a"), Voter("a", runs_own_scheduler=True, state_changed=9)
 WAITS, ACTIVE = Voter("b", stage=Stage.WAITING), Voter("b", stage=Stage.ACTIVE)

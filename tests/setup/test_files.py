@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from hadelect.config.load import load
-from hadelect.runtime.net.tls import read_and_try
+from hadelect.net.tls import read_and_try
 from hadelect.schedulers.recipe import SetupError
 from hadelect.setup.carried_file import read_carried_file
 from hadelect.setup.certificates import Identity

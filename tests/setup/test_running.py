@@ -11,7 +11,7 @@ from hadelect.config.model import Config, ControlleeSpec, TlsSpec
 from hadelect.core.frozen import replace
 from tests.certificates import certify
 from tests.configs import replicating
-from tests.runtime.members import Running, addresses, config_of
+from tests.had.members import Running, addresses, config_of
 from tests.setup.conftest import PROGRAM, WITNESS, Machine
 
 ROLLING = "one machine at a time"

@@ -11,7 +11,7 @@ from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import PeerState
 from hadelect.core.state import Decision, State
 from hadelect.core.vocabulary import LOCK, Millis, Name, Rules, Term
-from hadelect.runtime.net.wire import ProtocolError, Wire
+from hadelect.net.wire import ProtocolError, Wire
 from tests.simulator.world import Core
 
 

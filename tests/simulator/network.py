@@ -6,7 +6,7 @@
 3. A cut stream holds what it was given until the cut heals, or is given up after the keepalive;
    then all of it is lost and the pair dials again once it can.
 4. A member gives up a stream that losses have kept silent for a lease, and dials again. It does
-   so as late as a real member may (`Link.look` in hadelect/runtime/net/peers.py).
+   so as late as a real member may (`Link.look` in hadelect/had/network/peers.py).
 """
 
 from collections.abc import Callable, Iterable

@@ -1,11 +1,11 @@
-"""HAD's stream to its replication daemon (runtime/replication_client.py), pretended.
+"""HAD's stream to its replication daemon (had/replication_client.py), pretended.
 
 1. Either side may end alone; the first words of every stream say all that the other must know,
    and what was not answered is asked again.
 2. A daemon that says nothing for SILENT_MS (it says something every second) does not answer.
    After OVERDUE_MS already its copy is not ready.
 3. Every action ends: done, failed, or unknown because the daemon is silent.
-4. A leader that leaves starts a stand-in if no daemon runs (runtime/stand_in.py). The stand-in ends
+4. A leader that leaves starts a stand-in if no daemon runs (had/stand_in.py). The stand-in ends
    with HAD or soon after the leadership, and the real daemon starts only then.
 """
 

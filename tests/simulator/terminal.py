@@ -1,6 +1,6 @@
 """An operator at a terminal: types commands on any machine, and reads `status` there.
 
-A command goes its way as `runtime/admin/commands.py` and `cli/` send it: to the leader if this
+A command goes its way as `had/admin/commands.py` and `cli/` send it: to the leader if this
 member follows one, and with a dry run before a handover that is only its first step.
 """
 
@@ -28,7 +28,7 @@ from hadelect.core.vocabulary import Hold, Millis, Name, Role
 from hadelect.faults.fault import Severity
 from hadelect.faults.health import judge_pool
 from hadelect.pb.control_pb2 import StatusReply
-from hadelect.runtime.admin.status import Facts, leads_or_follows, status_of
+from hadelect.status.reply import Facts, leads_or_follows, status_of
 
 if TYPE_CHECKING:
     from tests.simulator.daemon import Daemon

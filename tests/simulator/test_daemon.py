@@ -6,7 +6,7 @@ from tests.simulator.trace import Script
 
 
 def test_the_supervisors_word_ends_the_wait_for_the_end_of_a_killed_tree() -> None:
-    """As in runtime/supervisor_client.py: the word comes while the daemon waits for the end of the
+    """As in had/supervision/client.py: the word comes while the daemon waits for the end of the
     init that it killed itself. Nobody is doubted after that (seed 556018).
     """
     script = Script()

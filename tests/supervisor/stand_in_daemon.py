@@ -27,8 +27,8 @@ from hadelect.core.effects import Cancel, ChangeTerm, EndLeadership, EndRun, Ext
 from hadelect.core.events import Event
 from hadelect.core.frozen import asdict, replace
 from hadelect.core.vocabulary import ActionKind, Cause, Millis, Name, Term
-from hadelect.runtime.supervisor_client import SupervisorClient
-from hadelect.runtime.supervisor_messages import next_program
+from hadelect.had.supervision.client import SupervisorClient
+from hadelect.startup.supervisor_settings import next_program
 from hadelect.supervisor.death_watch import LifeMutex
 from hadelect.supervisor.linux import boottime_ms
 from tests.configs import config_in, replicating

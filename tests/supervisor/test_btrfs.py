@@ -12,7 +12,7 @@ import pytest
 
 from hadelect.core.effects import Record
 from hadelect.core.vocabulary import Name
-from hadelect.runtime.store import FILE, LOCK, Store, StoreError, Voters
+from hadelect.state_dir.record_file import FILE, LOCK, Store, StoreError, Voters
 from hadelect.supervisor import double_slot_file, previous_run
 from tests.e2e.disks import Disk, Failure
 from tests.e2e.lan import LabError

@@ -10,11 +10,11 @@ import pytest
 
 from hadelect.config.model import Address, ControlleeSpec
 from hadelect.core.frozen import replace
-from hadelect.runtime.supervisor_messages import configure_body
 from hadelect.schedulers.htcondor.defaults import FAMILY_SESSION, FOR_NEGOTIATORS
+from hadelect.startup.supervisor_settings import configure_body
 from hadelect.supervisor.linux import boottime_ms
 from hadelect.supervisor.spec import Spec
-from tests.runtime.members import config_of
+from tests.had.members import config_of
 from tests.supervisor.harness import FAR_MS, PATIENCE_S, Had, until
 
 # Standard streams; the loop's four and the daemon's five; lock, notices; the init's five.

@@ -315,7 +315,7 @@ def python_of_nobody() -> str:
     for python in (sys.executable, "/usr/bin/python3"):
         try:
             subprocess.run(
-                [python, "-c", "import hadelect.runtime.supervisor_client; import ctypes"],
+                [python, "-c", "import hadelect.had.supervision.client; import ctypes"],
                 user=NOBODY,
                 env={"PYTHONPATH": str(ROOT)},
                 capture_output=True,

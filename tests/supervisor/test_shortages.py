@@ -12,7 +12,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from hadelect.runtime.supervisor_messages import adjust_body, configure_body
+from hadelect.startup.supervisor_settings import adjust_body, configure_body
 from hadelect.supervisor import (
     controllee_manager,
     double_slot_file,

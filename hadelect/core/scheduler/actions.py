@@ -143,7 +143,7 @@ def stop(rules: Rules, state: Draft, leaving: ResignState) -> None:
 
     In a planned move, the replication daemon first checks the state files for changes, while the
     scheduler still serves users. For a long queue, that takes a second. If the replication daemon
-    is down, the runtime starts a temporary one during this step, too.
+    is down, the daemon starts a temporary one during this step, too.
     """
     runs = state.controllee.state is ControlleeState.RUNNING
     cancel_hooks(state)
@@ -193,7 +193,7 @@ def hooks_reloaded(rules: Rules, new: Rules, state: Draft) -> None:
     A new HAD_ON_LEADER_CHANGE first runs at the next change of the leader. A new HAD_POST_STOP
     already runs when the present scheduler ends.
     """
-    # A removed hook that still waits needs no care here, because the runtime skips it.
+    # A removed hook that still waits needs no care here, because the daemon skips it.
     come = [action for action in new.actions if action not in rules.actions]
     if ActionKind.ON_LEADER_CHANGE in come:
         state.hooks = replace(state.hooks, announced=state.leader)

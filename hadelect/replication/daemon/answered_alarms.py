@@ -3,15 +3,15 @@
 import asyncio
 from collections.abc import Callable
 
-from hadelect.config.errors import printable
 from hadelect.core.replication.versions import Version
+from hadelect.net.wire import MAX_TEXT
 from hadelect.replication.files.disk import StoreError, store_errors
 from hadelect.replication.network.copy_exchange import CopyExchange
 from hadelect.replication.network.peers import KnownRestores
 from hadelect.replication.network.transfer import TransferDeps
 from hadelect.replication.store.restorations import Position, Restoration, position_of
 from hadelect.replication.store.saved_copies import SavedCopy
-from hadelect.runtime.net.wire import MAX_TEXT
+from hadelect.system.text import printable
 
 
 class AnsweredAlarms:

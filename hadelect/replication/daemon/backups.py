@@ -14,7 +14,6 @@ from typing import Any
 import grpc.aio
 
 from hadelect import __version__
-from hadelect.config.errors import printable
 from hadelect.config.model import Config
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import UNKNOWN_MS
@@ -34,7 +33,8 @@ from hadelect.replication.store import named_copy
 from hadelect.replication.store.backup_file import Backup, Manifest, archive
 from hadelect.replication.store.named_copy import Delivery
 from hadelect.replication.store.version_store import KeptVersion
-from hadelect.runtime.threads import in_a_daemon_thread
+from hadelect.system.text import printable
+from hadelect.system.threads import in_a_daemon_thread
 
 IDLE_SECONDS = 120.0  # A command that sends nothing for so long no longer blocks other restores.
 

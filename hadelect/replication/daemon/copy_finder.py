@@ -10,7 +10,6 @@ import re
 from collections.abc import Callable
 from datetime import UTC, datetime
 
-from hadelect.config.errors import printable
 from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.replication.versions import Version
 from hadelect.core.vocabulary import Name
@@ -19,7 +18,8 @@ from hadelect.replication.files.disk import GoneError, StoreError
 from hadelect.replication.network.copy_exchange import CopyExchange, Description
 from hadelect.replication.network.transfer import PeerError, TransferDeps
 from hadelect.replication.store.named_copy import Delivery
-from hadelect.runtime.admin.unfinished_restore import restore_command
+from hadelect.state_dir.unfinished_restore import restore_command
+from hadelect.system.text import printable
 
 # In the name of a fetched copy, a hyphen replaces such characters.
 ODD_CHARACTERS = re.compile(r"[^A-Za-z0-9.-]+")

@@ -32,6 +32,11 @@ from hadelect.core.replication.events import (
 )
 from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.vocabulary import Millis, Name
+from hadelect.log import Log
+from hadelect.net import ports, tls, transport
+from hadelect.net.ports import Place, PortError
+from hadelect.net.tls import Credentials, TlsError, credentials
+from hadelect.net.transport import AddressBook, Resolver, lookup, strict_server
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import add_StateServicer_to_server
 from hadelect.replication.daemon.answered_alarms import AnsweredAlarms
@@ -67,25 +72,20 @@ from hadelect.replication.store.job_files import JobFiles
 from hadelect.replication.store.json_files import NoteFile, UnsentMessages
 from hadelect.replication.store.version_store import Options, Store
 from hadelect.replication.watching.file_watcher import SnapshotTrigger, Watched
-from hadelect.runtime.admin.http import HttpServer, HttpView
-from hadelect.runtime.net import ports, tls, transport
-from hadelect.runtime.net.ports import Place, PortError
-from hadelect.runtime.net.tls import Credentials, TlsError, credentials
-from hadelect.runtime.net.transport import AddressBook, Resolver, lookup, strict_server
-from hadelect.runtime.reload import Found as FoundFiles
-from hadelect.runtime.reload import Outcome, Reloader
-from hadelect.runtime.startup_checks import Attempts, LogError, log_of
-from hadelect.runtime.telemetry.log import Log
-from hadelect.runtime.threads import in_a_thread
 from hadelect.schedulers.habits import NO_HABITS, Habits
 from hadelect.schedulers.table import habits_of
+from hadelect.startup.reload import Found as FoundFiles
+from hadelect.startup.reload import Outcome, Reloader
+from hadelect.startup.startup_checks import Attempts, LogError, log_of
 from hadelect.supervisor.linux import Notifier, boot_id
+from hadelect.system.threads import in_a_thread
+from hadelect.web.server import HttpServer, HttpView
 
 # --- The gRPC servers ---
 #
 # One server listens on the REPLICATION_LIST port, and another on the Unix socket, so that a flood
 # at the port cannot keep HAD and operators out. Both servers have all methods, and each call checks
-# where it came in. Calls of other services are counted and dropped (runtime/net/transport.py).
+# where it came in. Calls of other services are counted and dropped (net/transport.py).
 
 MAX_REQUEST = 128 << 10  # In bytes, for each received message.
 CALLS = 32  # The most calls that one connection has at a time.
@@ -617,7 +617,7 @@ class Daemon:
             refused=metrics.refusals,
         )
 
-    # --- A reload: runtime.reload.Reloadable ---
+    # --- A reload: startup.reload.Reloadable ---
 
     def reload(self, operator: str) -> None:
         """Begin to reload the configuration in the background. `operator` says who has asked."""

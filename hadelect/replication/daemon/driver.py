@@ -58,7 +58,7 @@ from hadelect.replication.store.json_files import NoteFile
 from hadelect.replication.store.snapshot import LineageOf
 from hadelect.replication.store.version_store import Store
 from hadelect.replication.watching.file_watcher import SnapshotTrigger
-from hadelect.runtime.clock import boottime_ms
+from hadelect.system.clock import boottime_ms
 
 # --- The loop: take an event, ask the policy, carry out its effects ---
 #

@@ -8,13 +8,13 @@ import asyncio
 import shlex
 from collections.abc import Sequence
 
-from hadelect.config.errors import printable
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Name
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.files.disk import StoreError
 from hadelect.replication.network.copy_exchange import CopyExchange, Forgotten
 from hadelect.replication.network.transfer import PeerError
+from hadelect.system.text import printable
 
 
 async def forget_in_pool(

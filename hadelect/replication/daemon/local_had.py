@@ -21,11 +21,8 @@ from hadelect.core.replication import effects
 from hadelect.core.replication.events import Event, Flush, HadGone, LeaderUpdate, Prepare, Unwanted
 from hadelect.core.replication.versions import Replica
 from hadelect.core.vocabulary import Millis, Name, Term
-from hadelect.pb import replication_pb2 as pb
-from hadelect.replication.network.wire import PROTOCOL, Members, parsed, take_daemons
-from hadelect.replication.store.json_files import UnsentMessages
-from hadelect.runtime.net.transport import STREAM_ERRORS
-from hadelect.runtime.net.wire import (
+from hadelect.net.transport import STREAM_ERRORS
+from hadelect.net.wire import (
     MAX_NUMBER,
     MAX_WORDS,
     ProtocolError,
@@ -35,6 +32,9 @@ from hadelect.runtime.net.wire import (
     take_version,
     text,
 )
+from hadelect.pb import replication_pb2 as pb
+from hadelect.replication.network.wire import PROTOCOL, Members, parsed, take_daemons
+from hadelect.replication.store.json_files import UnsentMessages
 
 HEARTBEAT_SECONDS = 0.8
 LAST_WRITE_SECONDS = 0.3

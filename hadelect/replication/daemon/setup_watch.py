@@ -31,9 +31,9 @@ from hadelect.replication.network.shared_files import (
     SharingMembers,
 )
 from hadelect.replication.network.wire import Account
-from hadelect.runtime.threads import NoThreadError, in_a_daemon_thread
 from hadelect.schedulers.state_faults import crowded_state, scheduler_faults
 from hadelect.schedulers.table import program_of
+from hadelect.system.threads import NoThreadError, in_a_daemon_thread
 
 CHECK_SECONDS = 10.0  # The time between two checks of paths and accounts.
 SCHEDULER_SECONDS = 9.0  # The time between two checks of the scheduler's configuration.

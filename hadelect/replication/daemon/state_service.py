@@ -9,7 +9,6 @@ from typing import Any
 
 import grpc
 
-from hadelect.config.errors import printable
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Accept, Advert, AskRestore, Warned
@@ -17,6 +16,7 @@ from hadelect.core.replication.room import Series
 from hadelect.core.replication.versions import BreakCause, Replica, Version
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.vocabulary import Name
+from hadelect.net.wire import put_replica, put_version
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateServicer
 from hadelect.replication.daemon.answered_alarms import AnsweredAlarms
@@ -31,10 +31,10 @@ from hadelect.replication.network.transfer import Downloads, next_batch
 from hadelect.replication.network.wire import weight
 from hadelect.replication.store.saved_copies import SavedCopy
 from hadelect.replication.store.version_store import KeptVersion, Store
-from hadelect.runtime.activation import take_adoption_order
-from hadelect.runtime.admin import unfinished_restore
-from hadelect.runtime.admin.unfinished_restore import restore_command
-from hadelect.runtime.net.wire import put_replica, put_version
+from hadelect.state_dir import unfinished_restore
+from hadelect.state_dir.activation import take_adoption_order
+from hadelect.state_dir.unfinished_restore import restore_command
+from hadelect.system.text import printable
 
 # --- A cached view for operators, refreshed on every change ---
 #

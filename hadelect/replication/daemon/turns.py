@@ -1,7 +1,7 @@
 """Makes sure that the replication daemon and its stand-in do not run at the same time.
 
 The stand-in is a temporary replication daemon that HAD starts to copy the scheduler's last writes
-(runtime/stand_in.py). Both need the same port, socket and store. Whichever came second would find
+(had/stand_in.py). Both need the same port, socket and store. Whichever came second would find
 them in use, and the real daemon would then exit with code 78 and stay down. So both first take one
 lock:
 

@@ -38,8 +38,8 @@ from hadelect.replication.watching.scheduler_processes import (
     processes_of,
     without_jobs,
 )
-from hadelect.runtime.threads import NoThreadError, in_a_daemon_thread
 from hadelect.schedulers.owners import real_uid, users_of_state
+from hadelect.system.threads import NoThreadError, in_a_daemon_thread
 
 
 @frozen_struct

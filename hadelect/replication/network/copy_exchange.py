@@ -26,6 +26,8 @@ import grpc.aio
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.versions import Version
 from hadelect.core.vocabulary import Name
+from hadelect.net.transport import STREAM_ERRORS, Unresolvable, reason
+from hadelect.net.wire import HEX_256, MAX_WORDS, ProtocolError, bounded, words
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.files import disk
 from hadelect.replication.files.disk import GoneError, StoreError
@@ -44,9 +46,7 @@ from hadelect.replication.network.transfer import (
 from hadelect.replication.store import named_copy
 from hadelect.replication.store.named_copy import PIECE, Content, Delivery, Item, Tally
 from hadelect.replication.store.saved_copies import SavedCopy
-from hadelect.runtime.net.transport import STREAM_ERRORS, Unresolvable, reason
-from hadelect.runtime.net.wire import HEX_256, MAX_WORDS, ProtocolError, bounded, words
-from hadelect.runtime.threads import in_a_daemon_thread
+from hadelect.system.threads import in_a_daemon_thread
 
 SERVICE = "/hadelect.v1.Replication"
 UNKNOWN_CALL = (grpc.StatusCode.UNIMPLEMENTED, grpc.StatusCode.CANCELLED)

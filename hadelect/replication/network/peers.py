@@ -21,29 +21,23 @@ from blake3 import blake3
 from tenacity import RetryCallState
 
 from hadelect import __version__
-from hadelect.config.errors import printable
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Advert
 from hadelect.core.replication.versions import Lineage
 from hadelect.core.texts.sentences import stranger
 from hadelect.core.vocabulary import Name
+from hadelect.log import RateLimited, and_more
+from hadelect.net import transport
+from hadelect.net.redial import backoff, failure_of, redial
+from hadelect.net.tls import Credentials, admits
+from hadelect.net.transport import AddressBook, HandshakeLimit, Options, StreamEnded, Unresolvable
+from hadelect.net.wire import ProtocolError
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.network import root_order, wire
 from hadelect.replication.network.shared_files import Exchange
 from hadelect.replication.network.wire import NONCE, PROTOCOL, Account, Envelope, Greeting
 from hadelect.replication.store.restorations import Restoration
-from hadelect.runtime.net import transport
-from hadelect.runtime.net.redial import backoff, failure_of, redial
-from hadelect.runtime.net.tls import Credentials, admits
-from hadelect.runtime.net.transport import (
-    AddressBook,
-    HandshakeLimit,
-    Options,
-    StreamEnded,
-    Unresolvable,
-)
-from hadelect.runtime.net.wire import ProtocolError
-from hadelect.runtime.telemetry.log import RateLimited, and_more
+from hadelect.system.text import printable
 
 # --- Seals: proof that a message or a request comes from a member of this pool (keyed BLAKE3) ---
 #

@@ -17,6 +17,8 @@ import grpc.aio
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.versions import Lineage, Version
 from hadelect.core.vocabulary import Name
+from hadelect.net.transport import STREAM_ERRORS, Unresolvable, reason
+from hadelect.net.wire import ProtocolError, put_version, take_version
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.files.disk import GoneError, StoreError, Worker
 from hadelect.replication.files.manifest import BlockRef, Refused
@@ -26,8 +28,6 @@ from hadelect.replication.network.channels import Channels
 from hadelect.replication.network.peers import HandshakeRefused, LocalMember, Peers
 from hadelect.replication.store.incoming import IncomingVersion
 from hadelect.replication.store.version_store import Store
-from hadelect.runtime.net.transport import STREAM_ERRORS, Unresolvable, reason
-from hadelect.runtime.net.wire import ProtocolError, put_version, take_version
 
 # --- REPLICATION_RATE_LIMIT: bytes per second, each way ---
 #

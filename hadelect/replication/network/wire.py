@@ -28,10 +28,7 @@ from hadelect.core.replication.versions import (
     break_cause,
 )
 from hadelect.core.vocabulary import TERM_STRIDE, Millis, Name, Term
-from hadelect.pb import replication_pb2 as pb
-from hadelect.replication.files.manifest import BLOCK, RUN, BlockRef, EntryChange, Kind, Refused
-from hadelect.replication.store.restorations import Position, Restoration
-from hadelect.runtime.net.wire import (
+from hadelect.net.wire import (
     MAX_NUMBER,
     MAX_TEXT,
     ProtocolError,
@@ -41,6 +38,9 @@ from hadelect.runtime.net.wire import (
     take_version,
     text,
 )
+from hadelect.pb import replication_pb2 as pb
+from hadelect.replication.files.manifest import BLOCK, RUN, BlockRef, EntryChange, Kind, Refused
+from hadelect.replication.store.restorations import Position, Restoration
 
 # The version of the protocol between daemons, and with the local HAD. It stays 1 as long as members
 # that run commit 438c4c2 must be upgraded one by one, because that release refuses any other

@@ -24,8 +24,8 @@ from hadelect.core.replication.records import LagRecord, shifted
 from hadelect.core.replication.versions import TermEnd, Version
 from hadelect.core.vocabulary import Millis, Term
 from hadelect.replication.files.disk import NewerError, Worker, check_format
-from hadelect.runtime.clock import boottime_ms, wall_clock
 from hadelect.supervisor.linux import boot_id
+from hadelect.system.clock import boottime_ms, wall_clock
 
 # --- One file ---
 #

@@ -21,7 +21,7 @@ from hadelect.core.vocabulary import Millis
 from hadelect.replication.files.disk import printable
 from hadelect.replication.watching.unseen_writes import LivePaths, Poll, SilentFiles
 from hadelect.replication.watching.watches import Events, Watches
-from hadelect.runtime.clock import boottime_ms
+from hadelect.system.clock import boottime_ms
 
 # --- When a snapshot is due ---
 #

@@ -15,13 +15,13 @@ from pathlib import Path
 from typing import Any
 
 from hadelect import __version__
-from hadelect.config.errors import printable
 from hadelect.config.model import Address, Config
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.texts.pool_name import SUFFIX
 from hadelect.core.vocabulary import Rules
 from hadelect.schedulers.machine import account_of
 from hadelect.supervisor.spec import NOT_FOR_CONTROLLEES
+from hadelect.system.text import printable
 
 UPDATE, WITHDRAW = "UPDATE_HAD_AD", "INVALIDATE_HAD_ADS"  # Commands of condor_advertise.
 # condor_advertise gets so many seconds for all collectors. It waits 20 s for each dead one.

@@ -11,10 +11,10 @@ import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from hadelect.config.errors import printable
 from hadelect.core.fault_names import FaultName
 from hadelect.schedulers.htcondor.tools import TOOL_SECONDS, Tools
 from hadelect.schedulers.service import Obstacle, Severity
+from hadelect.system.text import printable
 
 WATCHED_SECONDS = 600  # A collector that has just started needs this long to learn of all slots.
 ATTEMPTS = 3  # A shadow has tried so often to reconnect after about half a minute.

@@ -15,11 +15,11 @@ from dataclasses import dataclass, replace
 from fnmatch import fnmatch
 from ipaddress import ip_address, ip_network
 
-from hadelect.config.errors import printable
 from hadelect.config.model import PoolView
 from hadelect.config.own_entry import resolve_within_limit
 from hadelect.config.values import is_literal
 from hadelect.schedulers.interface import Findings
+from hadelect.system.text import printable
 
 AT_ONCE = 8  # At most so many condor_config_val processes run at the same time.
 SHOWN = 3  # One finding lists at most so many machines.

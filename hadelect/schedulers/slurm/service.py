@@ -14,7 +14,6 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from hadelect.config.errors import printable
 from hadelect.config.model import Config
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
@@ -56,6 +55,7 @@ from hadelect.schedulers.slurm.job_lists import JobLists
 from hadelect.schedulers.slurm.program import Slurmctld
 from hadelect.schedulers.slurm.repair import JOB_STATE
 from hadelect.schedulers.slurm.state_format import protocols_in, why_unreadable
+from hadelect.system.text import printable
 
 TOOL_SECONDS = 5.0
 PARSE_SECONDS = 2.0

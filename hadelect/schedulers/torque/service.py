@@ -9,7 +9,6 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from hadelect.config.errors import printable
 from hadelect.config.model import Config
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
@@ -38,6 +37,7 @@ from hadelect.schedulers.torque.fitness import AUTHORIZER, Daemons
 from hadelect.schedulers.torque.nodes import Nodes
 from hadelect.schedulers.torque.program import SERVER_NAME, STATE, PbsServer, option_in, servers_in
 from hadelect.schedulers.torque.repair import SERVERDB
+from hadelect.system.text import printable
 
 TOOL_SECONDS = 5.0
 LISTEN_SECONDS, RETRY_SECONDS = 30.0, 0.3  # pbs_server listens only when it has read all jobs.

@@ -25,12 +25,12 @@ SUPERVISOR = (
     ("supervisor.init", "Init", "_stop", "init stops"),
 )
 DAEMON = (
-    ("runtime.net.ports", "Datagrams", "datagram_received", "datagram"),
-    ("runtime.store", "Store", "persist", "persist"),
-    ("runtime.store", "Store", "_write", "write"),
-    ("runtime.driver", "Driver", "_written_elsewhere", "written"),
-    ("runtime.driver", "Driver", "_written", "durable"),
-    ("runtime.supervisor_client", "SupervisorClient", "start", "start"),
+    ("net.ports", "Datagrams", "datagram_received", "datagram"),
+    ("state_dir.record_file", "Store", "persist", "persist"),
+    ("state_dir.record_file", "Store", "_write", "write"),
+    ("had.driver", "Driver", "_written_elsewhere", "written"),
+    ("had.driver", "Driver", "_written", "durable"),
+    ("had.supervision.client", "SupervisorClient", "start", "start"),
 )
 
 

@@ -1,0 +1,207 @@
+"""Collects what a running member reports about itself: its status, its metrics, its HTTP answers.
+
+status.py has the pure functions that build the replies. They are fed here with the present values
+of the member's parts. None of these parts is changed, except the metrics.
+"""
+
+import asyncio
+import time
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any
+
+from hadelect.core.fault_names import FaultName
+from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.queries import reaches
+from hadelect.core.texts.explain import explain
+from hadelect.core.texts.sentences import explained, unfenced
+from hadelect.core.vocabulary import LOCK, ControlleeState, Role
+from hadelect.faults.health import judge_pool
+from hadelect.faults.notices import warnings
+from hadelect.had.activator import Activator
+from hadelect.had.admin import killed_stops
+from hadelect.had.admin.split_watch import SplitWatch
+from hadelect.had.config_in_force import ConfigInForce
+from hadelect.had.driver import Driver, Pulse
+from hadelect.had.network.peers import Peers
+from hadelect.had.service.watch import ServiceWatch
+from hadelect.had.service_address import AddressKeeper
+from hadelect.had.telemetry.metrics import Metrics
+from hadelect.had.telemetry.recorder import FlightRecorder
+from hadelect.history.history_file import History
+from hadelect.log import Log
+from hadelect.net import tls
+from hadelect.net.tls import Credentials
+from hadelect.pb.control_pb2 import Notice, StatusReply
+from hadelect.state_dir.drill_results import DrillResults
+from hadelect.status.explanation import explain_dict, explain_reply
+from hadelect.status.pages import line_of, page
+from hadelect.status.reply import outdated_program, status_of
+from hadelect.status.status_json import status_dict
+from hadelect.web.server import HttpView, WebView
+
+
+@frozen_struct
+class StatusSources:
+    """The objects from which a member's reply to `hadelect status` is made."""
+
+    driver: Driver
+    in_force: ConfigInForce
+    peers: Peers
+    tls: Credentials | None
+    log: Log
+    history: History
+    drill_results: DrillResults
+    activator: Activator
+    address: AddressKeeper | None
+    service: ServiceWatch | None
+    splits: SplitWatch
+    # The address of this member's replication daemon, or "" if it has none.
+    replication: str
+    # Returns whether the scheduler has neither a PID namespace nor a cgroup around it.
+    is_unfenced: Callable[[], bool]
+
+
+class StatusReporter:
+    """Builds the reply to `hadelect status`, and logs a summary regularly."""
+
+    def __init__(self, sources: StatusSources) -> None:
+        self._sources = sources
+        self._driver = sources.driver
+        self._in_force = sources.in_force
+
+    def status(self) -> StatusReply:
+        """Return the status of the pool as this member sees it. Any thread may call this."""
+        sources, driver, in_force = self._sources, self._driver, self._in_force
+        links = [sources.peers.link(name) for name in in_force.rules.others]
+        digests = {link.name: link.config_digest for link in links}
+        other_files = tuple((link.name, link.file_differs) for link in links)
+        notices = (*self._warnings(), *self._notes())
+        facts = replace(in_force.facts, notices=notices, other_files=other_files)
+        reply = status_of(facts, digests, driver.state, driver.now)
+        reply.replication = sources.replication
+        reply.activation.CopyFrom(sources.activator.to_wire(driver.state))
+        if address := in_force.config.service_address:
+            reply.service_address = str(address.interface)
+        for row in reply.members:
+            row.proved_at = sources.drill_results.passed.get(row.member, 0)
+        return reply
+
+    def _warnings(self) -> Iterator[Notice]:
+        sources, in_force, rules = self._sources, self._in_force, self._in_force.rules
+        about_list = FaultName.MEMBER_LIST_DIFFERS if rules.is_voter else FaultName.NOT_A_MEMBER
+        replaced = outdated_program(rules, self._driver.state.controllee)
+        own: dict[FaultName, Iterable[str]] = {
+            FaultName.CONFIG_WARNING: in_force.still_true(in_force.file_warnings),
+            about_list: [in_force.warning_about_list()],
+            FaultName.RELOAD_REFUSED: [in_force.refused_reload],
+            FaultName.CERTIFICATE_EXPIRES: [tls.ends_soon(sources.tls)],
+            FaultName.LOG_FAILS: [sources.log.trouble, sources.history.trouble],
+            FaultName.SERVICE_ADDRESS: sources.address.warnings if sources.address else (),
+            FaultName.RESTART_PENDING: [*in_force.changes_for_next_start(), *replaced],
+            FaultName.UNFENCED: [unfenced(rules)] if sources.is_unfenced() else (),
+        }
+        for name, texts in own.items():
+            yield from warnings(name, texts, rules.me)
+        for head in rules.identity.members:
+            yield from warnings(
+                FaultName.DRILL_FAILED, sources.drill_results.warnings([head]), head
+            )
+        for peer in self._driver.state.peers:
+            # A refusal is in the status already, with its reason.
+            if not peer.refused_because and peer.name != LOCK:
+                yield from sources.peers.link(peer.name).warnings()
+
+    def _notes(self) -> Iterator[Notice]:
+        service, stop, now = self._sources.service, self._driver.state.killed_stop, time.time()
+        notes = {
+            FaultName.SPLIT_BRAIN_ENDED: self._sources.splits.notes(now),
+            FaultName.JOBS_LOST: service.ledger.notes(now) if service else [],
+            FaultName.STOP_KILLED: killed_stops.notes(self._in_force.rules, stop, now),
+        }
+        for name, texts in notes.items():
+            yield from (Notice(name=name, text=text, is_note=True) for text in texts)
+
+    async def log_regularly(self) -> None:
+        """Log one line of status at regular intervals, until the task is cancelled.
+
+        A reload begins a new interval, because it may have changed the interval's length.
+        """
+        while True:
+            interval = max(1.0, self._in_force.config.log.update_interval)
+            try:
+                async with asyncio.timeout(interval):
+                    await self._in_force.reloaded.wait()
+                self._in_force.reloaded.clear()
+            except TimeoutError:
+                self._sources.log.info(line_of(self.status()))
+
+
+@frozen_struct
+class HttpSources:
+    """The objects from which a member's HTTP pages are made."""
+
+    driver: Driver
+    in_force: ConfigInForce
+    status: Callable[[], StatusReply]
+    timeline: Callable[[], dict[str, Any]]
+    pulse: Pulse
+    peers: Peers
+    drill_results: DrillResults
+    metrics: Metrics
+    log: Log
+    history: History
+    recorder: FlightRecorder | None
+
+
+class HttpAnswers:
+    """Computes the content of each HTTP page, in the server's threads."""
+
+    def __init__(self, sources: HttpSources) -> None:
+        self._sources = sources
+        self._driver = sources.driver
+        self._in_force = sources.in_force
+
+    def view(self) -> HttpView:
+        sources = self._sources
+        return HttpView(
+            leads=self._leads,
+            alive=lambda: sources.pulse.beats,
+            ready=lambda: self._driver.state.role is not Role.PRE,
+            status=lambda: status_dict(sources.status()),
+            page=self._page,
+            metrics=self._metrics_text,
+            web=WebView(explain=self._explain, timeline=sources.timeline),
+        )
+
+    def _leads(self) -> bool:
+        """Return whether this member leads with a valid lease, and its scheduler runs."""
+        state = self._driver.state
+        led = state.leading if state.controllee.state is ControlleeState.RUNNING else None
+        return led is not None and self._driver.now < led.authority_until
+
+    def _page(self) -> str:
+        reasons = explain(self._in_force.rules, self._driver.state, self._driver.now)
+        return page(self._sources.status(), map(explained, reasons))
+
+    def _explain(self) -> dict[str, Any]:
+        rules, state, now = self._in_force.rules, self._driver.state, self._driver.now
+        return explain_dict(explain_reply(rules, state, rules.me, now))
+
+    def _metrics_text(self) -> bytes:
+        """Set the gauges that do not come from the core's state, and return all metrics as text."""
+        sources, driver, rules = self._sources, self._driver, self._in_force.rules
+        metrics, own = sources.metrics, self._in_force.facts.config_digest
+        for name in rules.others:
+            digest = sources.peers.link(name).config_digest
+            peer = driver.state.peer(name)
+            differs = bool(digest) and digest != own and reaches(rules, peer, driver.now)
+            metrics.mismatch.labels(name).set(bool(peer.refused_because) or differs)
+        metrics.show_health(judge_pool(sources.status()))
+        metrics.proved.clear()
+        for name in rules.identity.members:
+            metrics.proved.labels(name).set(sources.drill_results.passed.get(name, 0))
+        dropped = metrics.lines_dropped
+        dropped.labels("log").set(sources.log.dropped)
+        dropped.labels("history").set(sources.history.dropped)
+        dropped.labels("flight").set(sources.recorder.dropped if sources.recorder else 0)
+        return metrics.text(self._in_force.rules, driver.state, driver.now)

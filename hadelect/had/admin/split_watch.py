@@ -1,0 +1,117 @@
+"""Finds the last split brain of the day, for the note in `status`.
+
+The members' histories are the only record of a split, so the note survives a restart. They are read
+only after the leader has changed, or a peer has returned.
+"""
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Mapping
+
+from hadelect.core.frozen import frozen_struct
+from hadelect.core.queries import reaches
+from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.vocabulary import ControlleeState, Name
+from hadelect.had.admin.timeline import DAY, PoolHistory, ReadHistory, milestones_of_the_day
+from hadelect.had.driver import Driver
+from hadelect.history.leaders import CLOCK_SLACK, Answers, scheduler_runs
+from hadelect.history.splits import Split, splits
+from hadelect.status.reply import leads_or_follows
+from hadelect.system.clock import seconds_of, stamp_of
+from hadelect.system.threads import NoThreadError, in_a_daemon_thread
+
+# Long enough for a failover to end, and for each member to write its lines, before the read.
+SETTLE_SECONDS = CLOCK_SLACK + 1
+RETRY_SECONDS = (10.0, 60.0, 600.0)  # If a reachable member has not sent its history.
+
+
+@frozen_struct
+class Leader:
+    name: Name
+    runs_since: float | None  # When its scheduler started, on its own clock.
+
+
+def last_split(known: Mapping[Name, ReadHistory], leader: Leader, now: float) -> Split | None:
+    """Return the newest split that has ended, according to these histories of the last day."""
+    answered = frozenset(name for name, one in known.items() if not one.trouble)
+    active = {}
+    if leader.name in answered and leader.runs_since is not None:
+        active[str(leader.name)] = leader.runs_since - known[leader.name].ahead
+    ordered = milestones_of_the_day(known, now)
+    # Only the leader's run can still last. Another run lacks an end only if its member's disk has
+    # not stored that line.
+    runs = scheduler_runs(ordered, Answers(now, answered & {leader.name}, active))
+    ended = (split for split in splits(runs, ordered, answered) if not split.lasts)
+    return max(ended, key=lambda split: split.end, default=None)
+
+
+def notes(split: Split | None, now: float) -> list[str]:
+    if split is None or now - split.end > DAY:
+        return []
+    end = stamp_of(int(split.end))
+    when = f"at {end}" if split.seconds is None else f"for {split.seconds:.1f} s, until {end}"
+    both = " and ".join(split.members)
+    return [f"split brain: {both} both ran a scheduler {when}; see `{HADELECT} history --moves`"]
+
+
+class SplitWatch:
+    def __init__(self, driver: Driver) -> None:
+        self._driver = driver
+        self._changed = asyncio.Event()
+        self._term: tuple[Name, int] | None = None
+        self._peers: dict[Name, str] = {}  # The id of each reachable peer's present run of HAD.
+        self._last: Split | None = None
+
+    def notes(self, now: float) -> list[str]:
+        """Return the note about the last split, if any. Any thread may call this."""
+        return notes(self._last, now)
+
+    def look(self) -> None:
+        """Notice a new leader or a peer that has returned. Call this about once a second."""
+        rules, state, now = self._driver.rules, self._driver.state, self._driver.now
+        leader = self._leader()
+        term = (leader.name, state.term) if leader else None
+        peers = {peer.name: peer.life for peer in state.peers if reaches(rules, peer, now)}
+        if term and (term != self._term or not peers.items() <= self._peers.items()):
+            self._changed.set()
+        self._term, self._peers = term, peers
+
+    async def keep(self, history: PoolHistory) -> None:
+        """Read the histories after each change, until the task is cancelled."""
+        retries: list[float] = []
+        while True:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(retries.pop(0) if retries else None):
+                    await self._changed.wait()
+                retries = list(RETRY_SECONDS)
+            self._changed.clear()
+            await asyncio.sleep(SETTLE_SECONDS)
+            with contextlib.suppress(NoThreadError):
+                if await self._read(history):
+                    retries = []
+
+    async def _read(self, history: PoolHistory) -> bool:
+        """Look for a split, and return whether each reachable member has sent its history."""
+        leader, now = self._leader(), time.time()
+        if leader is None:
+            return False
+        known = await history.read()
+        if self._leader() != leader:
+            return False
+        found = await in_a_daemon_thread("splits", lambda: last_split(known, leader, now))
+        # A split stays known even if the member whose history shows it becomes unreachable.
+        if found and (self._last is None or found.end > self._last.end - CLOCK_SLACK):
+            self._last = found
+        reachable = {self._driver.rules.me, *self._peers}
+        return not any(one.trouble for name, one in known.items() if name in reachable)
+
+    def _leader(self) -> Leader | None:
+        rules, state = self._driver.rules, self._driver.state
+        if state.leader is None or not leads_or_follows(state, self._driver.now):
+            return None
+        reports = {peer.name: peer.peer_state for peer in state.peers}
+        report = state if state.leader == rules.me else reports.get(state.leader)
+        if report is None or report.controllee.state is not ControlleeState.RUNNING:
+            return Leader(state.leader, None)
+        return Leader(state.leader, seconds_of(report.controllee.since))

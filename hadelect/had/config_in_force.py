@@ -1,0 +1,224 @@
+"""The configuration that a running member uses, and how a reload replaces it.
+
+reload.py reads and checks the files for both daemons. Only HAD's own part of a reload is here.
+"""
+
+import asyncio
+from collections.abc import Callable, Iterable
+
+from hadelect.config.errors import is_about
+from hadelect.config.model import Config
+from hadelect.config.schema import Change
+from hadelect.core.events import Reloaded
+from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.messages import Controllee
+from hadelect.core.texts.sentences import stranger
+from hadelect.core.vocabulary import ControlleeState, Role, Rules
+from hadelect.had.driver import Driver
+from hadelect.had.network.peers import Peers
+from hadelect.had.telemetry.metrics import Metrics
+from hadelect.log import Log
+from hadelect.net.tls import Credentials
+from hadelect.net.wire import Wire
+from hadelect.startup.reload import Found, Outcome, differences, with_agreed_lists
+from hadelect.startup.startup_checks import Prepared
+from hadelect.state_dir.membership import file_of, own_rules, warning_if_lists_differ
+from hadelect.state_dir.record_codec import Voters
+from hadelect.status.reply import Facts, file_warning, own_file_difference
+from hadelect.supervisor.linux import Notifier
+from hadelect.supervisor.packets import Body
+
+
+class ConfigInForce:
+    """The configuration and the rules in use, and how the member's file differs from them.
+
+    Only the event loop changes this object, but any thread may read it.
+    """
+
+    def __init__(self, prepared: Prepared, driver: Driver, version: str) -> None:
+        self._driver = driver
+        self.config = config = prepared.config
+        self.facts = Facts(prepared.rules, version, config.digest, file_of(config))
+        # Taken from the disk or from the file. This list is in force until the pool agrees on one.
+        self.voters_at_start = prepared.membership.voters
+        # About the file as it was last read, including the changes that need a restart of HAD.
+        self.file_warnings = config.warnings
+        # Why the last reload was refused, or "" if it succeeded.
+        self.refused_reload = ""
+        # Set after each successful reload. The task that waits for this event clears it.
+        self.reloaded = asyncio.Event()
+        # A run of the scheduler, and the configuration that it was started with.
+        self._runs_with = (Controllee(), config)
+
+    @property
+    def rules(self) -> Rules:
+        return self.facts.rules
+
+    def follow(self, rules: Rules) -> None:
+        self.facts = replace(self.facts, rules=rules)
+
+    def replace_config(self, config: Config) -> None:
+        """Put `config` in force, but remember the one that the running scheduler started with."""
+        controllee = self._driver.state.controllee
+        if not same_run(self._runs_with[0], controllee):
+            self._runs_with = (controllee, self.config)
+        self.config = config
+
+    def command_timeout(self) -> float:
+        """Return how many seconds an operator's command may take, if the operator sets no limit."""
+        config = self.config
+        return config.controllee.stop_timeout + config.hooks_take + 3 * config.lease + 5
+
+    def still_true(self, warnings: Iterable[str]) -> list[str]:
+        """Return the `warnings` without outdated ones about HAD_ARBITRATION.
+
+        Such a warning says, for example, that two members are too few. It is outdated if the pool
+        really has more members than the file lists.
+        """
+        is_outdated = len(self.rules.voters) > len(self.facts.file.voters)
+        return [
+            text for text in warnings if not (is_outdated and is_about(text, "HAD_ARBITRATION"))
+        ]
+
+    def file_difference(self) -> str:
+        """Return how hadelect.conf differs from the agreed lists of members and the agreed lease.
+
+        Return "" if the file does not differ, or if the pool has agreed on nothing yet.
+        """
+        return own_file_difference(self.facts, self._driver.state)
+
+    def warning_about_file(self) -> str:
+        """Return a warning about the list of members or the lease in hadelect.conf, or ""."""
+        differs = self.file_difference()
+        return self.warning_about_list() or (
+            differs and file_warning([self.rules.me], differs, self.rules)
+        )
+
+    def warning_about_list(self) -> str:
+        """Return a warning if this machine is not on the list of members in force, or else "".
+
+        Until the pool has agreed on a list, also warn if hadelect.conf lists other members.
+        """
+        if not self.rules.is_voter:
+            return stranger(self.rules.me)
+        if self._driver.state.record.config is not None:
+            return ""
+        file = self.facts.file
+        return warning_if_lists_differ(Voters(file.members, file.witnesses), self.voters_at_start)
+
+    def file_has_lists_in_force(self) -> bool:
+        """Return whether hadelect.conf lists the head nodes and witnesses that the pool uses."""
+        config, file = self._driver.state.record.config, self.facts.file
+        now = config.now if config else file
+        same = (file.members, file.witnesses) == (now.members, now.witnesses)
+        return same and not self.warning_about_list()
+
+    def changes_for_next_start(self) -> list[str]:
+        """Return one line for each reloaded variable that needs a restart of the scheduler."""
+        running, config = self._runs_with
+        if config is self.config or not same_run(running, self._driver.state.controllee):
+            return []
+        changes = differences(config, self.config)
+        return [str(item) for item in changes if item.change is Change.NEXT_START]
+
+
+def same_run(one: Controllee, other: Controllee) -> bool:
+    """Return whether both values describe the same scheduler process, which still runs."""
+    runs = other.state is ControlleeState.RUNNING
+    return runs and (one.pid, one.since) == (other.pid, other.since)
+
+
+@frozen_struct
+class ReloadTargets:
+    """The objects that get new settings at a reload, or report its result."""
+
+    driver: Driver
+    wire: Wire
+    peers: Peers
+    tls: Credentials | None
+    log: Log
+    metrics: Metrics
+    systemd: Notifier
+    adjust_supervisor: Callable[[Config, Body | None], None]
+
+
+class ReloadHandler:
+    """Makes a running HAD use a reloaded configuration, or reports that the reload was refused.
+
+    `Reloader` reads the files, and then calls these methods.
+    """
+
+    def __init__(self, in_force: ConfigInForce, targets: ReloadTargets) -> None:
+        self._in_force = in_force
+        self._targets = targets
+        self._driver = targets.driver
+
+    @property
+    def config(self) -> Config:
+        return self._in_force.config
+
+    @property
+    def alone(self) -> bool:
+        return not self._in_force.rules.others
+
+    def note(self, text: str, *, warning: bool = False) -> None:
+        log = self._targets.log
+        (log.warning if warning else log.info)(text)
+
+    def reloading(self) -> None:
+        """Tell systemd that a reload has begun, unless the member is still starting."""
+        if self._driver.state.role is not Role.PRE:
+            self._targets.systemd.reloading()
+
+    def refuse_reload(self, outcome: Outcome) -> None:
+        """Report that the reload was refused. The old configuration stays in force."""
+        self._targets.metrics.reload_failed.set(1)
+        self._in_force.refused_reload = outcome.text
+        event = Reloaded(self._driver.own, outcome.text, warning=True)
+        self._driver.reloaded(event, outcome.operator)
+        self._tell_systemd_ready()
+
+    def adopt(self, found: Found, outcome: Outcome) -> Outcome:
+        """Make HAD use the configuration, the certificate and the log file that a reload has read.
+
+        `outcome` lists the changed variables for the operator. Return it with the configuration's
+        warnings added. A changed list of members is marked in it as applied if the pool uses that
+        list already.
+        """
+        in_force, targets, config = self._in_force, self._targets, found.merged
+        if found.pair is not None and targets.tls is not None:
+            targets.tls.renew(found.pair)
+        targets.log.reopen(found.log, debug=config.log.debug)
+        own = own_rules(config, self._driver.state.record, in_force.voters_at_start)
+        in_force.replace_config(config)
+        targets.wire.reloaded(config.digest)
+        targets.peers.reloaded(config.connection_timeout)
+        waiting = [str(item) for item in outcome.differences if item.change is Change.RESTART]
+        in_force.facts = replace(in_force.facts, file=file_of(found.config))
+        targets.wire.tell_of_file(in_force.file_difference())
+        kept = in_force.warning_about_file()
+        if in_force.file_has_lists_in_force():  # So a change of the lists is in force already.
+            in_force.config = with_agreed_lists(config, found.config)
+            outcome = outcome.with_agreed_lists()
+        in_force.facts = replace(in_force.facts, config_digest=config.digest)
+        in_force.file_warnings = (*config.warnings, *waiting)
+        targets.adjust_supervisor(config, found.program)
+        late = bool(waiting or kept or in_force.changes_for_next_start())
+        event = Reloaded(own, outcome.text, warning=late, unchanged=not outcome.differences)
+        self._driver.reloaded(event, outcome.operator)
+        self._report_success()
+        return replace(outcome, warnings=tuple(in_force.still_true(config.warnings)))
+
+    def _report_success(self) -> None:
+        targets = self._targets
+        targets.metrics.reload_failed.set(0)
+        self._in_force.refused_reload = ""
+        if targets.tls is not None:
+            targets.metrics.certificate.set(targets.tls.expires_at)
+        self._in_force.reloaded.set()
+        self._tell_systemd_ready()
+
+    def _tell_systemd_ready(self) -> None:
+        state = self._driver.state
+        if state.role is not Role.PRE:
+            self._targets.systemd.ready(f"{state.role.value}, term {state.term}")

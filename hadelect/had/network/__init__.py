@@ -1,0 +1,1 @@
+"""HAD's connections to the other members, and its gRPC server."""

@@ -1,0 +1,217 @@
+"""Finds out whether this head node is ready, that is, whether its scheduler would serve users well.
+
+<X>_READY is the administrator's command for this question, and runs on standbys. A scheduler's
+module may have a check of its own. For example, the check of condor_negotiator also moves the
+negotiator away from an empty collector.
+
+Nothing waits for the answer. A head node that is not ready comes last in an election, but it leads
+if no other head node can.
+"""
+
+import asyncio
+import contextlib
+import os
+import subprocess
+from collections.abc import Awaitable, Callable
+from functools import partial
+from pathlib import Path
+
+from hadelect.config.model import ActionSpec, Address, Config
+from hadelect.core.events import Event, ReadinessChanged
+from hadelect.core.fault_names import NO_START, FaultName
+from hadelect.core.frozen import replace
+from hadelect.core.state import State
+from hadelect.schedulers.table import program_of
+from hadelect.startup.start_needs import why_no_start, why_unwritable
+from hadelect.system.text import printable
+from hadelect.system.threads import NoThreadError, in_a_daemon_thread
+
+UNKNOWN = "its first check is under way"
+# The pauses until the next check, for each result of the last check.
+UNKNOWN_SECONDS, UNREADY_SECONDS, READY_SECONDS = 1.0, 5.0, 30.0
+LEADER_SECONDS = 3.0
+START_SECONDS = 5.0  # The pause between two checks of what a failover needs.
+DISK_SECONDS = 10.0  # A disk that is silent for so long is reported.
+
+# Gets the reason why this member is not ready, or "" if it is ready.
+Tell = Callable[[str], None]
+# Gets a successor's name and a reason, and returns whether the core has agreed.
+HandOver = Callable[[str, str], Awaitable[bool]]
+
+
+class Readiness:
+    """Collects the reasons why this member is not ready, and tells the core the gravest one."""
+
+    def __init__(self, hear: Callable[[Event], None]) -> None:
+        self._hear = hear
+        self._reasons: list[ReadinessChanged] = []
+
+    def add_source(self, name: FaultName, *, unable: bool = False) -> Tell:
+        """Return a new function with which the caller reports why this member is not ready.
+
+        Each call of that function replaces the caller's previous reason, and "" withdraws it. If
+        `unable` is set, these reasons also prevent a planned move to this member.
+        """
+        self._reasons.append(ReadinessChanged("", unable, name.value))
+        return partial(self._tell, len(self._reasons) - 1)
+
+    def add_graded_source(self) -> Callable[[ReadinessChanged], None]:
+        """Like `add_source`, but each report has its own name and its own `is_unable`."""
+        self._reasons.append(ReadinessChanged(""))
+        return partial(self._set, len(self._reasons) - 1)
+
+    def _tell(self, part: int, because: str) -> None:
+        self._set(part, replace(self._reasons[part], because=because))
+
+    def _set(self, part: int, reason: ReadinessChanged) -> None:
+        before = self._gravest()
+        self._reasons[part] = reason
+        if self._gravest() != before:
+            self._hear(self._gravest())
+
+    def _gravest(self) -> ReadinessChanged:
+        found = (reason for reason in self._reasons if reason.because)
+        return max(
+            found,
+            key=lambda one: (one.is_unable, one.name in NO_START),
+            default=ReadinessChanged(""),
+        )
+
+
+async def keep_asking(
+    config: Callable[[], Config], state: Callable[[], State], tell: Tell, hand_over: HandOver
+) -> None:
+    """Check again and again whether this head node is ready, until the task is cancelled.
+
+    The command <X>_READY runs only on a standby. The leader only checks whether its scheduler lacks
+    data that another head node has, as with an empty HTCondor collector. If so, it hands over.
+    """
+    if _is_asked(config()):
+        tell(UNKNOWN)
+    while True:
+        leads, leader = state().leading is not None, state().leader or ""
+        if leads and config().ready is None and _needs_warm_up(config()):
+            await _leave_if_cold(config(), tell, hand_over)
+            await asyncio.sleep(LEADER_SECONDS)
+            continue
+        because, gap = "", READY_SECONDS
+        if not leader and config().ready is None and _needs_warm_up(config()):
+            because, gap = UNKNOWN, UNKNOWN_SECONDS  # There is no collector to compare with yet.
+        elif not leads and _is_asked(config()):
+            because = await _ask(config(), leader)
+            gap = UNREADY_SECONDS if because else READY_SECONDS
+        tell(because)
+        await asyncio.sleep(gap)
+
+
+async def keep_checking_start(
+    config: Callable[[], Config], state: Callable[[], State], tell: Tell
+) -> None:
+    """Tell again and again what this standby lacks for a start, until the task is cancelled."""
+    if_silent = "the disk with its programs does not answer"
+    await _keep_checking(lambda: why_no_start(config()), if_silent, state, tell)
+
+
+async def keep_checking_disk(record: Path, state: Callable[[], State], tell: Tell) -> None:
+    """Tell again and again why this member could not store a vote, until the task is cancelled.
+
+    A follower writes nothing for months, so it would learn of a failed disk only in the election.
+    """
+
+    def tell_news(because: str) -> None:
+        tell("" if state().fitness.store else because)
+
+    check = partial(why_unwritable, record)
+    await _keep_checking(check, "HAD_STATE_DIR does not answer", state, tell_news)
+
+
+async def _keep_checking(
+    check: Callable[[], str], if_silent: str, state: Callable[[], State], tell: Tell
+) -> None:
+    """A leader checks nothing, as a thread that waits for a disk would delay the daemon's death."""
+    while True:
+        await asyncio.sleep(START_SECONDS)  # The daemon's start was the first check.
+        if state().leading:
+            tell("")
+            continue
+        answer = in_a_daemon_thread("readiness", check)
+        while not (await asyncio.wait([answer], timeout=DISK_SECONDS))[0]:
+            tell("" if state().leading else if_silent)
+        with contextlib.suppress(NoThreadError):
+            because = answer.result()
+            tell("" if state().leading else because)
+
+
+async def _leave_if_cold(config: Config, tell: Tell, hand_over: HandOver) -> None:
+    """Hand over if this leader's scheduler lacks data that it would have on another head node."""
+    better, because = await _warmer_members(config)
+    if better:  # Check again: a user's first jobs reach one collector a moment before the other.
+        await asyncio.sleep(LEADER_SECONDS)
+        better, because = await _warmer_members(config)
+    tell(because if better else "")
+    for member in better:
+        if await hand_over(member.name, because):
+            return
+
+
+async def _warmer_members(config: Config) -> tuple[list[Address], str]:
+    """Return the head nodes on which the scheduler would have data that it lacks here, and why.
+
+    The list is empty if the scheduler lacks nothing, or if the check fails.
+    """
+    ask = partial(program_of(config.controllee).warmer_members, config.me, config.members)
+    try:
+        return await in_a_daemon_thread("readiness", ask)
+    except OSError:
+        return [], ""
+
+
+async def _ask(config: Config, leader: str) -> str:
+    try:
+        return await in_a_daemon_thread("readiness", lambda: why_not(config, leader))
+    except OSError as error:
+        return f"it cannot be asked: {error}"
+
+
+def _is_asked(config: Config) -> bool:
+    return config.ready is not None or _needs_warm_up(config)
+
+
+def _needs_warm_up(config: Config) -> bool:
+    return program_of(config.controllee).needs_warm_up
+
+
+def why_not(config: Config, leader: str) -> str:
+    """Return why this standby is not ready, or "" if it is ready.
+
+    `leader` is the leader's entry in HAD_LIST, or "" if there is no leader. This function may run a
+    command, so call it in a thread.
+    """
+    if config.ready is not None:
+        return _answer_of(config.ready, config, leader)
+    return program_of(config.controllee).warm_up_lacks(config.me, config.members)
+
+
+def _answer_of(command: ActionSpec, config: Config, leader: str) -> str:
+    """Run the command <X>_READY, and return why this standby is not ready, or "" if it is.
+
+    Exit code 0 means ready. After any other exit code, the last line of the output is the reason.
+    """
+    about = {"HADELECT_MEMBER": config.me.name, "HADELECT_NEW_LEADER": leader}
+    try:
+        done = subprocess.run(
+            command.argv,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            timeout=command.timeout,
+            env={**os.environ, **about},
+            check=False,
+        )
+    except subprocess.TimeoutExpired:
+        return f"{command.name} did not end within {command.timeout:g} s"
+    if done.returncode == 0:
+        return ""
+    last = (done.stdout + done.stderr).strip().rpartition("\n")[2]
+    return printable(last[:200]) or f"{command.name} ended with exit code {done.returncode}"

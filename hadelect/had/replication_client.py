@@ -1,0 +1,416 @@
+"""HAD's connection to the replication daemon on the same host: one stream over a Unix socket.
+
+1. Either side may restart alone. Unanswered requests are sent again. Each stream begins with what
+   the replication daemon must know about the leadership.
+2. The replication daemon sends a message every second. After OVERDUE_SECONDS without a message,
+   this member's copy is reported as not ready, and with a lag above 0. The copy keeps its version.
+   After SILENT_SECONDS, the daemon is reported as not answering.
+3. Every request gets an outcome: done, failed, or unknown because the daemon is silent.
+4. The daemon's messages are checked like those from the network. An invalid message ends the
+   stream, but not this process.
+5. The daemon copies to the head nodes that the pool has agreed on. Each head node announces the
+   address of its own replication daemon. Until it has done so,
+   its address in REPLICATION_LIST is used.
+6. If no replication daemon answers when the leader leaves,
+   a temporary one is started (stand_in.py).
+"""
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Mapping
+from functools import partial
+from pathlib import Path
+from typing import Any, Protocol
+
+import grpc
+import grpc.aio
+from google.protobuf.message import DecodeError
+
+from hadelect.config.model import Config
+from hadelect.core.effects import Cancel, Run
+from hadelect.core.events import (
+    ActionFinished,
+    Event,
+    Received,
+    ReplicaChanged,
+    ReplicationLogged,
+)
+from hadelect.core.fault_names import FaultName
+from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.messages import Hello
+from hadelect.core.replication.events import LeaderUpdate
+from hadelect.core.replication.versions import Replica
+from hadelect.core.scheduler import planned_stop
+from hadelect.core.scheduler.start_gate import UNKNOWN_YET, leader_update, prepare
+from hadelect.core.state import State
+from hadelect.core.texts.pool_name import REPLICATION_UNIT
+from hadelect.core.vocabulary import ActionKind, Millis, Name, Outcome, Rules
+from hadelect.had.driver import Driver, Observer
+from hadelect.had.stand_in import StandIn
+from hadelect.net.redial import backoff, redial
+from hadelect.net.transport import STREAM_ERRORS, reason
+from hadelect.net.wire import ProtocolError, put_mark, put_version, take_replica, words
+from hadelect.pb import replication_pb2 as pb
+
+FOLLOW = "/hadelect.v1.Local/Follow"
+PROTOCOL = 1
+OVERDUE_SECONDS = 1.2
+SILENT_SECONDS = 3.0
+# A planned stop waits at most this long for the comparison of the files. Replication daemons of
+# release 0.2.0 never answer that request.
+COMPARE_SECONDS = 5.0
+# A planned stop waits this much longer for a temporary replication daemon. The scheduler serves
+# users meanwhile.
+STAND_IN_SECONDS = 15.0
+LONGEST_BACKOFF = 1.0  # At most so many seconds pass between two attempts to connect.
+
+
+class Unanswered(Exception):
+    """A stream to the replication daemon has failed before the daemon sent any message."""
+
+
+class Counting(Protocol):
+    """Shows the replication daemon's counters in HAD's metrics."""
+
+    def count(self, counts: pb.Counts) -> None: ...
+
+
+@frozen_struct
+class ClientDeps:
+    """What HAD needs for talking to its replication daemon."""
+
+    rules: Callable[[], Rules]
+    socket: Path
+    flush_seconds: float
+    state: Callable[[], State]
+    # The address in REPLICATION_LIST of each head node, including this one.
+    listed: Mapping[Name, str]
+    stand_in: StandIn | None = None
+
+
+class ReplicationClient(Observer):
+    """Connects the core to the replication daemon on this host. Run `keep` as a task."""
+
+    def __init__(self, deps: ClientDeps, hear: Callable[[Event], None], counting: Counting) -> None:
+        self._deps = deps
+        self._hear = hear
+        self._counting = counting
+        # The daemon's last report about this member's copy.
+        self._reported = UNKNOWN_YET
+        # What the core was last told about this member's copy.
+        self._replica = UNKNOWN_YET
+        # The messages for the present stream, or None if there is no stream.
+        self._outbox: asyncio.Queue[pb.FromHad] | None = None
+        # The last messages of these kinds on this stream. They are sent again only if they change.
+        self._update: pb.Told | None = None
+        self._daemons: pb.Daemons | None = None
+        self._addresses = dict(deps.listed)
+        self._answers = False  # Whether the daemon has answered on this stream.
+        self._asked: dict[int, Run] = {}
+        self._limits: dict[int, asyncio.TimerHandle] = {}
+
+    # --- For the driver ---
+
+    def run(self, effect: Run) -> None:
+        """Send a request of the core, now or once there is a stream. ActionFinished answers it."""
+        self._asked[effect.id] = effect
+        loop = asyncio.get_running_loop()
+        if self._outbox is not None:
+            self._tell(self._deps.state())
+            self._send(self._request_for(effect))
+        if effect.action is ActionKind.FLUSH_STATE:
+            seconds = self._deps.flush_seconds
+            self._limits[effect.id] = loop.call_later(seconds, self._too_late, effect.id)
+        if effect.action is ActionKind.COMPARE_STATE:
+            self._limits[effect.id] = loop.call_later(COMPARE_SECONDS, self._uncompared, effect.id)
+        loop.call_later(SILENT_SECONDS, self._look_again, effect.id)
+
+    def cancel(self, effect: Cancel) -> None:
+        if self._pop_request(effect.id) is not None:
+            self._send(self._envelope(cancel=pb.Cancel(id=effect.id)))
+
+    def hears(self, rules: Rules, state: State, event: Event, now: Millis) -> None:
+        match event:
+            case Received(sender, Hello() as hello) if hello.replication:
+                self._addresses[sender] = hello.replication
+
+    def stepped(self, old: State, new: State) -> None:
+        if self._outbox is not None:
+            self._tell(new)
+        self._follow_leaving(new)
+
+    def _follow_leaving(self, state: State) -> None:
+        """Start a stand-in if this leader resigns and no replication daemon answers.
+
+        If the leader has also lost its majority, stop waiting for the comparison of the files, so
+        that the core stops the scheduler before the lease ends.
+        """
+        needed = planned_stop.needs_daemon(state)
+        if self._deps.stand_in is not None:
+            self._deps.stand_in.follow(needed=needed, answers=self._answers)
+        if needed and planned_stop.lacks_majority(self._deps.rules(), state):
+            for run in [*self._asked.values()]:
+                if run.action is ActionKind.COMPARE_STATE:
+                    self._end(run.id, Outcome.UNKNOWN, "the lease is running out")
+
+    def _tell(self, state: State) -> None:
+        """Tell the replication daemon of changes in the list of head nodes or in the leadership."""
+        daemons = self._all_daemons()
+        if daemons != self._daemons:
+            self._daemons = daemons
+            self._send(self._envelope(daemons=daemons))
+        update = put_leader_update(leader_update(self._deps.rules(), state))
+        if update != self._update:
+            self._update = update
+            self._send(self._envelope(told=update))
+
+    def _all_daemons(self) -> pb.Daemons:
+        rules = self._deps.rules()
+        daemons = [
+            pb.Daemon(member=name, seat=rules.term_offset(name), address=self._address(name))
+            for name in rules.identity.members
+        ]
+        return pb.Daemons(daemons=daemons)
+
+    def _address(self, name: Name) -> str:
+        """Return the address of the replication daemon of the head node `name`.
+
+        If that head node has announced no address and is not in REPLICATION_LIST, assume this
+        member's own port. Most pools use the same port on all hosts.
+        """
+        host, port = name.rpartition(":")[0], self._deps.listed[self._deps.rules().me]
+        return self._addresses.get(name) or f"{host}:{port.rpartition(':')[2]}"
+
+    # --- Requests ---
+
+    def _request_for(self, run: Run) -> pb.FromHad:
+        if run.action is ActionKind.FLUSH_STATE:
+            patience = planned_stop.patience_ms(self._deps.rules(), self._deps.state())
+            to = run.new or ""
+            flush = pb.Flush(id=run.id, term=run.term, successor=to, patience_ms=patience)
+            return self._envelope(flush=flush)
+        if run.action is ActionKind.COMPARE_STATE:
+            return self._envelope(compare=pb.Compare(id=run.id))
+        asked = prepare(self._deps.rules(), self._deps.state(), run)
+        known = put_version(asked.known)
+        message = pb.Prepare(id=run.id, term=run.term, known=known, after=asked.after)
+        return self._envelope(prepare=message)
+
+    def _too_late(self, number: int) -> None:
+        """Cancel and fail the request to copy the scheduler's last writes."""
+        self._send(self._envelope(cancel=pb.Cancel(id=number)))
+        limit = f"not done in {self._deps.flush_seconds:g} s (REPLICATION_FLUSH_TIMEOUT)"
+        self._end(number, Outcome.FAILED, limit)
+
+    def _uncompared(self, number: int) -> None:
+        """Stop waiting for the replication daemon to compare the files before a planned stop.
+
+        The comparison only makes the later copy quicker, so the stop goes on without it.
+        """
+        give_up = partial(self._end, number, Outcome.UNKNOWN, "not done in time")
+        # If a temporary daemon missed the scheduler's exit, it would have to make a saved copy.
+        if self._deps.stand_in is not None and self._deps.stand_in.is_coming:
+            self._limits[number] = asyncio.get_running_loop().call_later(STAND_IN_SECONDS, give_up)
+        else:
+            give_up()
+
+    def _look_again(self, number: int) -> None:
+        """End the request with an unknown outcome if the replication daemon does not answer.
+
+        A daemon that answers may take as long as it needs. If a temporary daemon is starting, check
+        again later.
+        """
+        if self._answers or number not in self._asked:
+            return
+        stand_in = self._deps.stand_in
+        if stand_in is not None and stand_in.is_coming:
+            asyncio.get_running_loop().call_later(LONGEST_BACKOFF, self._look_again, number)
+        else:
+            self._end(number, Outcome.UNKNOWN, self._no_answer_text())
+
+    def _end(self, number: int, outcome: Outcome, because: str) -> None:
+        if self._pop_request(number) is not None:
+            self._hear(ActionFinished(number, outcome, because))
+
+    def _pop_request(self, number: int) -> Run | None:
+        limit = self._limits.pop(number, None)
+        if limit is not None:
+            limit.cancel()
+        return self._asked.pop(number, None)
+
+    # --- The stream ---
+
+    async def keep(self) -> None:
+        """Connect to the replication daemon again and again, until the task is cancelled."""
+        while True:
+            await redial(self._connect_once, (Unanswered,), backoff(LONGEST_BACKOFF))
+
+    async def _connect_once(self) -> None:
+        """Open one stream to the replication daemon, and use it until it ends.
+
+        Raises Unanswered if the stream fails before the daemon has sent a message.
+        """
+        task = asyncio.current_task()
+        # gRPC swallows a cancel that comes during a call.
+        if task is not None and task.cancelling():
+            raise asyncio.CancelledError
+        options = [("grpc.use_local_subchannel_pool", 1)]
+        async with grpc.aio.insecure_channel(f"unix:{self._deps.socket}", options) as channel:
+            # Responses stay bytes, so that this member can check them.
+            serialize = pb.FromHad.SerializeToString
+            follow: Any = channel.stream_stream(FOLLOW, request_serializer=serialize)
+            self._begin()
+            call = follow(self._outgoing())
+            try:
+                await self._listen(call)
+            except (*STREAM_ERRORS, TimeoutError, ProtocolError) as error:
+                if not self._answers:
+                    raise Unanswered(reason(error)) from None
+            finally:
+                call.cancel()
+                self._lost()
+
+    async def _listen(self, call: Any) -> None:
+        """Handle the replication daemon's messages until it ends the stream.
+
+        Raises TimeoutError if the daemon is silent for SILENT_SECONDS.
+        """
+        loop = asyncio.get_running_loop()
+        while True:
+            overdue = loop.call_later(OVERDUE_SECONDS, self._overdue)
+            try:
+                async with asyncio.timeout(SILENT_SECONDS):
+                    message = await call.read()
+            finally:
+                overdue.cancel()
+            if not isinstance(message, bytes):
+                return
+            self._take(parsed(message))
+            self._answers = True
+
+    def _begin(self) -> None:
+        """Queue a new stream's first messages: head nodes, leadership, and unanswered requests."""
+        self._outbox, self._update, self._daemons = asyncio.Queue(), None, None
+        self._tell(self._deps.state())
+        for run in self._asked.values():
+            self._send(self._request_for(run))
+
+    async def _outgoing(self) -> AsyncIterator[pb.FromHad]:
+        outbox = self._outbox
+        while outbox is not None:
+            yield await outbox.get()
+
+    def _send(self, message: pb.FromHad) -> None:
+        if self._outbox is not None:
+            self._outbox.put_nowait(message)
+
+    def _envelope(self, **message: Any) -> pb.FromHad:
+        rules = self._deps.rules()
+        pool = rules.identity.pool
+        return pb.FromHad(pool=pool, member=rules.me, protocol=PROTOCOL, **message)
+
+    def _take(self, message: pb.ToHad) -> None:
+        """Pass a message to the core or the metrics. Raises ProtocolError if it is invalid."""
+        if message.HasField("replica"):
+            self._reported = take_replica(message.replica)
+        self._changed(self._reported)  # Any message renews the last report.
+        match message.WhichOneof("message"):
+            case "done":
+                because = words(message.done.because, "because")
+                self._end(message.done.id, Outcome.DONE, because)
+            case "failed":
+                because = words(message.failed.because, "because")
+                self._end(message.failed.id, Outcome.FAILED, because)
+            case "counts":
+                self._counting.count(message.counts)
+            case "said":
+                self._hear(
+                    ReplicationLogged(words(message.said.because, "said"), message.said.warning)
+                )
+            case _:
+                pass  # The report, or a message of a later release.
+
+    def _changed(self, replica: Replica, *, silent: bool = False) -> None:
+        if replica != self._replica:
+            self._replica = replica
+            self._hear(ReplicaChanged(replica, silent))
+
+    def _lost(self) -> None:
+        """Tell the core that the replication daemon does not answer, because the stream has ended.
+
+        Unanswered requests are sent again on the next connection. If no daemon answers in time,
+        they end with an unknown outcome.
+        """
+        loop = asyncio.get_running_loop()
+        if self._answers:
+            for number in self._asked:
+                loop.call_later(SILENT_SECONDS, self._look_again, number)
+        self._outbox, self._answers = None, False
+        self._reported = replace(
+            self._doubted(SILENT_SECONDS),
+            problem=self._no_answer_text(),
+            problem_name=FaultName.REPLICATION_DOWN.value,
+        )
+        self._changed(self._reported, silent=True)
+
+    def _overdue(self) -> None:
+        self._changed(self._doubted(OVERDUE_SECONDS), silent=True)
+
+    def _doubted(self, silent_seconds: float) -> Replica:
+        """Return what to assume about this member's copy while the replication daemon is silent."""
+        last = self._reported
+        # The copy may have fallen behind during the silence.
+        if last.version is not None and not last.lag_ms:
+            last = replace(last, lag_ms=Millis(round(silent_seconds * 1000)))
+        return replace(last, ready=False, fetched_percent=None)
+
+    def _no_answer_text(self) -> str:
+        return (
+            f"the replication daemon does not answer on {self._deps.socket}:"
+            f" run `systemctl restart {REPLICATION_UNIT}`, or look at its log"
+        )
+
+
+def parsed(data: bytes) -> pb.ToHad:
+    try:
+        return pb.ToHad.FromString(data)
+    except DecodeError:
+        raise ProtocolError("not a word of a replication daemon") from None
+
+
+def put_leader_update(update: LeaderUpdate) -> pb.Told:
+    return pb.Told(
+        leader=update.leader or "",
+        term=update.term,
+        leads=update.leads,
+        started=update.started,
+        stopped=update.stopped,
+        since=update.since,
+        leaving=update.leaving,
+        mark=put_mark(update.mark),
+        is_certain=update.is_certain,
+        planned_end=update.planned_end,
+        unflushed=update.unflushed,
+    )
+
+
+def client_of(
+    config: Config, driver: Driver, counting: Counting, stand_in: StandIn | None
+) -> ReplicationClient | None:
+    """Return the client, or None if this member has no replication daemon."""
+    spec = config.replication
+    if spec is None:
+        return None
+
+    def state() -> State:
+        return driver.state
+
+    both = zip(config.members, spec.daemons, strict=True)
+    deps = ClientDeps(
+        rules=lambda: driver.rules,
+        socket=config.replication_socket,
+        flush_seconds=spec.flush_timeout,
+        state=state,
+        listed={Name(member.name): daemon.name for member, daemon in both},
+        stand_in=stand_in,
+    )
+    return ReplicationClient(deps, driver.hear, counting)

@@ -1,0 +1,95 @@
+"""Cleans up after a loss, on the leader, and records what became of the jobs.
+
+The work goes on for RECENT_SECONDS, and for up to MENTIONED_SECONDS while something is left to do
+or to find out. Each new scheduler looks once more, because an earlier leader may have left
+something.
+"""
+
+import asyncio
+import time
+from collections.abc import Callable
+from functools import partial
+
+from hadelect.core.events import Event, ServiceLogged
+from hadelect.core.messages import JobIds
+from hadelect.core.texts.log_events import Kind, LogEvent
+from hadelect.core.texts.pool_name import HADELECT
+from hadelect.had.service.actions import call
+from hadelect.had.service.findings import Timing
+from hadelect.had.service.loss_events import events_of
+from hadelect.schedulers.service import Loss, Service
+from hadelect.state_dir.ledger import MENTIONED_SECONDS
+
+RECENT_SECONDS = 600  # The harm of a loss may show this late.
+REST = 10  # A survey of a long queue is followed by a pause that is so many times as long.
+NEEDS_COMMANDS = (
+    "a loss has left stuck jobs or wrong records; `{} lost` prints the commands to type"
+)
+
+
+class AfterLoss:
+    def __init__(self, service: Service, hear: Callable[[Event], None], timing: Timing) -> None:
+        self._service, self._hear, self._timing = service, hear, timing
+        # The losses within MENTIONED_SECONDS, oldest first, with the lines written about each loss.
+        self._logged: dict[Loss, set[LogEvent]] = {}
+        self._summaries: dict[Loss, LogEvent] = {}
+        self._done: set[Loss] = set()
+        self._needing_commands: set[Loss] = set()
+        self._not_cleaned = ""
+
+    @property
+    def left_over(self) -> tuple[str, str]:
+        """Return two warnings for the administrator. Each may be empty."""
+        return self._not_cleaned, NEEDS_COMMANDS.format(HADELECT) * bool(self._needing_commands)
+
+    def hear(self, ids: JobIds) -> None:
+        """Remember the last loss, because the members' record forgets it at the next one."""
+        if ids.lost_at:
+            self._logged.setdefault(Loss(ids.lost_at, ids.first_void, ids.last_void), set())
+
+    def begin_run(self) -> None:
+        self._done, self._needing_commands, self._not_cleaned = set(), set(), ""
+        self._summaries.clear()  # Another leader may have written a later summary.
+
+    async def keep(self, is_served: Callable[[], bool]) -> None:
+        """Work while this member's scheduler answers, until cancelled."""
+        while True:
+            began = time.monotonic()
+            if was_served := is_served():
+                await self._look()
+            pause = self._timing.clean_up if was_served else self._timing.local_check / 5
+            await asyncio.sleep(max(pause, REST * (time.monotonic() - began)))
+
+    async def _look(self) -> None:
+        now = time.time()
+        self._logged = {
+            loss: lines for loss, lines in self._logged.items() if now - loss.at < MENTIONED_SECONDS
+        }
+        self._needing_commands &= self._logged.keys()
+        losses, not_cleaned = list(self._logged), ""
+        for loss in [one for one in losses if one not in self._done]:
+            is_clear = await self._survey(loss)
+            if loss == losses[-1]:
+                not_cleaned = str(await call(partial(self._service.clean_up, loss.at), None))
+            if is_clear and not not_cleaned and now - loss.at > RECENT_SECONDS:
+                self._done.add(loss)
+        self._not_cleaned = not_cleaned
+
+    async def _survey(self, loss: Loss) -> bool:
+        """Write what is new into the history. Return whether nothing is left to find out."""
+        survey = await call(partial(self._service.survey, loss), seconds=None)
+        if survey is None or isinstance(survey, Exception):
+            return survey is None
+        for event in events_of(loss, survey):
+            if event.kind is Kind.LOSS_SURVEYED:
+                is_new, self._summaries[loss] = event != self._summaries.get(loss), event
+            else:
+                is_new = event not in self._logged[loss]
+                self._logged[loss].add(event)
+            if is_new:
+                self._hear(ServiceLogged(event))
+        if survey.commands:
+            self._needing_commands.add(loss)
+        else:
+            self._needing_commands.discard(loss)
+        return not survey.commands and not survey.is_provisional

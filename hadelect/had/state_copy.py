@@ -1,0 +1,98 @@
+"""Saves a copy of the scheduler's state on the leader, before a drill or an upgrade."""
+
+import shutil
+import subprocess
+from pathlib import Path
+
+import grpc.aio
+
+from hadelect.config.model import Config
+from hadelect.net.transport import reason
+from hadelect.pb.control_pb2 import CommandReply
+from hadelect.pb.replication_pb2 import SaveRequest
+from hadelect.pb.replication_pb2_grpc import StateStub
+from hadelect.system.threads import in_a_daemon_thread
+
+# These files in HAD_STATE_DIR are the copies of a state that is not replicated.
+DRILL_ARCHIVE, UPGRADE_ARCHIVE = "drill.tar", "upgrade.tar"
+UPGRADE_SECONDS = 300.0  # After this time, the scheduler starts without a copy.
+# So many bytes must stay free, because the member stores its votes on the same disk.
+RESERVE = 16 << 20
+# GNU tar exits with this code if files changed while it read them. The archive is still complete.
+# `du` uses the same code if a file has vanished, which is harmless, and if a file cannot be read.
+# An unreadable file still fails the copy, because tar then exits with 2.
+FILES_CHANGED = 1
+
+
+async def save_before_drill(config: Config, operator: str, seconds: float) -> CommandReply:
+    return await _save(config, SaveRequest(operator=operator), DRILL_ARCHIVE, seconds)
+
+
+async def save_before_upgrade(config: Config, because: str) -> CommandReply:
+    request = SaveRequest(operator="hadelect", reason=f"saved before an upgrade: {because}")
+    return await _save(config, request, UPGRADE_ARCHIVE, UPGRADE_SECONDS)
+
+
+async def _save(config: Config, request: SaveRequest, name: str, seconds: float) -> CommandReply:
+    """Have the replication daemon save a copy, or else write the archive `name`.
+
+    `seconds` is the time limit for the daemon, or for each program that is run.
+    """
+    if config.replication is not None:
+        return await _save_version(config.replication_socket, request, seconds)
+    if not config.state_files:
+        return CommandReply(ok=True, text="no copy is saved: STATE_FILE is not set")
+    archive = config.state_dir / name
+    try:
+        await in_a_daemon_thread("copy", lambda: _archive(config.state_files, archive, seconds))
+    except (OSError, subprocess.TimeoutExpired) as error:
+        return CommandReply(ok=False, text=f"no copy of the state can be saved: {error}")
+    return CommandReply(ok=True, text=f"a copy of the state is in {archive}")
+
+
+async def _save_version(socket: Path, request: SaveRequest, seconds: float) -> CommandReply:
+    try:
+        async with grpc.aio.insecure_channel(f"unix:{socket}") as channel:
+            saved = await StateStub(channel).Save(request, timeout=seconds)
+    except grpc.aio.AioRpcError as error:
+        text = f"the replication daemon has saved no copy ({reason(error)}): restart it"
+        return CommandReply(ok=False, text=text)
+    return CommandReply(ok=saved.ok, text=saved.text)
+
+
+def _archive(roots: tuple[Path, ...], archive: Path, seconds: float) -> None:
+    """Write the files below `roots` into the tar file `archive`. Raises OSError or TimeoutExpired.
+
+    The previous archive is kept too, because the step after it may have damaged the state.
+    """
+    paths = [str(root.resolve(strict=True)) for root in roots]
+    sizes = _output(["du", "-scB1", "--apparent-size", *paths], seconds).splitlines()
+    # The size is doubled, because tar pads each file.
+    needed = int(sizes[-1].split()[0]) * 2 + RESERVE
+    if needed > shutil.disk_usage(archive.parent).free:
+        raise OSError(f"{needed >> 20} MB must be free in {archive.parent}")
+    new = archive.with_suffix(".new")
+    try:
+        new.touch(mode=0o600)
+        _output(["tar", "-cPf", str(new), *paths], seconds)
+        if archive.exists():
+            archive.replace(archive.with_suffix(".tar.old"))
+        new.replace(archive)
+    finally:
+        new.unlink(missing_ok=True)
+
+
+def _output(command: list[str], seconds: float) -> str:
+    """Run `du` or `tar`, and return its output. Raises OSError if it fails, or TimeoutExpired."""
+    done = subprocess.run(
+        command,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        errors="replace",
+        timeout=seconds,
+        check=False,
+    )
+    if done.returncode not in {0, FILES_CHANGED}:
+        raise OSError(done.stderr.strip().partition("\n")[0])
+    return done.stdout

@@ -1,0 +1,1 @@
+"""The daemon's side of the connection to its supervisor."""

@@ -1,0 +1,187 @@
+"""Finds the times in which two members ran a scheduler at once, in the members' histories.
+
+`monitor`, `history --moves` and the note in `status` all use this one rule. It accepts two proofs:
+
+1. One leader has met the other. That holds however short the split was.
+2. The two runs overlap by more than the clocks can be wrong, and nothing else explains that. This
+   finds a split in which one side was stopped before the network was mended.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from math import inf
+
+from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.vocabulary import Cause
+from hadelect.history.leaders import CLOCK_SLACK, Span
+from hadelect.history.milestones import Mark, Milestone
+
+RunsOf = Mapping[str, Sequence[Span]]  # The runs of each member.
+
+
+@frozen_struct
+class Split:
+    stopped: Span  # The run that ended first.
+    remaining: Span
+    begin: float
+    end: float
+    is_timed: bool  # If false, the histories show only that both ran at the moment `end`.
+
+    @property
+    def runs(self) -> list[Span]:
+        """Return both runs, the older first."""
+        return sorted((self.remaining, self.stopped), key=lambda run: run.begin)
+
+    @property
+    def members(self) -> list[str]:
+        return [run.member for run in self.runs]
+
+    @property
+    def lasts(self) -> bool:
+        return all(run.exact and run.last is None for run in self.runs)
+
+    @property
+    def seconds(self) -> float | None:
+        return self.end - self.begin if self.is_timed else None
+
+
+def splits(
+    runs: Sequence[Span], ordered: Sequence[Milestone], answered: Collection[str]
+) -> list[Split]:
+    """Return the splits, the oldest first. `answered` names the histories that were read."""
+    found = [*_by_meetings(runs, ordered, answered), *_by_clocks(runs)]
+    return _joined(sorted(found, key=lambda split: (split.begin, split.end)))
+
+
+def _by_member(runs: Iterable[Span]) -> RunsOf:
+    found = defaultdict(list)
+    for run in runs:
+        found[run.member].append(run)
+    return found
+
+
+def _joined(found: Iterable[Split]) -> list[Split]:
+    """Join the several proofs of one split, and the runs of a scheduler that restarted in it."""
+    joined: list[Split] = []
+    places: dict[frozenset[str], int] = {}
+    for split in found:
+        pair = frozenset(split.members)
+        known = joined[places[pair]] if pair in places else None
+        if known is None or split.begin > known.end + CLOCK_SLACK:
+            places[pair] = len(joined)
+            joined.append(split)
+        elif split.is_timed and split.end >= known.end:
+            joined[places[pair]] = replace(split, begin=known.begin)
+    return joined
+
+
+# --- Two leaders have met ---
+
+
+def _by_meetings(
+    runs: Sequence[Span], ordered: Sequence[Milestone], answered: Collection[str]
+) -> Iterator[Split]:
+    # Followers only know since when they have followed, which may be since the meeting.
+    runs_of = _by_member(run for run in runs if run.exact or run.first or run.last)
+    first_led = {one.member: one.at for one in reversed(ordered) if one.kind is Mark.LEADS}
+
+    def run_at(member: str, at: float) -> Span | None:
+        run = None
+        for limit in (at, at + CLOCK_SLACK):
+            place = bisect_right(runs_of[member], limit, key=lambda run: run.begin)
+            run = runs_of[member][place - 1] if place else None
+            if run and (run.last is None or run.last.at >= at - CLOCK_SLACK):
+                return run
+        # A leader is presumed to run a scheduler, unless its history shows that it did not.
+        is_known = run or first_led.get(member, inf) <= at + CLOCK_SLACK
+        return None if is_known else Span(member, 0, -inf, at, exact=False)
+
+    for met in ordered:
+        if met.cause == Cause.SPLIT_BRAIN.value and met.other not in ("", met.member):
+            own, other = run_at(met.member, met.at), run_at(met.other, met.at)
+            if own and other and not _were_in_turn(own, other):
+                stopped, remaining = (other, own) if met.kind is Mark.RIVAL else (own, other)
+                yield _met(stopped, remaining, met.at, answered)
+
+
+def _were_in_turn(*runs: Span) -> bool:
+    """Return whether one run had ended before the other began. A late message can do that."""
+    begin = max(run.begin for run in runs)
+    return any(run.end <= begin for run in runs if run.exact or run.heard)
+
+
+def _met(stopped: Span, remaining: Span, at: float, answered: Collection[str]) -> Split:
+    end = at
+    if stopped.exact and remaining.exact:  # The leader that stayed may have given way later.
+        stopped, remaining = sorted((stopped, remaining), key=lambda run: run.end)
+        end = stopped.end
+    begin = max(stopped.begin, remaining.begin)
+    # A run without a begin is the older one only if its member's history was read, and if the
+    # other run's begin is in the lines that were read, too.
+    is_timed = begin > -inf and all(
+        run.begin > -inf or (run.member in answered and (other.first or not other.exact))
+        for run, other in ((stopped, remaining), (remaining, stopped))
+    )
+    return Split(stopped, remaining, min(begin, end) if is_timed else end, end, is_timed)
+
+
+# --- Two runs overlap ---
+
+
+def _by_clocks(runs: Sequence[Span]) -> Iterator[Split]:
+    by_term = _by_member(sorted(runs, key=lambda run: run.term))
+    for pair in _overlapping(runs):
+        earlier, later = sorted(pair, key=lambda run: run.term)
+        # One clock would have to be wrong by this much if the two had run one after the other.
+        error = min(_ran_until(earlier) - later.begin, _ran_until(later) - earlier.begin)
+        is_clear = error > CLOCK_SLACK + earlier.doubt + later.doubt
+        if not is_clear or _may_be_in_turn(earlier, later) or _is_proven(earlier, later, by_term):
+            continue
+        stopped, remaining = sorted(pair, key=_ran_until)
+        begin = max(earlier.begin, later.begin)
+        end = max(begin, _ran_until(stopped))
+        yield Split(stopped, remaining, begin, end, _has_known_end(stopped))
+
+
+def _overlapping(runs: Sequence[Span]) -> Iterator[tuple[Span, Span]]:
+    for place, one in enumerate(runs):
+        until = bisect_left(runs, one.end, place + 1, key=lambda run: run.begin)
+        yield from ((one, other) for other in runs[place + 1 : until] if other.member != one.member)
+
+
+def _has_known_end(run: Span) -> bool:
+    """A frozen member writes that its lease has run out long after its scheduler was killed."""
+    may_be_late = run.last is not None and run.last.cause == Cause.LOST_AUTHORITY.value
+    return run.heard or (run.exact and not may_be_late)
+
+
+def _ran_until(run: Span) -> float:
+    """Return the last moment at which this scheduler is known to have run."""
+    if not _has_known_end(run):
+        return run.begin
+    return run.end - ((run.last.ended_before or 0.0) if run.last else 0.0)
+
+
+def _may_be_in_turn(earlier: Span, later: Span) -> bool:
+    """Return whether an ordinary change of the leader could look like this overlap.
+
+    That happens if a clock was wrong and has been set since, or if a history begins too late.
+    """
+    if later.begin == -inf or not _has_known_end(earlier):
+        return True
+    if later.exact and later.end < earlier.end:  # The earlier run went on after the later one.
+        return False
+    pool_was_restarted = earlier.planned_end and later.cold and later.end > earlier.end
+    return earlier.heard or pool_was_restarted
+
+
+def _is_proven(earlier: Span, later: Span, by_term: RunsOf) -> bool:
+    """Return whether each leader from `earlier` to `later` had proof of its predecessor's end."""
+    while later.after:
+        own = by_term[later.after]
+        place = bisect_left(own, later.term, key=lambda run: run.term)
+        if not place or own[place - 1].term <= earlier.term:
+            return later.after == earlier.member
+        later = own[place - 1]
+    return False

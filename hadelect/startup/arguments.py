@@ -1,0 +1,50 @@
+"""What a daemon is started with. The `hadelect` command has checked the options already."""
+
+import getopt
+from pathlib import Path
+
+from hadelect.core.frozen import frozen_struct
+from hadelect.core.texts.pool_name import HADELECT
+
+
+class UsageError(Exception):
+    """The command line has an unknown or invalid option."""
+
+
+@frozen_struct
+class Arguments:
+    port: int | None = None
+    config: Path | None = None
+    sets: tuple[str, ...] = ()
+    member: str | None = None
+
+
+def parse(argv: list[str]) -> Arguments:
+    """Parse a daemon's command line. Raises UsageError if an option is unknown or invalid.
+
+    The option --reset-membership is ignored. The supervisor of an older release passes it at every
+    start of a daemon, but the first start has done the reset already.
+    """
+    try:
+        options, rest = getopt.getopt(
+            argv, "p:", ["port=", "config=", "set=", "member=", "reset-membership"]
+        )
+    except getopt.GetoptError as error:
+        raise UsageError(f"{error}; see `{HADELECT} had --help`") from None
+    if rest:
+        raise UsageError(f"{rest[0]} is not an option; see `{HADELECT} had --help`")
+    given = dict(options)
+    port = given.get("-p") or given.get("--port")
+    if port is not None and not (port.isdecimal() and 0 < int(port) < 65536):
+        raise UsageError(f"-p {port}: a port is a number from 1 to 65535")
+    return Arguments(
+        port=int(port) if port is not None else None,
+        config=Path(given["--config"]) if "--config" in given else None,
+        sets=tuple(value for name, value in options if name == "--set"),
+        member=given.get("--member"),
+    )
+
+
+# This environment variable gives a stand-in the pid of the HAD that has started it. The name must
+# not change, because after `git pull` a running HAD starts the code of a later release.
+HAD_PID = "HADELECT_STAND_IN_FOR"

@@ -1,0 +1,381 @@
+"""Reads the configuration again for a reload, and decides which changes a running daemon can use.
+
+1. The files are read in a thread, so that a file server that hangs delays no heartbeat.
+2. One reload runs at a time. All requests that arrive during a reload share the next reload. So a
+   storm of signals causes only two reloads.
+3. A reload is applied completely or not at all. If something cannot be used, the old configuration
+   stays in force, and the reason is reported. Examples are a mistake in the file, an expired
+   certificate, and a log that cannot be opened.
+4. A reload never moves the leader and never touches the scheduler, even if it fails.
+"""
+
+import asyncio
+from collections.abc import Callable
+from typing import Protocol, assert_never
+
+from hadelect import log
+from hadelect.config.errors import CHANGED, ConfigError, from_to
+from hadelect.config.model import Address, Config, ReplicationSpec
+from hadelect.config.schema import VARIABLES, Change
+from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.texts.pool_name import HADELECT
+from hadelect.net.tls import KeyPair, TlsError, read_and_try
+from hadelect.startup.supervisor_settings import next_program
+from hadelect.supervisor.packets import Body
+from hadelect.system.text import printable
+from hadelect.system.threads import NoThreadError, in_a_daemon_thread
+
+# --- Which changes a reload may apply ---
+#
+# A change that would move the leader or touch the scheduler is reported, and waits for a restart or
+# for `hadelect member`. If a change would make the members refuse each other, the whole file is
+# refused.
+
+_TLS = ("HAD_TLS_CERT", "HAD_TLS_KEY", "HAD_TLS_CA")
+
+
+@frozen_struct
+class Difference:
+    """A changed variable. Anybody may see it, because private values are masked."""
+
+    name: str
+    old: str
+    new: str
+    change: Change
+
+    def __str__(self) -> str:
+        values = from_to(self.old, self.new)
+        return f"{self.name}: {values}, {outcome(self.change)}{remedy(self.change)}"
+
+
+def outcome(change: Change) -> str:
+    """Return, in words, what a reload did with a changed variable."""
+    match change:
+        case Change.LIVE:
+            return "applied"
+        case Change.RESTART | Change.NEXT_START:
+            return "needs a restart"
+        case Change.MEMBERSHIP:
+            return "kept"
+        case Change.NEVER:
+            return "refused"
+    assert_never(change)
+
+
+def remedy(change: Change) -> str:
+    """Return what an operator must do so that a change takes effect, or "" if nothing is needed.
+
+    The result is appended to the result of `outcome`, so it begins with a space or a colon.
+    """
+    match change:
+        case Change.LIVE:
+            return ""
+        case Change.NEXT_START:
+            return f" of the scheduler: `{HADELECT} restart`, or its next start on this machine"
+        case Change.RESTART:
+            return " of this member's HAD; until then the old value holds"
+        case Change.MEMBERSHIP:
+            return (
+                ": the pool goes by the list that it agreed on; to let it take this one:"
+                f" `{HADELECT} member apply`"
+            )
+        case Change.NEVER:
+            return (
+                ": it must be equal on all members; take the change back, or stop all members,"
+                " change it everywhere and start them"
+            )
+    assert_never(change)
+
+
+def differences(old: Config, new: Config) -> tuple[Difference, ...]:
+    """Return the variables whose values differ, in the schema's order."""
+    other_controllee = old.controllee.name != new.controllee.name
+    changes = {
+        row.name.replace("<X>", old.controllee.name): row.change
+        for row in VARIABLES
+        if not (other_controllee and "<X>" in row.name)
+    }
+    if not _starts_program(old, new):
+        changes = {
+            name: Change.RESTART if change is Change.NEXT_START else change
+            for name, change in changes.items()
+        }
+    if (old.tls is None) != (new.tls is None):  # The ports would change between TLS and plain text.
+        changes |= dict.fromkeys(_TLS, Change.NEVER)
+    if _own_daemon(old) != _own_daemon(new):  # Other members announce their own addresses.
+        changes["REPLICATION_LIST"] = Change.RESTART
+    private = {row.name.replace("<X>", old.controllee.name) for row in VARIABLES if row.private}
+    after = dict(new.values)
+    return tuple(
+        Difference(name, CHANGED, CHANGED, changes[name])
+        if name in private
+        else Difference(name, text, after.get(name, ""), changes[name])
+        for name, text in old.values
+        if name in changes and after.get(name, "") != text
+    )
+
+
+def with_agreed_lists(config: Config, new: Config) -> Config:
+    """Copy HAD_LIST and HAD_WITNESS_LIST from `new`, but only into `config.values`.
+
+    `values` has the variables as strings, which the next reload compares with the file. Call this
+    when the pool has agreed on the lists of `new`, so that they are not reported as changed again.
+    """
+    lists = {row.name for row in VARIABLES if row.change is Change.MEMBERSHIP}
+    after = dict(new.values)
+    values = (
+        (name, after.get(name, text) if name in lists else text) for name, text in config.values
+    )
+    return replace(config, values=tuple(values))
+
+
+def reloaded(old: Config, new: Config) -> Config:
+    """Return `new`, but with the old value of each variable that a running daemon cannot change."""
+    applied = (Change.LIVE, Change.NEXT_START)
+    kept = {item.name for item in differences(old, new) if item.change not in applied}
+    program = new.controllee if _starts_program(old, new) else old.controllee
+    before, after = dict(old.values), dict(new.values)
+    values = tuple((name, (before if name in kept else after)[name]) for name in before)
+    return replace(
+        new,
+        pool=old.pool,
+        me=old.me,
+        members=old.members,
+        witnesses=old.witnesses,
+        arbitration=old.arbitration,
+        scheduler=old.scheduler,
+        controllee=replace(
+            old.controllee,
+            argv=program.argv,
+            environment=program.environment,
+            user=program.user,
+            stop_signal=new.controllee.stop_signal,
+            stop_timeout=new.controllee.stop_timeout,
+            start_grace=new.controllee.start_grace,
+        ),
+        fence_tree=old.fence_tree,
+        allow_unfenced=old.allow_unfenced,
+        state_dir=old.state_dir,
+        control_socket=old.control_socket,
+        http_address=old.http_address,
+        max_history=old.max_history,
+        max_flight=old.max_flight,
+        lock_file=old.lock_file,
+        state_files=old.state_files,
+        service_address=old.service_address,
+        replication=_replication(old, new),
+        tls=new.tls if old.tls and new.tls else old.tls,
+        allow_insecure=old.allow_insecure,
+        values=values,
+    )
+
+
+def _starts_program(old: Config, new: Config) -> bool:
+    """Return whether hadelect itself starts the scheduler under both configurations.
+
+    If another service manager starts the scheduler under either one, a changed command line of the
+    scheduler needs a restart of HAD.
+    """
+    return old.controllee.external is None and new.controllee.external is None
+
+
+def _own_daemon(config: Config) -> Address | None:
+    return config.replication.me if config.replication else None
+
+
+def _replication(old: Config, new: Config) -> ReplicationSpec | None:
+    before, after = old.replication, new.replication
+    if before is None or after is None:
+        return before
+    return replace(
+        after,
+        daemons=before.daemons,
+        me=before.me,
+        roots=before.roots,
+        key_file=before.key_file,
+        http_address=before.http_address,
+    )
+
+
+# --- Reading and applying ---
+
+# If reading takes longer, the reload is reported as refused. It is still applied when the reading
+# ends.
+PATIENCE_SECONDS = 10.0
+NOT_READ_YET = (
+    f"the files were not read within {PATIENCE_SECONDS:g} s, perhaps because a file server hangs;"
+    " hadelect keeps waiting, and applies them when it can read them"
+)
+PAUSE_SECONDS = 0.1  # This pause between two reloads keeps the parser from using a whole CPU core.
+
+
+@frozen_struct
+class Found:
+    """The new configuration of a reload, with its certificate and its opened log.
+
+    Everything in it has been checked, so it can be applied without reading any file.
+    """
+
+    config: Config  # As the files have it.
+    # With the old values of the variables that need a restart or the pool's agreement.
+    merged: Config
+    differences: tuple[Difference, ...]
+    pair: KeyPair | None
+    log: log.Sink
+    # The scheduler's command line, environment and user for its next start, or None if these have
+    # not changed.
+    program: Body | None = None
+
+
+@frozen_struct
+class Outcome:
+    """The result of a reload: the changed variables, or why it was refused."""
+
+    differences: tuple[Difference, ...] = ()
+    # If there are any, the reload was refused, and the old configuration stays in force.
+    problems: tuple[str, ...] = ()
+    warnings: tuple[str, ...] = ()
+    operator: str = ""
+
+    def with_agreed_lists(self) -> "Outcome":
+        """Return this result with the changes of HAD_LIST and HAD_WITNESS_LIST marked as applied.
+
+        Call this when the pool has already agreed on the lists that hadelect.conf has.
+        """
+        differences = tuple(
+            replace(item, change=Change.LIVE) if item.change is Change.MEMBERSHIP else item
+            for item in self.differences
+        )
+        return replace(self, differences=differences)
+
+    @property
+    def text(self) -> str:
+        """Return one line that describes the reload, for the log and the history."""
+        by = f" ({printable(self.operator[:100])})" if self.operator else ""
+        if self.problems:
+            why = "; ".join((*self.problems, *self.warnings))
+            return f"reload refused, the old configuration holds: {why}{by}"
+        return f"reload: {'; '.join(map(str, self.differences)) or 'nothing has changed'}{by}"
+
+
+class Reloadable(Protocol):
+    """What HAD and the replication daemon implement to be reloaded.
+
+    A Reloader calls `reloading` when a reload begins. It then calls `adopt` with the new
+    configuration, or `refuse_reload` with the problems.
+    """
+
+    @property
+    def config(self) -> Config: ...
+    @property
+    def alone(self) -> bool: ...  # Whether the pool has no other member.
+    def reloading(self) -> None: ...
+    def adopt(self, found: Found, outcome: Outcome) -> Outcome: ...
+    def refuse_reload(self, outcome: Outcome) -> None: ...
+    def note(self, text: str, *, warning: bool = False) -> None: ...
+
+
+class Reloader:
+    """Runs the reloads of one daemon, one at a time."""
+
+    def __init__(self, member: Reloadable, read: Callable[[], Config]) -> None:
+        """Take `read`, which runs in a thread of its own, and may raise ConfigError."""
+        self._member = member
+        self._read = read
+        self._running: asyncio.Task[Outcome] | None = None
+        self._next: asyncio.Task[Outcome] | None = None
+
+    async def reload(self, operator: str) -> Outcome:
+        """Reload the configuration and return the result. Cancelling this call stops no reload."""
+        return await asyncio.shield(self.ask(operator))
+
+    def ask(self, operator: str) -> "asyncio.Task[Outcome]":
+        """Request a reload, and return the task that will carry it out.
+
+        All requests that arrive during a reload get the same task, which runs after that reload.
+        """
+        loop = asyncio.get_running_loop()
+        if self._next is not None:
+            return self._next
+        if self._running is None or self._running.done():
+            self._running = loop.create_task(self._once(operator))
+            return self._running
+        self._next = loop.create_task(self._after(self._running, operator))
+        return self._next
+
+    async def _after(self, running: "asyncio.Task[Outcome]", operator: str) -> Outcome:
+        await asyncio.wait((running,))
+        await asyncio.sleep(PAUSE_SECONDS)
+        self._running, self._next = self._next, None
+        return await self._once(operator)
+
+    async def _once(self, operator: str) -> Outcome:
+        self._member.reloading()
+        old, alone = self._member.config, self._member.alone
+        loop = asyncio.get_running_loop()
+        reading = loop.create_task(off_the_loop(lambda: read_all(self._read, old, alone=alone)))
+        done, _ = await asyncio.wait((reading,), timeout=PATIENCE_SECONDS)
+        if not done:
+            self._member.refuse_reload(Outcome(problems=(NOT_READ_YET,), operator=operator))
+        try:
+            found = await reading
+        except ConfigError as refused:
+            outcome = Outcome((), refused.problems, refused.warnings, operator)
+            self._member.refuse_reload(outcome)
+            return outcome
+        for warning in found.pair.warnings if found.pair else ():
+            self._member.note(warning, warning=True)
+        return self._member.adopt(found, Outcome(found.differences, operator=operator))
+
+
+def read_all(read: Callable[[], Config], old: Config, *, alone: bool) -> Found:
+    """Read and check everything that a reload needs. This may block, so call it in a thread.
+
+    Raises ConfigError if the reload must be refused. If the member is `alone` in its pool, the
+    check of the certificate is less strict.
+    """
+    new = read()
+    changes = differences(old, new)
+    never = [str(item) for item in changes if item.change is Change.NEVER]
+    if never:
+        raise ConfigError(never)
+    merged = reloaded(old, new)
+    problems: list[str] = []
+    pair = None
+    if merged.tls is not None:
+        try:
+            pair = read_and_try(merged.tls, merged.me.host, alone=alone)
+            merged = replace(merged, warnings=(*merged.warnings, *pair.warnings))
+        except TlsError as error:
+            problems.append(str(error))
+    program = None
+    if any(item.change is Change.NEXT_START for item in changes):
+        try:
+            program = next_program(merged)
+        except ValueError as error:
+            problems.append(str(error))
+    handler = None
+    try:
+        handler = log.opened(merged.log)
+    except OSError as error:
+        problems.append(
+            f"{merged.log.variable}: {merged.log.path}: {error.strerror};"
+            " name a file that this user may write"
+        )
+    if problems or handler is None:
+        if handler is not None:
+            handler.close()
+        raise ConfigError(problems)
+    return Found(new, merged, changes, pair, handler, program)
+
+
+async def off_the_loop(work: Callable[[], Found]) -> Found:
+    """Run `work` in a thread. Any exception becomes a ConfigError, so that the daemon goes on."""
+    try:
+        return await in_a_daemon_thread("reload", work)
+    except ConfigError:
+        raise
+    except NoThreadError as error:
+        raise ConfigError([f"{error}; ask again later"]) from error
+    except Exception as error:
+        raise ConfigError([f"a bug of ours, please report it: {error!r}"]) from error

@@ -1,0 +1,1 @@
+"""Reads and writes the small files that HAD stores in HAD_STATE_DIR."""

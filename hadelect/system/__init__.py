@@ -1,0 +1,1 @@
+"""Small helpers for clocks, threads, files and processes. They know nothing about pools."""

@@ -1,0 +1,1 @@
+"""The HTTP server of both daemons, and the web page."""

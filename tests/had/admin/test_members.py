@@ -1,0 +1,156 @@
+"""What running members say about the agreed lists and lease, and about changes of them."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from hadelect.config.errors import PublicLine
+from hadelect.core.frozen import replace
+from hadelect.core.texts.sentences import stranger
+from hadelect.had.admin import commands
+from hadelect.pb.control_pb2 import ChangeMembersRequest, CommandReply
+from hadelect.pb.control_pb2_grpc import ControlStub
+from tests.had.members import LONG, Running, addresses, agreed, led, pool_of, until
+from tests.had.test_member import unix
+from tests.startup.test_reload import asked, written
+
+
+async def send(running: Running, request: ChangeMembersRequest) -> CommandReply:
+    now = running.member.status().agreed
+    request.seen_term, request.seen_number = now.term, now.number
+    async with unix(running) as channel:
+        reply: CommandReply = await ControlStub(channel).ChangeMembers(request)
+    return reply
+
+
+async def settled(pool: list[Running]) -> tuple[Running, list[Running]]:
+    """The leader and the standbys, once all have the long lease."""
+    leader = await led(pool)
+
+    def is_over(running: Running) -> bool:
+        known = running.member.status().agreed
+        return known.now.lease_seconds == LONG and not known.changing
+
+    await until(lambda: all(map(is_over, pool)))
+    return leader, [one for one in pool if one is not leader]
+
+
+def warnings(running: Running) -> list[str]:
+    return list(running.member.status().warnings)
+
+
+@pytest.mark.full
+async def test_status_names_the_files_that_differ(tmp_path: Path) -> None:
+    """After a new lease in one file, all name the two other files, and say what is in them."""
+    async with pool_of(tmp_path, 3, written) as pool:
+        leader, standbys = await settled(pool)
+        config = written(leader.config, HAD_LEASE_DURATION="12")
+        leader.file = lambda: replace(config, lease=12, digest="f00d")
+        await asked(leader)
+        said = (
+            f"the file of {standbys[0].name}, {standbys[1].name} differs from the lists and the"
+            " lease (12 s) that the pool agreed on: HAD_LEASE_DURATION = 60; correct it and type"
+            " `hadelect reload` there, or, if it is right, `hadelect member apply`"
+        )
+        await until(lambda: all(warnings(one) == [said] for one in pool))
+
+
+@pytest.mark.full
+async def test_an_outdated_file_of_two_voters(tmp_path: Path) -> None:
+    """The pool has three: the file is named, but not what two voters would mean."""
+    async with pool_of(tmp_path, 3, written) as pool:
+        leader, _ = await settled(pool)
+        two = leader.config.members[:2]
+        warning = PublicLine("with two members", "")
+        warning.variable = "HAD_ARBITRATION"
+        leader.file = lambda: replace(leader.config, members=two, warnings=(warning,))
+        assert not (await asked(leader)).warnings
+        assert any(f"lacks {pool[2].name}" in text for text in warnings(leader))
+        assert "with two members" not in warnings(leader)
+
+
+async def test_a_reload_tells_the_lease_of_the_pool(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """From the pool's lease to the one that is used. An unchanged file proposes nothing."""
+    monkeypatch.setattr(commands, "AGREE_SECONDS", LONG)
+    async with pool_of(tmp_path, 2, written) as pool:
+        leader, (standby,) = await settled(pool)
+        leader.file = lambda: replace(written(leader.config, HAD_LEASE_DURATION="20"), lease=15)
+        (lease,) = (await asked(leader)).variables
+        assert (lease.old, lease.new, lease.outcome) == ("60", "15", "applied")
+        (lease,) = (await asked(standby)).variables
+        assert (lease.old, lease.new, lease.outcome) == ("15", "60", "kept")
+        assert "`hadelect member apply`" in lease.remedy
+        standby.file = lambda: replace(written(standby.config, HAD_LEASE_DURATION="15"), lease=15)
+        (lease,) = (await asked(standby)).variables
+        assert lease.remedy == "the pool has this lease already"
+
+
+async def test_the_agreed_list_and_a_new_lease_in_one_reload(tmp_path: Path) -> None:
+    """The list is in force, so nobody is told to apply it."""
+    async with pool_of(tmp_path, 1, written) as pool:
+        leader, _ = await settled(pool)
+        config = written(leader.config, HAD_LIST="as agreed", HAD_LEASE_DURATION="12")
+        leader.file = lambda: replace(config, lease=12)
+        outcomes = {item.name: item.outcome for item in (await asked(leader)).variables}
+        assert outcomes["HAD_LIST"] == "applied"
+
+
+@pytest.mark.full
+async def test_a_removed_member_logs_it(tmp_path: Path) -> None:
+    async with pool_of(tmp_path, 3) as pool:
+        leader, (gone, _) = await settled(pool)
+        rest = [one.name for one in pool if one is not gone]
+        assert (await send(leader, ChangeMembersRequest(members=rest))).ok
+        log = gone.config.log.path
+        assert log is not None
+        await until(lambda: stranger(gone.name) in log.read_text())
+
+
+@pytest.mark.full
+async def test_the_leader_dies_in_a_change(tmp_path: Path) -> None:
+    """The standby that passed it on cannot know whether the next leader finishes it."""
+    async with pool_of(tmp_path, 3) as pool:
+        leader, (standby, _) = await settled(pool)
+        names = [*(one.name for one in pool), addresses(1)[0].name]
+        change = asyncio.create_task(send(standby, ChangeMembersRequest(members=names)))
+        await until(lambda: standby.member.status().agreed.changing)
+        await leader.vanish()
+        reply = await change
+        assert (reply.ok, reply.late) == (False, True)
+        assert reply.text.startswith("not known: ")
+
+
+@pytest.mark.full
+async def test_the_leader_loses_its_place_in_a_change(tmp_path: Path) -> None:
+    """The core's answer is no refusal either."""
+    async with pool_of(tmp_path, 3) as pool:
+        leader, (standby, _) = await settled(pool)
+        names = [*(one.name for one in pool), addresses(1)[0].name]
+        change = asyncio.create_task(send(leader, ChangeMembersRequest(members=names)))
+        await until(lambda: standby.member.status().agreed.changing)
+        leader.member.driver.shut_down("clean stop")
+        reply = await change
+        assert (reply.ok, reply.late) == (False, True)
+        assert reply.text.startswith("not known: ")
+        await leader.member.stop()
+
+
+@pytest.mark.full
+async def test_a_dry_run_of_force_changes_nothing(tmp_path: Path) -> None:
+    """It is refused as the real command is, until the lost ones have been silent for 15 s."""
+    async with pool_of(tmp_path, 3, lambda one: replace(one, arbitration="majority")) as pool:
+        await agreed(pool)
+        await until(lambda: all(one.member.status().HasField("agreed") for one in pool))
+        survivor, *lost = pool
+        request = ChangeMembersRequest(lost=[one.name for one in lost], dry_run=True)
+        assert not (await send(survivor, request)).ok
+        for one in lost:
+            await one.vanish()
+        async with asyncio.timeout(LONG):
+            while not (reply := await send(survivor, request)).ok:
+                await asyncio.sleep(0.5)
+        assert reply.text == f"would go on without {lost[0].name} {lost[1].name}"
+        assert len(survivor.member.status().agreed.now.members) == 3

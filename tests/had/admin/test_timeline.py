@@ -1,0 +1,226 @@
+"""The last day: who led, as the histories of real elections tell it."""
+
+import json
+import time
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from hadelect.core.effects import Emit
+from hadelect.core.frozen import replace
+from hadelect.core.texts.log_events import Kind, logged
+from hadelect.core.vocabulary import Role
+from hadelect.had.admin.timeline import LONGEST_TEXT, MOST, ReadHistory, silent_peers, timeline_dict
+from hadelect.history.history_file import entry_for
+from hadelect.pb.control_pb2 import HandoverRequest
+from hadelect.pb.control_pb2_grpc import ControlStub
+from hadelect.system.clock import stamp, stamp_at
+from tests.certificates import certify
+from tests.had.members import led, pool_of
+from tests.had.test_member import get, unix
+from tests.simulator.daemon import Daemon
+from tests.simulator.trace import Script, blocks
+from tests.simulator.world import World
+
+TRACES = Path(__file__).parents[2] / "traces"
+BEGIN = datetime(2026, 1, 1, tzinfo=UTC).timestamp()
+Histories = dict[str, list[str]]
+
+
+def entry(at: float, member: str, effect: Emit) -> str:
+    return json.dumps(entry_for(effect, stamp_at(BEGIN + at), member))
+
+
+@pytest.fixture
+def lived(monkeypatch: pytest.MonkeyPatch) -> Any:
+    """Runs a story of tests/traces in the simulator and returns what the members wrote."""
+    written: Histories = {}
+    emit = Daemon.emit
+
+    def emitted(daemon: Daemon, effect: Emit) -> None:
+        emit(daemon, effect)
+        written.setdefault(daemon.name, []).append(
+            entry(daemon.world.now / 1000, daemon.name, effect)
+        )
+
+    def live(name: str) -> tuple[Histories, World]:
+        written.clear()
+        script = Script()
+        for _, command in blocks((TRACES / f"{name}.trace").read_text()):
+            if command:
+                script.obey(command)
+        return dict(written), script.world
+
+    monkeypatch.setattr(Daemon, "emit", emitted)
+    return live
+
+
+def off_in(world: World) -> list[str]:
+    return [name for name in world.names if not world.machines[name].up]
+
+
+def leads_now(world: World) -> str | None:
+    running = [name for name in world.names if (t := world.machines[name].tree) and t.running]
+    return running[-1] if running else None
+
+
+def told(
+    histories: Histories, leader: str | None, now: float, off=(), silent=()
+) -> list[tuple[Any, ...]]:
+    """(member, since, until) in seconds since the beginning of the story; `?`: not exactly."""
+    known = {
+        name: ReadHistory(tuple(texts), trouble="off" * (name in off))
+        for name, texts in histories.items()
+    }
+    found = timeline_dict(known, leader, BEGIN + now, silent)["leaders"]
+
+    def seconds(text: str | None) -> float | None:
+        return text and round(datetime.fromisoformat(text).timestamp() - BEGIN, 1)
+
+    return [
+        (one["member"], seconds(one["since"]), seconds(one["until"]), "?"[one["until_is_exact"] :])
+        for one in found
+    ]
+
+
+@pytest.mark.parametrize(
+    ("story", "periods"),
+    [
+        (
+            "story_handover",
+            [("cm1", 1.1, 5.0, ""), ("cm3", 5.0, 8.0, ""), ("cm2", 8.0, None, "")],
+        ),
+        # Power is lost at 5.0: the others say later that they heard nothing since 4.6.
+        (
+            "table02_passive_to_election_on_silence",
+            [("cm1", 1.1, 4.6, ""), ("cm2", 7.6, None, "")],
+        ),
+        ("case03_leader_daemon_crashes", [("cm1", 1.0, 5.0, ""), ("cm2", 5.0, None, "")]),
+        # It is frozen at 5.0, and writes at 11.0 that it has lost its place.
+        ("case21_leader_daemon_frozen", [("cm1", 1.1, 4.6, ""), ("cm2", 7.6, None, "")]),
+        ("case19_partition_majority", [("cm1", 1.1, 7.6, ""), ("cm2", 7.6, None, "")]),
+        # Two leaders, until the network is whole again at 11.0.
+        ("case19_partition_none", [("cm1", 1.1, None, ""), ("cm2", 7.6, 11.0, "")]),
+        # All lose power at 5.0, and nobody was there to write it.
+        ("story_all_restarted", [("cm1", 1.1, 7.2, "?"), ("cm1", 10.4, None, "")]),
+    ],
+)
+def test_who_led(lived: Any, story: str, periods: list[tuple[Any, ...]]) -> None:
+    """From when to when, though a leader that ends badly does not write it in time."""
+    histories, world = lived(story)
+    assert told(histories, leads_now(world), world.now / 1000, off_in(world)) == periods
+
+
+def test_who_led_by_the_others_word(lived: Any) -> None:
+    """The history of the leader that died is not there; the others heard it."""
+    histories, world = lived("table02_passive_to_election_on_silence")
+    del histories["cm1"]
+    assert told(histories, "cm2", world.now / 1000) == [
+        ("cm1", 1.1, 4.6, ""),
+        ("cm2", 7.6, None, ""),
+    ]
+    nobody = told({"cm2": histories["cm2"][:-2]}, None, 9.0)
+    assert nobody == [("cm1", 1.1, 4.6, "")]
+
+
+def test_a_dead_leader_that_nobody_replaces() -> None:
+    """Both head nodes lose power. The witness writes nothing, but knows their last messages."""
+    script = Script()
+    for command in ("pool 2 majority witness", "run 5s", "power-off cm1", "power-off cm2"):
+        script.obey(command)
+    script.obey("run 60s")
+    witness = script.world.machines[script.world.names[-1]].daemon
+    silent = silent_peers(witness.rules, witness.state, witness.now(), BEGIN + 65)
+    follows = Emit(Role.PASSIVE, 64, logged(Kind.FOLLOWS, leader="cm1", term=64))
+    for lines, since in (([entry(1.1, "cm3", follows)], 1.1), ([], None)):  # Or it led for days.
+        ((member, begin, end, doubt),) = told({"cm3": lines}, None, 65.0, silent=silent)
+        assert (member, begin, doubt) == ("cm1", since, "?")
+        assert 4.5 <= end <= 5
+
+
+@pytest.mark.parametrize("story", ["state_handover", "state_fetched_first"])
+def test_the_steps_of_a_move_are_no_changes_of_their_own(lived: Any, story: str) -> None:
+    """The list of leaders shows each move once."""
+    histories, world = lived(story)
+    known = {name: ReadHistory(tuple(lines)) for name, lines in histories.items()}
+    found = timeline_dict(known, leads_now(world), BEGIN + world.now / 1000)
+    assert len(found["leaders"]) > 1
+    assert found["changes"] == []
+
+
+def test_a_quiet_day() -> None:
+    """Nothing was written today: the leader has led all day."""
+    assert told({}, "cm1", 0.0) == [("cm1", None, None, "")]
+    assert told({}, None, 0.0) == []
+
+
+@pytest.mark.full
+def test_many_stories(lived: Any) -> None:
+    """The page agrees with the pool about the present leader, and shows no two in majority."""
+    for trace in sorted((*TRACES.glob("case1*.trace"), *TRACES.glob("story_*.trace"))):
+        histories, world = lived(trace.stem)
+        leader, now = leads_now(world), world.now / 1000
+        found = told(histories, leader, now, off_in(world))
+        open_ones = [member for member, _, until, _ in found if until is None]
+        assert open_ones == ([leader] if leader else []), trace.name
+        if "none" not in trace.read_text().split("----")[0]:
+            ends = [until or now for _, _, until, _ in found]
+            begins = [since or 0.0 for _, since, _, _ in found]
+            assert all(b >= e for b, e in zip(begins[1:], ends, strict=False)), trace.name
+
+
+@pytest.mark.full
+def test_reasons_and_bounds() -> None:
+    """Each change has its reason and its operator; however much was written, the reply is small."""
+    stamped = stamp(datetime.fromtimestamp(BEGIN, UTC))
+    line = {"time": stamped, "member": "x", "term": 1, "cause": None, "operator": None}
+    orders = [
+        {**line, "role": "PASSIVE", "was": None, "because": "drained (ann)", "operator": "ann"},
+        {**line, "role": "LEADER", "was": None, "because": "x" * 9999},
+        {**line, "role": "LEADER", "was": None, "because": "NEGOTIATOR runs, pid 7"},
+        {**line, "role": "PASSIVE", "was": None, "because": "a warning of a standby"},
+    ]
+    texts = ["junk", *(json.dumps(order) for order in orders * MOST)]
+    found = timeline_dict({"cm1": ReadHistory(tuple(texts))}, None, BEGIN + 1)["changes"]
+    assert len(found) == MOST
+    assert [len(one["because"]) for one in found[-2:]] == [len("drained"), LONGEST_TEXT]
+    assert found[-2]["operator"] == "ann"
+
+
+@pytest.mark.full
+async def test_every_member_tells_the_day_of_the_pool(tmp_path: Path) -> None:
+    """Who ordered a move, and why, stands in the old leader's history; a standby shows it, too.
+    With certificates, as members talk to each other.
+    """
+    tls = certify(tmp_path, "IP:127.0.0.1")
+    async with pool_of(tmp_path, 3, lambda config: replace(config, tls=tls)) as pool:
+        leader = await led(pool)
+        standby, to = (running for running in pool if running is not leader)
+        long_day = entry(time.time() - BEGIN, "x", Emit(Role.PASSIVE, 0, logged(Kind.DISK_WORKS)))
+        with (leader.config.state_dir / "history").open("a") as history:
+            history.write(f"{long_day}\n" * 600)  # More than a message between members may hold.
+        async with unix(leader) as channel:
+            request = HandoverRequest(to=to.name, reason="<b>kernel</b>", operator="ann")
+            assert (await ControlStub(channel).Handover(request)).ok
+        await led(pool)
+
+        async def last() -> dict[str, Any]:
+            standby.member._pool_history._read_at = float("-inf")
+            return json.loads((await get(standby, "/timeline.json"))[1])
+
+        found = await last()
+        while len(found["leaders"]) < 2 or not found["leaders"][-1]["operator"]:
+            found = await last()  # Histories are written a little later.
+        before, now = found["leaders"][-2:]
+        assert (before["member"], now["member"], now["until"]) == (leader.name, to.name, None)
+        assert (now["cause"], now["because"], now["operator"]) == (
+            "handover",
+            "<b>kernel</b>",
+            "ann",
+        )
+        assert found["missing"] == []
+        await leader.vanish()
+        missing = (await last())["missing"]
+        assert [one["member"] for one in missing] == [leader.name]

@@ -1,0 +1,264 @@
+"""Members of one pool in one process, with real sockets, for the tests of HAD's daemon.
+
+Their supervisor is a stand-in that runs nothing: it answers at once, with real secrets. The real
+one is a process of its own and has tests of its own.
+"""
+
+import asyncio
+import contextlib
+import hashlib
+import secrets
+import socket
+import time
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from contextlib import asynccontextmanager, closing, contextmanager
+from pathlib import Path
+
+from hadelect.config.model import Address, Config
+from hadelect.core.effects import Cancel, ChangeTerm, EndLeadership, EndRun, Extend, Run, Start
+from hadelect.core.events import (
+    ActionFinished,
+    ControlleeChanged,
+    Event,
+    Reloaded,
+    SupervisorReady,
+)
+from hadelect.core.frozen import replace
+from hadelect.core.vocabulary import ControlleeState, Millis, Outcome, Role, Term
+from hadelect.had.member import Member, MemberDeps
+from hadelect.net.transport import Lookup, lookup
+from hadelect.startup.startup_checks import prepare
+from hadelect.supervisor.linux import Notifier
+from hadelect.supervisor.packets import Body
+from hadelect.system.clock import boottime_ms
+from tests.configs import config_in
+from tests.ports import free_ports
+
+DEADLINE = 30.0
+LONG = 60.0  # A lease that outlasts any pause of this process, in which all members stand still.
+
+
+async def until(holds: Callable[[], object], seconds: float = DEADLINE) -> None:
+    """Wait for a condition, at most so long; a file that is being replaced is looked at again."""
+    deadline = time.monotonic() + seconds
+    while True:
+        with contextlib.suppress(FileNotFoundError):
+            if holds():
+                return
+        assert time.monotonic() < deadline, "it did not come true in time"
+        await asyncio.sleep(0.005)
+
+
+def addresses(count: int, host: str = "127.0.0.1") -> tuple[Address, ...]:
+    return tuple(Address(f"{host}:{port}", host, port) for port in free_ports(count))
+
+
+def config_of(me: Address, members: tuple[Address, ...], home: Path) -> Config:
+    """A fast member with a state directory of its own."""
+    state = home / str(me.port)
+    state.mkdir(parents=True, exist_ok=True)
+    return config_in(state, me, members)
+
+
+class StandInSupervisor:
+    """Obeys at once; there is no tree. Notes what it was told."""
+
+    def __init__(self, hear: Callable[[Event], None]) -> None:
+        self._hear = hear
+        self._secret = secrets.token_hex(32)
+        self.peers: list[tuple[str, int]] = []
+        self.extends = self._lives = 0
+        self.running: Term | None = None
+        self.adjusted: Config | None = None
+        self.program: Body | None = None  # What the next start would run, if a reload changed it.
+
+    @property
+    def secret_hash(self) -> str:
+        """As the core checks it: of the secret's text."""
+        return hashlib.sha256(self._secret.encode()).hexdigest()
+
+    def ready(self) -> None:
+        self._hear(SupervisorReady(self.secret_hash))
+
+    fence_kind = "namespace"
+    has_exited_cleanly = False
+
+    def set_peers(self, addresses: Iterable[tuple[str, int]]) -> None:
+        self.peers = list(addresses)
+
+    def adjust(self, config: Config, program: Body | None) -> None:
+        self.adjusted, self.program = config, program
+
+    def start(self, effect: Start) -> None:
+        self.running = effect.term
+        running = ControlleeState.RUNNING
+        pid = 4711 + self._lives
+        self._hear(ControlleeChanged(effect.term, running, pid=pid, since="2026-01-01T00:00:00Z"))
+
+    def extend(self, effect: Extend) -> None:
+        self.extends += 1
+
+    def stop(self, effect: EndLeadership) -> None:
+        revealed, self._secret = self._secret, secrets.token_hex(32)
+        self.running = None
+        self._hear(
+            ControlleeChanged(
+                effect.term,
+                ControlleeState.STOPPED,
+                because=effect.because,
+                asked=True,
+                secret=revealed,
+                next_secret_hash=self.secret_hash,
+            )
+        )
+
+    def end(self, effect: EndRun) -> None:
+        self._lives += 1
+        self._hear(ControlleeChanged(effect.term, ControlleeState.STOPPED, because=effect.because))
+
+    @property
+    def actions(self) -> "StandInSupervisor":
+        return self
+
+    def run(self, effect: Run) -> None:
+        self._hear(ActionFinished(effect.id, Outcome.DONE))
+
+    def cancel(self, effect: Cancel) -> None:
+        """It has run already."""
+
+    def change_term(self, effect: ChangeTerm) -> None:
+        self.running = effect.to
+
+
+class Running:
+    """One member that runs."""
+
+    def __init__(self, config: Config, look: Lookup = lookup) -> None:
+        self.config = config
+        self.prepared = prepare(config)
+        self.file: Callable[[], Config] = lambda: self.config  # What a reload reads.
+        around = MemberDeps(self._crashed, Notifier({}), look=look, read=self._read)
+        self.member = Member(self.prepared, around)
+        self.supervisor = StandInSupervisor(self.member.hear)
+        self.crashes = 0
+        self._task: asyncio.Task[int] | None = None
+
+    def _read(self) -> Config:
+        return self.file()
+
+    def _crashed(self) -> None:
+        self.crashes += 1
+
+    @property
+    def name(self) -> str:
+        return self.config.me.name
+
+    @property
+    def role(self) -> Role:
+        return self.member.driver.state.role
+
+    async def start(self) -> None:
+        await self.member.start()
+        self.member.boot(self.supervisor)
+        self._task = asyncio.create_task(self.member.run())
+        self.supervisor.ready()
+
+    def relax(self) -> None:
+        """The pool agrees on a long lease."""
+        self.config = replace(self.config, lease=LONG)
+        in_force = self.member.in_force
+        in_force.config = replace(in_force.config, lease=LONG)
+        driver, lease_ms = self.member.driver, Millis(int(LONG * 1000))
+        facts = in_force.facts
+        in_force.facts = replace(facts, file=replace(facts.file, lease_ms=lease_ms))
+        driver.hear(Reloaded(replace(driver.own, lease_ms=lease_ms), "a long lease"))
+
+    async def end(self) -> int:
+        """A clean stop; the exit code."""
+        assert self._task is not None
+        self.member.driver.shut_down("clean stop")
+        code = await asyncio.wait_for(self._task, DEADLINE)
+        await self.member.stop()
+        return code
+
+    async def vanish(self) -> None:
+        """Without a word."""
+        if self._task is not None and not self._task.done():
+            self._task.cancel()
+            await asyncio.gather(self._task, return_exceptions=True)
+            stopping = asyncio.create_task(self.member.stop())
+            done, _ = await asyncio.wait({stopping}, timeout=DEADLINE)
+            left = [str(task.get_coro()) for task in self.member._tasks if not task.done()]
+            assert done, f"{self.name} does not end; what goes on: {left or stopping.get_stack()}"
+            await stopping
+
+    def counted(self, result: str) -> float:
+        """Messages of all kinds with that result."""
+        samples = next(iter(self.member.metrics.messages.collect())).samples
+        return sum(
+            sample.value
+            for sample in samples
+            if sample.name.endswith("_total") and sample.labels["result"] == result
+        )
+
+
+@asynccontextmanager
+async def pool_of(
+    home: Path, count: int = 3, change: Callable[[Config], Config] = lambda config: config
+) -> AsyncIterator[list[Running]]:
+    """`count` members that run until the end of the block."""
+    members = addresses(count)
+    pool = [Running(change(config_of(me, members, home))) for me in members]
+    try:
+        for running in pool:
+            await running.start()
+        yield pool
+        assert not any(running.crashes for running in pool)
+    finally:
+        for running in pool:
+            await running.vanish()
+
+
+def leader_of(pool: list[Running]) -> Running | None:
+    """The one that leads and whom all others follow; None while they do not agree."""
+    leaders = [running for running in pool if running.role is Role.LEADER]
+    if len(leaders) != 1:
+        return None
+    agreed = all(r.member.driver.state.leader == leaders[0].name for r in pool)
+    return leaders[0] if agreed else None
+
+
+async def agreed(pool: list[Running]) -> Running:
+    """The leader, once all agree. If this process pauses, another one may lead soon."""
+    await until(lambda: leader_of(pool))
+    leader = leader_of(pool)
+    assert leader is not None
+    return leader
+
+
+async def led(pool: list[Running]) -> Running:
+    """The leader, once all agree; it stays, and its silence would be noticed after a minute."""
+    await agreed(pool)
+    for running in pool:
+        running.relax()
+    await until(lambda: stays(leader_of(pool)))
+    return await agreed(pool)
+
+
+def stays(leader: Running | None) -> bool:
+    leading = leader and leader.member.driver.state.leading
+    return bool(leading and leading.authority_until - boottime_ms() > LONG * 500)
+
+
+def slower(config: Config) -> Config:
+    return replace(config, heartbeat=0.5, lease=3.0, margin=0.5)
+
+
+@contextmanager
+def taken(kind: socket.SocketKind, ip: str = "127.0.0.1") -> Iterator[int]:
+    """A port that somebody else uses."""
+    with closing(socket.socket(type=kind)) as sock:
+        sock.bind((ip, 0))
+        if kind is socket.SOCK_STREAM:
+            sock.listen()
+        yield int(sock.getsockname()[1])

@@ -1,0 +1,139 @@
+"""Who may take part: judged by the Hello alone, refused in words that name the remedy."""
+
+import asyncio
+from pathlib import Path
+
+import grpc
+import grpc.aio
+import pytest
+
+from hadelect.core.events import Event, PeerRefused
+from hadelect.core.frozen import replace
+from hadelect.core.messages import Hello, Message, Withdraw
+from hadelect.core.vocabulary import Arbitration, Identity, Name, Role, Term
+from hadelect.had.admin.commands import OPERATE
+from hadelect.had.network.session import Handshake, HandshakeRefused
+from hadelect.net.transport import AT_ONCE, OF_ONE_ADDRESS, HandshakeLimit
+from hadelect.net.wire import PROTOCOL, Opened, ProtocolError, Wire
+from hadelect.pb.control_pb2 import CommandReply, DrainRequest, HandoverRequest
+from hadelect.pb.election_pb2 import OperateRequest
+from tests.had.members import Running, led, pool_of
+from tests.had.network.local_member import first_member
+
+A, B, STRANGER = Name("a:1"), Name("b:1"), Name("x:1")
+IDENTITY = Identity("pool", (A, B), (), Arbitration.NONE, "N")
+WIRE = Wire(A, IDENTITY, "")
+HELLO = Hello(IDENTITY, "0.1.0", "theirs")
+
+
+def opened(sender: Name = B, message: Message = HELLO) -> Opened:
+    return Opened("pool", sender, PROTOCOL, WIRE.digest, "", message)
+
+
+def greeter() -> Handshake:
+    return Handshake(first_member(IDENTITY, []))
+
+
+def test_a_peer_of_the_pool_is_welcome() -> None:
+    """Same identity, a name of the list: its Hello is handed on."""
+    assert greeter().judge(opened(), "10.0.0.2") == HELLO
+
+
+@pytest.mark.parametrize(
+    "said, words",
+    [
+        (replace(opened(), protocol=2), "it speaks protocol 2 .* install the same release"),
+        (opened(A), "another HAD runs under my name at 10.0.0.2"),
+        (opened(A, replace(HELLO, life="ours")), "10.0.0.2 leads back to this very daemon"),
+        (opened(STRANGER), "x:1 is no member of this pool; to make it one"),
+        (replace(opened(), identity_digest="0"), "its envelope does not fit"),
+        (replace(opened(), pool="other"), "its envelope does not fit"),
+    ],
+    ids=["protocol", "own name", "ourselves", "stranger", "digest", "pool"],
+)
+def test_who_is_refused_and_why(said: Opened, words: str) -> None:
+    """Everything that could make two pools of one."""
+    with pytest.raises(HandshakeRefused, match=words):
+        greeter().judge(said, "10.0.0.2")
+
+
+def test_who_does_not_say_hello_is_none_of_ours() -> None:
+    """Another message first is a mistake of protocol."""
+    with pytest.raises(ProtocolError, match="not a Hello"):
+        greeter().judge(opened(message=Withdraw(Term(1))), "10.0.0.2")
+
+
+async def test_only_who_calls_us_is_a_peer_by_another_name() -> None:
+    """Another pool's HAD at a peer's old address is a stranger, though its pool has our name."""
+    heard: list[Event] = []
+    ours = Handshake(first_member(IDENTITY, heard))
+    refused = HandshakeRefused(STRANGER, "HAD_LIST differs", HELLO)
+    ours.refuse_dialled(B, refused)
+    assert heard == [PeerRefused(STRANGER, "HAD_LIST differs")]
+    ours.refuse_caller(refused)
+    ours.refuse_dialled(B, refused)
+    assert heard[1:] == [PeerRefused(B, "HAD_LIST differs", HELLO)]
+
+
+async def operate(running: Running, request: OperateRequest, unix: bool = False) -> CommandReply:
+    target = f"unix:{running.config.control_socket}" if unix else running.name
+    options = (("grpc.default_authority", "localhost"), ("grpc.use_local_subchannel_pool", 1))
+    async with grpc.aio.insecure_channel(target, options=options) as channel:
+        call = channel.unary_unary(
+            OPERATE,
+            request_serializer=OperateRequest.SerializeToString,
+            response_deserializer=CommandReply.FromString,
+        )
+        reply: CommandReply = await call(request)
+        return reply
+
+
+async def test_only_members_forward_commands(tmp_path: Path) -> None:
+    """Strangers, another pool, the Unix socket: denied. Nothing is forwarded twice."""
+    async with pool_of(tmp_path) as pool:
+        leader = await led(pool)
+        peer, third = (r for r in pool if r is not leader)
+
+        def request(sender: str = peer.name, pool: str = "test") -> OperateRequest:
+            return OperateRequest(
+                pool=pool,
+                sender=sender,
+                protocol=PROTOCOL,
+                handover=HandoverRequest(dry_run=True),
+            )
+
+        for bad, unix in (
+            (request(sender="x:1"), False),
+            (request(sender=leader.name), False),
+            (request(pool="other"), False),
+            (request(), True),
+        ):
+            with pytest.raises(grpc.aio.AioRpcError) as refused:
+                await operate(leader, bad, unix)
+            assert refused.value.code() is grpc.StatusCode.PERMISSION_DENIED
+        assert (await operate(leader, request())).ok
+        assert "does not lead" in (await operate(third, request())).text
+        drain = request()
+        drain.drain.CopyFrom(DrainRequest(member=leader.name))
+        assert "cannot do this" in (await operate(third, drain)).text
+        assert leader.role is Role.LEADER
+
+
+async def test_who_says_nothing_keeps_nobody_out() -> None:
+    """One caller too many takes the place of the oldest, first of its own address."""
+    strangers = HandshakeLimit()
+
+    async def wait(address: str) -> None:
+        async with strangers.within(3600, address):
+            await asyncio.Event().wait()
+
+    friend = asyncio.create_task(wait("10.0.0.1"))
+    crowd = [asyncio.create_task(wait("10.0.0.2")) for _ in range(OF_ONE_ADDRESS + 1)]
+    await asyncio.wait(crowd, return_when=asyncio.FIRST_COMPLETED, timeout=10)
+    assert [task.done() for task in crowd] == [True] + OF_ONE_ADDRESS * [False]
+    others = [asyncio.create_task(wait(f"10.0.1.{n}")) for n in range(AT_ONCE - OF_ONE_ADDRESS)]
+    await asyncio.wait([friend], timeout=10)
+    assert isinstance(friend.exception(), TimeoutError)
+    for task in (*crowd, *others):
+        task.cancel()
+    await asyncio.gather(*crowd, *others, return_exceptions=True)

@@ -1,0 +1,157 @@
+"""Which ends of slurmctld make its next start skip job ids. Its tools are stand-ins."""
+
+import asyncio
+import math
+import os
+from types import SimpleNamespace
+
+import pytest
+
+from hadelect.core.effects import Cancel, Run
+from hadelect.core.events import ActionFinished
+from hadelect.core.vocabulary import ActionKind, Cause, Outcome, Term
+from hadelect.had.service import actions
+from hadelect.had.service.actions import ActionDeps, ServiceActions
+from hadelect.state_dir.ledger import Ledger
+from tests.had.members import until
+from tests.schedulers.test_job_ids import State
+from tests.schedulers.test_slurm_service import CONF, Head
+
+
+class Leader:
+    def __init__(self, home, service=None):
+        if service is None:
+            self.state, head = State(home), Head(home / "head")
+            head.write("slurm.conf", CONF.replace("=/", f"={self.state.path}"))
+            service = head.service
+        self.heard, self._ran = [], []
+        self.ledger = Ledger(home, self.heard.append)
+        (home / "history").touch()
+        deps = ActionDeps(
+            service,
+            self.ledger,
+            self.heard.append,
+            publish=lambda: None,
+            has_own_probe=lambda: False,
+            before_conversion=lambda: asyncio.sleep(0, ""),
+        )
+        self.supervisor = SimpleNamespace(
+            prelude=(),
+            has_exited_cleanly=False,
+            actions=SimpleNamespace(run=self._ran.append, cancel=lambda _: None),
+        )
+        self.actions = ServiceActions(deps, self.supervisor)
+
+    async def hook(self, kind):
+        """The administrator has no such hook, so the supervisor reports it as done at once."""
+        run = Run(len(self._ran) + 1, kind, Term(64), Cause.HANDOVER)
+        self.actions.run(run)
+        await until(lambda: run in self._ran)
+        done = ActionFinished(run.id, Outcome.DONE)
+        if self.actions.takes(done):
+            await until(lambda: done in self.heard)
+
+    async def serves(self):
+        await self.hook(ActionKind.PRE_START)
+        self.actions.unanswered = 0
+
+    async def has_skipped(self):
+        await self.hook(ActionKind.POST_STOP)
+        await self.serves()
+        return bool(self.supervisor.prelude)
+
+    def saves(self, *names):
+        """The files are dated ahead, so that a pause of this process cannot make them old."""
+        for name in names:
+            self.state.save(100, name)
+            os.utime(self.state.path / name, (2**32, 2**32))
+
+
+@pytest.fixture
+async def leader(tmp_path):
+    leader = Leader(tmp_path)
+    leader.state.save(100)
+    os.utime(leader.state.path / "job_state", (1, 1))
+    await leader.serves()
+    yield leader
+    leader.actions.close()
+
+
+@pytest.mark.parametrize("saved", [(), ("job_state",)])
+async def test_a_planned_stop_counts_only_if_the_jobs_were_saved(leader, saved):
+    await leader.hook(ActionKind.PRE_STOP)
+    leader.saves(*saved)
+    assert await leader.has_skipped() == (not saved)
+
+
+@pytest.mark.parametrize(
+    ("is_clean", "saved", "skips"),
+    [
+        (True, ("job_state", "part_state"), False),
+        (True, ("job_state",), True),
+        (False, ("job_state", "part_state"), True),
+    ],
+    ids=["a shutdown", "a shutdown that could not save", "a crash just after a save"],
+)
+async def test_an_end_without_hadelect(leader, is_clean, saved, skips):
+    leader.supervisor.has_exited_cleanly = is_clean
+    leader.saves(*saved)
+    assert await leader.has_skipped() == skips
+
+
+async def test_a_repair_that_fails_is_no_veto_and_is_tried_again(leader):
+    jobs = leader.state.path / "job_state"
+    jobs.unlink()
+    jobs.mkdir()
+    assert not await leader.has_skipped()
+    assert "it may give some twice" in leader.actions.unrepaired
+    jobs.rmdir()
+    await leader.hook(ActionKind.PRE_STOP)
+    leader.saves("job_state")
+    assert await leader.has_skipped()
+    assert not leader.actions.unrepaired
+
+
+async def test_a_failed_start_tells_the_next_leader_that_nothing_is_lost(leader, monkeypatch):
+    monkeypatch.setattr(actions, "FAILED_START_SECONDS", math.inf)
+    await leader.hook(ActionKind.PRE_STOP)
+    leader.saves("job_state")
+    await leader.hook(ActionKind.POST_STOP)
+    await leader.hook(ActionKind.PRE_START)
+    assert not leader.ledger.newest.is_closed
+    await leader.hook(ActionKind.POST_STOP)
+    assert leader.ledger.newest.is_closed
+    assert not await leader.has_skipped()
+
+
+async def test_a_long_run_may_have_served_others_although_it_never_answered_us(leader, monkeypatch):
+    monkeypatch.setattr(actions, "FAILED_START_SECONDS", 0)
+    await leader.hook(ActionKind.PRE_START)
+    assert await leader.has_skipped()
+
+
+async def test_a_loss_is_recorded_although_the_repair_has_failed(leader):
+    jobs = leader.state.path / "job_state"
+    jobs.unlink()
+    jobs.mkdir()
+    await leader.has_skipped()
+    assert "job ids may be given again" in leader.ledger.notes(leader.ledger.newest.lost_at)[0]
+
+
+@pytest.mark.parametrize("is_planned", [True, False])
+async def test_with_an_unknown_format_only_a_crash_is_a_loss(leader, is_planned):
+    if is_planned:
+        await leader.hook(ActionKind.PRE_STOP)
+    (leader.state.path / "job_state").write_bytes(b"a format of the future")
+    os.utime(leader.state.path / "job_state", (2**32, 2**32))
+    assert not await leader.has_skipped()
+    assert bool(leader.ledger.newest.lost_at) is not is_planned
+
+
+async def test_a_start_that_is_cancelled_during_the_copy_records_no_loss(leader):
+    run, known = Run(9, ActionKind.PRE_START, Term(64), Cause.SILENCE), leader.ledger.newest
+    leader.actions.run(run)
+    leader.actions.takes(done := ActionFinished(run.id, Outcome.DONE))
+    leader.actions.cancel(Cancel(run.id))
+    await until(lambda: done in leader.heard)
+    assert leader.ledger.newest == known

@@ -1,0 +1,72 @@
+"""How long a finding must last before it counts."""
+
+import pytest
+
+from hadelect.core.vocabulary import Outcome
+from hadelect.had.service.findings import Comparison, Findings, Match, Timing
+from hadelect.schedulers.service import Answer, Obstacle, Severity
+
+DONE, SILENT = Answer(Outcome.DONE), Answer(Outcome.FAILED, "timed out")
+NO_MUNGE = Obstacle(Severity.UNABLE, "no munge", "munge_fails")
+SAME, DIFFERS = Comparison(Match.SAME), Comparison(Match.DIFFERENT, "differs")
+
+
+@pytest.fixture
+def findings():
+    """This member was served at second 0, and has compared itself with the leader."""
+    findings = Findings(Timing())
+    findings.begin_run(0, runs=True)
+    findings.note(0, DONE)
+    assert findings.confirmed(0, (), SAME, others=False).has_fitted
+    return findings
+
+
+def moves_at(findings, answers, others):
+    """Return the first look, of one in 5 s, at which the leader believes the two others."""
+    for now in range(5, 200, 5):
+        if now in answers:
+            findings.note(now, DONE)
+        if findings.confirmed(now, (), SAME, others=now in others).serves_only_here:
+            return now
+    return None
+
+
+def test_a_leader_that_is_served_believes_two_others_after_a_while(findings):
+    assert moves_at(findings, range(0, 200, 10), range(25, 200)) == 40
+
+
+@pytest.mark.parametrize(
+    ("answers", "others"),
+    [(range(100, 200, 10), range(15, 111)), (range(0, 200, 30), range(200))],
+    ids=["the others notice a stall first, and its end last", "each answer takes half a minute"],
+)
+def test_a_slow_scheduler_is_not_moved(findings, answers, others):
+    assert moves_at(findings, answers, others) is None
+
+
+def test_users_are_unserved_after_some_time_without_an_answer(findings):
+    findings.note(20, SILENT)
+    assert [findings.unserved(now) for now in (20, 30)] == ["", "timed out"]
+    findings.begin_run(31, runs=True)
+    assert not findings.unserved(32)
+
+
+def test_a_short_obstacle_does_not_count(findings):
+    looks = [(5, [NO_MUNGE]), (10, []), (15, [NO_MUNGE]), (20, [NO_MUNGE]), (25, [NO_MUNGE])]
+    counted = [
+        now for now, found in looks if findings.confirmed(now, found, SAME, others=False).obstacles
+    ]
+    assert counted == [25]
+
+
+def test_files_that_are_being_distributed_alarm_nobody(findings):
+    seen = [findings.confirmed(now, (), DIFFERS, others=False).difference for now in (5, 45, 50)]
+    assert seen == ["", "", "differs"]
+
+
+def test_a_difference_counts_at_once_on_a_member_that_has_just_started():
+    findings = Findings(Timing())
+    findings.begin_run(0, runs=True)
+    findings.note(0, DONE)
+    confirmed = findings.confirmed(0, (), DIFFERS, others=False)
+    assert (confirmed.difference, confirmed.has_fitted) == ("differs", False)

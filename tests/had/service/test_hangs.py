@@ -1,0 +1,104 @@
+"""Real members whose scheduler is a real process. The test chooses the results of the queries."""
+
+import signal
+from contextlib import asynccontextmanager
+from functools import partial
+
+import pytest
+
+from hadelect.config.model import CheckSpec
+from hadelect.core.events import ControlleeChanged
+from hadelect.core.frozen import replace
+from hadelect.core.vocabulary import ControlleeState, Outcome
+from hadelect.had import member
+from hadelect.had.service.findings import Timing
+from hadelect.had.service.hangs import Remedy, remedy_for
+from hadelect.had.service.stuck import SAMPLES, Sign
+from hadelect.had.service.watch import WatchDeps
+from hadelect.schedulers.service import Answer
+from tests.had.members import StandInSupervisor, led, pool_of, until
+from tests.had.service.test_stuck_scheduler import running, tell
+from tests.had.service.test_watch import Module, report
+
+FAST = Timing(ask=0.01, local_check=0.01, unserved=0.05, obstacle=0.02, hung=0.1)
+
+
+class Silent(Module):
+    def __init__(self):
+        super().__init__()
+        self.silent_for = set()  # True stands for the leader, and False for the others.
+        self.looks = self.wait = 0
+
+    def ask(self, *, leads):
+        return Answer(Outcome.FAILED if leads in self.silent_for else Outcome.DONE, "timed out")
+
+    def patience(self):
+        self.looks += 1
+        return self.wait
+
+
+@asynccontextmanager
+async def pool_with(process, module, home, monkeypatch, count):
+    starts = []
+
+    def start(supervisor, effect):
+        starts.append(supervisor)
+        supervisor.running = effect.term
+        supervisor._hear(ControlleeChanged(effect.term, ControlleeState.RUNNING, pid=process.pid))
+
+    monkeypatch.setattr(StandInSupervisor, "start", start)
+    monkeypatch.setattr(member, "service_of", lambda _: module)
+    monkeypatch.setattr(member, "WatchDeps", partial(WatchDeps, timing=FAST))
+    (home / "slurmctld").symlink_to("/bin/true")
+
+    def with_module(config):
+        check = CheckSpec(interval=0.01, failures=1, is_built_in=True)
+        spec = replace(config.controllee, argv=(str(home / "slurmctld"),))
+        return replace(config, scheduler="slurm", controllee=spec, check=check)
+
+    async with pool_of(home, count, with_module) as pool:
+        leader = await led(pool)
+        await until(lambda: leader.member._service._hangs._threads._healthy)
+        starts.clear()
+        yield pool, leader, starts
+
+
+@pytest.mark.full
+async def test_one_restart_and_one_move_are_tried(tmp_path, monkeypatch):
+    module = Silent()
+    with running() as process:
+        async with pool_with(process, module, tmp_path, monkeypatch, 3) as (pool, first, starts):
+            module.silent_for = {True, False}
+            tell(process, "deadlock")
+            await until(lambda: any("have not helped" in str(report(one).faults) for one in pool))
+            assert [one is first.supervisor for one in starts] == [True, False]
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(
+    ("order", "silent_for", "wait"),
+    [("network", {True, False}, 0), ("deadlock", {True}, 0), ("deadlock", {True, False}, 3600)],
+    ids=["no second sign", "another member is answered", "its own limit is longer"],
+)
+async def test_failed_queries_alone_restart_nothing(tmp_path, monkeypatch, order, silent_for, wait):
+    module = Silent()
+    with running() as process:
+        async with pool_with(process, module, tmp_path, monkeypatch, 2) as (_, _, starts):
+            module.silent_for, module.wait, module.looks = silent_for, wait, 0
+            tell(process, order)
+            await until(lambda: module.looks > 3 * SAMPLES)
+            assert not starts
+
+
+async def test_a_stopped_scheduler_is_restarted_without_patience(tmp_path, monkeypatch):
+    module = Silent()
+    with running() as process:
+        async with pool_with(process, module, tmp_path, monkeypatch, 1) as (_, _, starts):
+            module.silent_for, module.wait = {True}, 3600
+            process.send_signal(signal.SIGSTOP)
+            await until(lambda: starts)
+
+
+def test_a_scheduler_that_may_be_loading_is_left_alone():
+    assert remedy_for(Sign.NOT_LOADING, is_overdue=True, tried=0) is Remedy.REPORT
+    assert remedy_for(None, is_overdue=True, tried=1) is Remedy.REPORT

@@ -1,0 +1,152 @@
+"""Who is at fault if a member gets no answer from the scheduler."""
+
+import pytest
+
+from hadelect.core.messages import Report, ServiceReport
+from hadelect.core.vocabulary import Name, Term
+from hadelect.had.service.verdict import (
+    ConfirmedFindings,
+    blames_leader,
+    unserved_peers,
+    verdict_on,
+)
+from hadelect.schedulers.service import Obstacle, Severity
+from tests.core.member import A, B, C, Member, ack, leader_of, peer_state, rules_of, say_alive
+
+WELL, UNSERVED = ServiceReport(), ServiceReport("authentication error", Term(64))
+NO_ANSWER = ConfirmedFindings("authentication error")
+
+
+def severity(member, confirmed):
+    gravest = verdict_on(member.rules, member.state, confirmed).gravest
+    return gravest and gravest.severity
+
+
+def follower(me, leaders, others):
+    member = Member(rules_of(me, members=(A, B), witnesses=(C,)))
+    member.hear(A, say_alive(A, 64, service=leaders))
+    member.hear(C if me == B else B, Report(peer_state(service=others)))
+    return member
+
+
+@pytest.mark.parametrize(
+    ("leaders", "witnesses", "found"),
+    [(WELL, WELL, Severity.UNABLE), (UNSERVED, WELL, None), (WELL, UNSERVED, None)],
+    ids=["it is alone", "the leader gets none either", "the witness agrees"],
+)
+def test_a_standby_without_an_answer(leaders, witnesses, found):
+    standby = follower(B, leaders, witnesses)
+    assert severity(standby, NO_ANSWER) is found
+    (fault,) = verdict_on(standby.rules, standby.state, NO_ANSWER).faults
+    is_alone = (leaders, witnesses) == (WELL, WELL)
+    assert fault.name == ("no_answer_here" if is_alone else "users_not_served")
+
+
+@pytest.mark.parametrize("name", ["accounting_hangs", "disk_full", "disk_read_only"])
+def test_no_standby_is_ready_while_a_stop_of_the_leaders_scheduler_would_do_harm(name):
+    leaders = ServiceReport(faults=("so it stays",), fault_names=(name,))
+    assert severity(follower(B, leaders, WELL), ConfirmedFindings()) is Severity.NOT_READY
+    assert severity(follower(B, WELL, WELL), ConfirmedFindings()) is None
+
+
+def test_a_witness_alone_degrades_nothing_but_names_its_own_unit():
+    witness = follower(C, WELL, WELL)
+    assert not verdict_on(witness.rules, witness.state, NO_ANSWER).faults
+    confirmed = ConfirmedFindings(
+        obstacles=(Obstacle(Severity.NOT_READY, "its unit is enabled", "own"),)
+    )
+    assert verdict_on(witness.rules, witness.state, confirmed).faults == (
+        Obstacle(Severity.NOT_READY, f"on {C}: its unit is enabled", "own"),
+    )
+
+
+@pytest.mark.parametrize(
+    ("confirmed", "found"),
+    [
+        (ConfirmedFindings(serves_only_here=True), Severity.UNABLE),
+        (ConfirmedFindings(), None),
+        (NO_ANSWER, None),
+        (
+            ConfirmedFindings("x", (Obstacle(Severity.UNABLE, "no munge", "munge_fails"),)),
+            Severity.UNABLE,
+        ),
+    ],
+    ids=["two agree", "not for long", "the scheduler is slow", "its own check fails"],
+)
+def test_when_a_leader_makes_way(confirmed, found):
+    leader = leader_of(rules_of(), B, C)
+    ack(leader, B, service=UNSERVED)
+    ack(leader, C, service=UNSERVED)
+    assert severity(leader, confirmed) is found
+
+
+def test_a_finding_about_the_last_leader_does_not_count():
+    leader = leader_of(rules_of(), B, C)
+    ack(leader, B, service=UNSERVED)
+    ack(leader, C, service=ServiceReport("of the last leader", Term(1)))
+    assert unserved_peers(leader.rules, leader.state) == [B]
+
+
+def test_a_witness_on_which_the_commands_have_never_worked_has_no_opinion():
+    witness = follower(C, WELL, WELL)
+    never = ConfirmedFindings("squeue: No such file or directory", was_served=False)
+    assert not verdict_on(witness.rules, witness.state, never).unserved
+    assert verdict_on(witness.rules, witness.state, NO_ANSWER).unserved == NO_ANSWER.unserved
+
+
+@pytest.mark.parametrize(("leaders", "found"), [(WELL, Severity.NOT_READY), (UNSERVED, None)])
+def test_a_standby_that_has_proved_nothing_is_ready_only_if_the_leader_is_no_better(leaders, found):
+    assert severity(follower(B, leaders, WELL), ConfirmedFindings(has_fitted=False)) is found
+
+
+def test_an_enabled_unit_on_the_leader_degrades_the_pool():
+    leader = leader_of(rules_of(), B, C)
+    confirmed = ConfirmedFindings(
+        obstacles=(Obstacle(Severity.NOT_READY, "its unit is enabled", "own"),)
+    )
+    assert verdict_on(leader.rules, leader.state, confirmed).faults == (
+        Obstacle(Severity.NOT_READY, f"on {A}: its unit is enabled", "own"),
+    )
+
+
+def test_a_head_without_the_line_is_named():
+    leader = leader_of(rules_of(), B, C)
+    ack(leader, B, service=WELL)
+    (warning,) = verdict_on(leader.rules, leader.state, ConfirmedFindings()).warnings
+    assert warning.text.startswith(f"{C} runs without HAD_SCHEDULER")
+
+
+@pytest.mark.parametrize(
+    ("third", "is_blamed"),
+    [(ServiceReport(is_served=True), False), (WELL, True)],
+    ids=["served", "no tools"],
+)
+def test_a_member_that_is_answered_clears_the_leader(third, is_blamed):
+    witness = Name("login")
+    leader = leader_of(rules_of(witnesses=(witness,)), B, C)
+    for name, service in ((B, UNSERVED), (C, UNSERVED), (witness, third)):
+        ack(leader, name, service=service)
+    assert blames_leader(leader.rules, leader.state) is is_blamed
+
+
+@pytest.mark.parametrize(
+    ("leaders", "is_unable", "witnesses", "found"),
+    [
+        (WELL, True, UNSERVED, Severity.NOT_READY),
+        (UNSERVED, False, UNSERVED, Severity.NOT_READY),
+        (UNSERVED, True, ServiceReport(is_served=True), Severity.NOT_READY),
+        (UNSERVED, True, UNSERVED, None),
+    ],
+    ids=["two have new commands", "all have new commands", "one is served", "the leader is broken"],
+)
+def test_a_newer_release_is_ready_only_if_nobody_is_served(leaders, is_unable, witnesses, found):
+    standby = follower(B, leaders, witnesses)
+    standby.hear(A, say_alive(A, 64, service=leaders, is_unable=is_unable))
+    assert severity(standby, ConfirmedFindings("authentication error", conversion="newer")) is found
+
+
+def test_the_failed_queries_of_a_newer_release_do_not_prevent_a_handover():
+    newer = ConfirmedFindings("authentication error", conversion="newer")
+    standby = follower(B, WELL, WELL)
+    assert severity(standby, newer) is Severity.NOT_READY
+    assert not verdict_on(standby.rules, standby.state, newer).faults

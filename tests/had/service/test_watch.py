@@ -1,0 +1,288 @@
+"""A real member with a module whose answers the test chooses."""
+
+import errno
+import threading
+import time
+from functools import partial
+
+import pytest
+
+from hadelect.core.fault_names import FaultName
+from hadelect.core.frozen import replace
+from hadelect.core.vocabulary import Outcome
+from hadelect.had import member
+from hadelect.had.service.findings import Timing
+from hadelect.had.service.watch import WatchDeps
+from hadelect.pb.control_pb2 import RestartRequest
+from hadelect.pb.control_pb2_grpc import ControlStub
+from hadelect.schedulers.service import (
+    Answer,
+    Counter,
+    LostJob,
+    Obstacle,
+    Service,
+    Severity,
+    StartPlan,
+    Survey,
+)
+from hadelect.startup import start_needs
+from tests.had.members import led, pool_of, until
+from tests.had.test_member import unix
+
+FAST = Timing(ask=0.05, local_check=0.02, clean_up=0.02, tend=0.02)
+
+
+class Module(Service):
+    def __init__(self):
+        super().__init__(lambda: None)
+        self.answers, self.left_over, self.next_id = [], "", 100
+        self.clean_ups, self.surveys, self.commands = [], [], ()
+        self.error = self.agrees = None
+        self.release = "old"
+
+    def ask(self, *, leads):
+        return self.answers.pop(0) if self.answers else Answer(Outcome.DONE)
+
+    def obstacles(self, *, leads, in_doubt):
+        if self.error:
+            raise self.error
+        return []
+
+    def facts(self, *, leads):
+        return (("release", self.release),)
+
+    def conversion(self, own, leaders):
+        return "it converts" if leaders and own != leaders else ""
+
+    def confirms_counter(self):
+        return self.agrees
+
+    def difference(self, own, leaders, leader):
+        return ""
+
+    def before_stop(self):
+        pass
+
+    def after_stop(self):
+        pass
+
+    def counter(self):
+        return Counter(self.next_id, 0)
+
+    def later_id(self, one, other):
+        return max(one, other)
+
+    def plan_start(self, given, *, is_unplanned):
+        return StartPlan(given)
+
+    def survey(self, loss):
+        self.surveys.append(loss.at)
+        return Survey((LostJob(7, "alice", "/secret", "", "7", state="RUNNING"),), self.commands)
+
+    def clean_up(self, lost_at):
+        self.clean_ups.append(lost_at)
+        return self.left_over
+
+
+@pytest.fixture
+def module(monkeypatch):
+    module = Module()
+    monkeypatch.setattr(member, "service_of", lambda _: module)
+    monkeypatch.setattr(member, "WatchDeps", partial(WatchDeps, timing=FAST))
+    return module
+
+
+@pytest.fixture
+async def leader(module, tmp_path):
+    async with pool_of(tmp_path, 1) as (running,):
+        await led([running])
+        await until(lambda: report(running).ids.next_id == 100)
+        yield running
+
+
+def report(running):
+    return running.member.driver.state.service
+
+
+def lose(running, seconds_ago):
+    ledger = running.member._service.ledger
+    ledger.add(replace(ledger.newest, lost_at=int(time.time()) - seconds_ago))
+    return ledger.newest.lost_at
+
+
+async def test_a_clean_up_follows_only_a_loss(module, leader):
+    module.answers += [Answer(Outcome.FAILED, "timed out"), *[Answer(Outcome.DONE)] * 5]
+    await until(lambda: not module.answers)
+    assert not module.clean_ups
+    lost_at = lose(leader, 0)
+    await until(lambda: module.clean_ups[:2] == [lost_at, lost_at])
+
+
+async def test_what_a_clean_up_leaves_is_a_warning_until_it_is_done(module, leader):
+    module.left_over = "undrain n1"
+    lose(leader, 3600)
+    await until(lambda: "undrain n1" in str(report(leader).warnings))
+    module.left_over = ""
+    await until(lambda: not report(leader).warnings)
+
+
+async def test_each_of_two_losses_is_surveyed_until_no_command_is_left(module, leader, tmp_path):
+    module.commands = ("scancel 7",)
+    first = lose(leader, 3600)
+    await until(lambda: "lost` prints the commands" in str(report(leader).warnings))
+    second = lose(leader, 1800)
+    await until(lambda: module.surveys[-4:] == [first, second] * 2)
+    module.commands = ()
+    await until(lambda: not report(leader).warnings)
+    (history,) = tmp_path.rglob("history")
+    await until(lambda: history.read_text().count('"count":0') == 2)
+    assert history.read_text().count('"job_harmed"') == 2
+    assert "/secret" not in history.read_text()
+    assert "/secret" in history.with_name("history.private").read_text()
+
+
+async def test_a_move_that_would_harm_on_any_head_node_is_refused(module, tmp_path):
+    async def examine(_):
+        return "", ""
+
+    async with pool_of(tmp_path, 2) as pool:
+        first = await led(pool)
+        (second,) = (one for one in pool if one is not first)
+        await until(lambda: first.member.driver.state.peer(second.name).peer_state.service)
+        module.harm_of_move = lambda: "slurmdbd hangs"
+        assert await first.member._service.harm_at(second.name, examine) == "slurmdbd hangs"
+        module.harm_of_move = lambda: 1 / 0
+        assert await first.member._service.harm_at(second.name, examine) == ""
+
+
+@pytest.mark.parametrize("cause", ["a typo", "slurmdbd hangs", "no such program"])
+async def test_a_restart_that_would_end_the_service_needs_force(module, leader, monkeypatch, cause):
+    def lacks(*, leads, in_doubt):
+        severity = Severity.NOT_READY if leads else Severity.UNABLE
+        return [Obstacle(severity, cause, FaultName.SCHEDULER_MISCONFIGURED)]
+
+    match cause:
+        case "a typo":
+            module.obstacles = lacks
+        case "slurmdbd hangs":
+            module.harm_of_move = lambda: cause
+        case _:
+            monkeypatch.setattr(start_needs, "why_not_runnable", lambda _: cause)
+    pid = leader.member.driver.state.controllee.pid
+    async with unix(leader) as channel:
+        refused = await ControlStub(channel).Restart(RestartRequest())
+        assert (refused.ok, cause in refused.text) == (False, True)
+        assert leader.member.driver.state.controllee.pid == pid
+        assert (await ControlStub(channel).Restart(RestartRequest(force=True))).ok
+        assert leader.member.driver.state.controllee.pid != pid
+
+
+async def test_a_silent_scheduler_is_restarted_despite_a_fault_of_its_machine(module, leader):
+    module.ask = lambda **_: Answer(Outcome.FAILED, "timed out")
+    full = Obstacle(Severity.UNABLE, "full", FaultName.DISK_FILLING)
+    module.obstacles = lambda leads, **_: [] if leads else [full]
+    watch = leader.member._service
+    await until(lambda: watch._findings.answer == module.ask(leads=True))
+    assert await watch.harm_of_restart() == ""
+
+
+async def test_a_restart_whose_checks_are_late_does_not_claim_to_go_on(module, leader):
+    is_over = threading.Event()
+    module.harm_of_move = is_over.wait
+    async with unix(leader) as channel:
+        reply = await ControlStub(channel).Restart(RestartRequest(wait_seconds=0.1))
+    is_over.set()
+    assert (reply.ok, reply.late) == (False, False)
+
+
+@pytest.mark.parametrize("error", [None, KeyError("a bug")])
+async def test_a_restart_is_not_refused_without_evidence(module, leader, error):
+    module.error = error
+    async with unix(leader) as channel:
+        assert (await ControlStub(channel).Restart(RestartRequest())).ok
+
+
+async def test_ids_that_go_back_degrade_the_pool(module, leader):
+    module.next_id = 50
+    await until(lambda: "job ids below 100" in str(report(leader).faults))
+    assert report(leader).ids.next_id == 100
+
+
+@pytest.mark.parametrize("error", [KeyError("the cause"), OSError(errno.ETIMEDOUT, "the cause")])
+async def test_an_error_of_the_module_is_told_and_ends_no_scheduler(module, leader, error):
+    module.error = error
+    await until(lambda: "the cause" in str(report(leader).faults))
+    lacks, _ = await leader.member._service.examine("cm2", ())
+    assert "the cause" in lacks
+    module.error = None
+    await until(lambda: not report(leader).faults)
+    assert leader.member.driver.state.controllee.restarts == 0
+    assert leader.supervisor.running
+
+
+async def test_an_error_without_a_message_is_not_taken_for_success(module, leader, monkeypatch):
+    def fails(*_):
+        raise AssertionError
+
+    monkeypatch.setattr(module, "difference", fails)
+    lacks, _ = await leader.member._service.examine("cm2", ())
+    assert "AssertionError" in lacks
+
+
+async def test_a_contradiction_is_remembered_until_it_is_refuted(module, leader):
+    module.agrees = False
+    await until(lambda: report(leader).ids.is_misread and module.is_misread)
+    module.agrees = True
+    await until(lambda: not (report(leader).ids.is_misread or module.is_misread))
+
+
+async def test_a_copy_is_saved_once_before_a_start_that_converts_the_state(
+    module, leader, tmp_path
+):
+    (tmp_path / "queue").write_text("jobs")
+    in_force, watch = leader.member.in_force, leader.member._service
+    in_force.config = replace(in_force.config, state_files=(tmp_path / "queue",))
+    assert not await watch._before_conversion()
+    watch._begin_run(None)
+    module.release = "new"
+    assert "a copy of the state is in" in await watch._before_conversion()
+    assert b"jobs" in (leader.config.state_dir / "upgrade.tar").read_bytes()
+    assert not await watch._before_conversion()
+
+
+async def test_only_an_operator_moves_a_scheduler_that_serves_to_a_newer_release(module, tmp_path):
+    """The standby does not report its release as an obstacle, like one of hadelect 0.4.0."""
+    async with pool_of(tmp_path, 2) as pool:
+        first = await led(pool)
+        (second,) = (one for one in pool if one is not first)
+        second.member._service._service = newer = Module()
+        newer.release, newer.conversion = "new", lambda *_: ""
+        watch, driver = first.member._service, first.member.driver
+
+        def standby():
+            return driver.state.peer(second.name).peer_state
+
+        async def examine(_):
+            return "", "authentication error"
+
+        await until(lambda: ("release", "new") in standby().service.facts)
+        await until(lambda: not standby().unready_because)
+        full = Obstacle(Severity.UNABLE, "the disk is full", "disk_full")
+        assert not await watch._make_way(full, second.name)
+        assert driver.state.leading is not None
+        assert driver.state.leaving is None
+        assert await watch.harm_at(second.name, examine) == ""
+
+
+async def test_a_release_that_cannot_read_the_state_is_told_at_once(module, monkeypatch, tmp_path):
+    """Other obstacles must last, here for ever."""
+    monkeypatch.setattr(member, "WatchDeps", partial(WatchDeps, timing=replace(FAST, obstacle=1e9)))
+    found = [
+        Obstacle(Severity.UNABLE, "no munge", FaultName.MUNGE_FAILS),
+        Obstacle(Severity.UNABLE, "too old", FaultName.SCHEDULER_OLDER),
+    ]
+    module.obstacles = lambda *, leads, **_: [] if leads else found
+    async with pool_of(tmp_path, 2) as pool:
+        leader = await led(pool)
+        (standby,) = (one.member.driver for one in pool if one is not leader)
+        await until(lambda: standby.state.fitness.unready_name == FaultName.SCHEDULER_OLDER)

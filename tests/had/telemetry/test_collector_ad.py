@@ -1,0 +1,179 @@
+"""The ad by which HTCondor's tools know this member, through a stand-in for condor_advertise."""
+
+import ast
+import contextlib
+import os
+import re
+import shutil
+import signal
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from hadelect.config.model import Config, ControlleeSpec
+from hadelect.core.frozen import replace
+from hadelect.core.vocabulary import Name
+from hadelect.schedulers.htcondor.collector_ad import (
+    CollectorAd,
+    Identity,
+    had_ad,
+    identity_of,
+    text_of,
+    withdrawal,
+)
+from tests.configs import config_in
+from tests.core.member import rules_of
+from tests.had.members import addresses, led, pool_of, until
+
+# As condor_advertise: the command, then an ad on stdin. The collector is a directory here, with one
+# file for each Name. A file beside it makes the program hang or fail.
+PROGRAM = """\
+#!/bin/sh
+set -eu
+home=${0%/*}
+[ "$1" != -version ] || { echo '$CondorVersion: 25.13.2 2026-08-21 $'; exit; }
+ad=$(cat)
+name=$(echo "$ad" | sed -n 's/^Name = "\\(.*\\)"$/\\1/p')
+[ ! -e "$home/hangs" ] || { echo $$ >>"$home/hung"; exec sleep 1000; }
+[ ! -e "$home/fails" ] || { echo "couldn't locate collector: cm1 is not known" >&2; exit 1; }
+case $1 in
+UPDATE_HAD_AD) echo "$ad" >"$home/new.$$"; mv "$home/new.$$" "$home/ads/$name" ;;
+INVALIDATE_HAD_ADS) rm "$home/ads/$name" ;;
+esac
+"""
+
+
+class Collector:
+    def __init__(self, home: Path) -> None:
+        self.home = home
+        (home / "ads").mkdir(parents=True)
+        self.program = home / "condor_advertise"
+        self.program.write_text(PROGRAM)
+        self.program.chmod(0o755)
+
+    def used(self, config: Config) -> Config:
+        return replace(config, advertise=self.program)
+
+    def ads(self) -> list[dict[str, object]]:
+        """In the order of HAD_LIST."""
+        found = [ad_of(path.read_text()) for path in (self.home / "ads").iterdir()]
+        return sorted(found, key=lambda ad: int(str(ad["HadIndex"])))
+
+    def active(self) -> list[object]:
+        return [ad["HadIsActive"] for ad in self.ads()]
+
+
+def ad_of(text: str) -> dict[str, object]:
+    literals = {"true": "True", "false": "False"}
+    pairs = (line.split(" = ", 1) for line in text.splitlines())
+    return {name: ast.literal_eval(literals.get(value, value)) for name, value in pairs}
+
+
+@pytest.fixture
+def collector(tmp_path: Path) -> Iterator[Collector]:
+    collector = Collector(tmp_path / "collector")
+    yield collector
+    hung = collector.home / "hung"
+    for pid in hung.read_text().split() if hung.exists() else ():
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(int(pid), signal.SIGKILL)
+
+
+@pytest.mark.full
+async def test_every_member_has_an_ad(tmp_path: Path, collector: Collector) -> None:
+    """With condor_had's attributes; the leader's is active. A clean stop withdraws it, and the next
+    leader's says so.
+    """
+    async with pool_of(tmp_path, 3, collector.used) as pool:
+        leader = await led(pool)
+        await until(lambda: collector.active() == [running is leader for running in pool])
+        for index, (ad, running) in enumerate(zip(collector.ads(), pool, strict=True)):
+            port = running.config.me.port
+            assert re.fullmatch(rf"had-{port}@\S+", str(ad["Name"]))
+            assert ad["MyType"] == "HAD"
+            assert str(ad["Name"]).endswith(f"@{ad['Machine']}")
+            assert ad["MyAddress"] == f"<127.0.0.1:{port}>"
+            assert ad["HadControlleeName"] == "NEGOTIATOR"
+            assert ad["HadList"] == ",".join(other.name for other in pool)
+            assert (ad["HadIndex"], ad["HadSelfID"]) == (index, 2 - index)
+            assert ad["CondorVersion"] == "$CondorVersion: 25.13.2 2026-08-21 $"
+            assert int(str(ad["UpdateSequenceNumber"])) > 0
+            assert int(str(ad["DaemonStartTime"])) > 0
+        assert await leader.end() == 0
+        await until(lambda: sorted(map(str, collector.active())) == ["False", "True"])
+
+
+async def test_a_dead_collector_delays_nobody(tmp_path: Path, collector: Collector) -> None:
+    """The program hangs: the pool leads, hands over and ends as ever."""
+    (collector.home / "hangs").touch()
+    async with pool_of(tmp_path, 2, collector.used) as pool:
+        leader = await led(pool)
+        await until(lambda: len((collector.home / "hung").read_text().split()) == 2)
+        extends = leader.supervisor.extends
+        await until(lambda: leader.supervisor.extends > extends + 3)
+        assert await leader.end() == 0
+        assert collector.ads() == []
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("installed", [False, True])
+async def test_what_the_log_says(tmp_path: Path, collector: Collector, installed: bool) -> None:
+    """Nothing where HTCondor is not installed; else why the collectors know nothing, once."""
+    (collector.home / "fails").touch()
+    if not installed:
+        collector.program.unlink()
+
+    def often(config: Config) -> Config:
+        return replace(collector.used(config), log=replace(config.log, update_interval=0.05))
+
+    async with pool_of(tmp_path, 1, often) as (running,):
+        await led([running])
+        log = running.config.log.path
+        assert log is not None
+        if installed:
+            (ad,) = running.member._ad._troubles
+            await until(lambda: ad._sent > 3)
+        assert await running.end() == 0
+        assert log.read_text().count("condor_advertise: ") == installed
+        assert log.read_text().count("couldn't locate collector: cm1 is not known") == installed
+
+
+async def test_a_witness_has_no_place_in_the_list(tmp_path: Path) -> None:
+    """Nor has a member that was removed and runs on: they have an ad all the same."""
+    async with pool_of(tmp_path, 1) as (running,):
+        rules = running.member.rules
+        removed = replace(rules, identity=replace(rules.identity, members=(Name("cm2:1"),)))
+        identity = Identity("had@cm1", "cm1", "", "")
+        text = text_of(had_ad(running.config, removed, identity, leads=False))
+        assert 'HadList = "cm2:1"' in text
+        assert "HadIndex" not in text
+
+
+@pytest.mark.usefixtures("named_pool")
+async def test_a_pool_with_a_name_has_an_ad_of_its_own(tmp_path: Path) -> None:
+    """A collector keeps one ad for each Name, and another pool may run on the same machine."""
+    async with pool_of(tmp_path, 1) as (running,):
+        assert identity_of(running.config, "").name.startswith("had-b@")
+
+
+def test_text_stays_text() -> None:
+    """A value of the administrator's cannot become an attribute of its own, or end the text."""
+    (me,) = addresses(1)
+    text = text_of({"Name": f'{me.name}"\nHadIsActive = true', "HadIndex": 0, "MyAddress": ""})
+    assert text == f'Name = "{me.name}\\"\\nHadIsActive = true"\nHadIndex = 0\n'
+    assert withdrawal("had@cm1").endswith('Requirements = TARGET.Name == "had@cm1"\n')
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
+def test_condor_advertise_has_only_the_rights_of_the_scheduler() -> None:
+    with tempfile.TemporaryDirectory() as home:
+        collector, members = Collector(Path(home)), addresses(1)
+        for directory in (collector.home, collector.home / "ads"):
+            shutil.chown(directory, "nobody")
+        spec = ControlleeSpec("NEGOTIATOR", ("/usr/sbin/condor_negotiator",), user="nobody")
+        config = replace(config_in(collector.home, members[0], members), controllee=spec)
+        me = Name(members[0].name)
+        CollectorAd().send(collector.used(config), rules_of(me, members=(me,)), leads=True)
+        assert [ad.owner() for ad in (collector.home / "ads").iterdir()] == ["nobody"]

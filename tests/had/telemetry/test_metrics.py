@@ -1,0 +1,216 @@
+"""The metrics that users' dashboards and alerts rely on: every name, and what a standby says."""
+
+import re
+from math import isnan
+
+import pytest
+from prometheus_client.parser import text_string_to_metric_families
+
+from hadelect.core.effects import Effect, Emit
+from hadelect.core.events import ControlleeChanged, Drain, Event, Persisted
+from hadelect.core.frozen import replace
+from hadelect.core.messages import Controllee, Report
+from hadelect.core.replication.versions import Replica
+from hadelect.core.scheduler.start_gate import UNKNOWN_YET
+from hadelect.core.texts.log_events import Kind, logged
+from hadelect.core.vocabulary import Arbitration, Cause, ControlleeState, Hold, Millis, Role, Term
+from hadelect.had.telemetry.metrics import Metrics
+from tests.core.member import Member, leader_of, peer_state, rules_of, with_peer
+from tests.status.test_status import LEADS, NOW, RULES, THEIRS, A, C, follower
+
+# Names and labels that users rely on; tests/test_docs.py checks the complete list.
+CONTRACT = """
+is_leader, term, role{role}, leaders_seen, peer_up{peer}, peer_last_heard_seconds{peer},
+members_fit, redundancy, lease_remaining_seconds, controllee_up, controllee_restarts_total{cause},
+controllee_check_failures_total, elections_total{cause}, role_transitions_total{from,to,cause},
+split_brain_total, failover_seconds_bucket{le}, messages_total{kind,direction,result},
+loop_lag_seconds_bucket{le}, paused, drained, config_mismatch{peer}, config_reload_failed,
+hook_failures_total{hook}, certificate_expiry_timestamp_seconds, build_info{version},
+pool_status
+"""
+PEERS = """
+peer_is_leader{peer}, peer_term{peer}, peer_fit{peer}, peer_drained{peer}, peer_controllee_up{peer},
+peer_stop_failed{peer}, stop_failed, foreign_controllee
+"""
+
+
+def samples(text: str) -> dict[str, set[str]]:
+    """Name -> its labels, of every sample in an exposition."""
+    found: dict[str, set[str]] = {}
+    for line in text.splitlines():
+        if not line.startswith("#"):
+            name, _, rest = line.partition("{")
+            found[name.split(" ")[0]] = set(re.findall(r'(\w+)="', rest))
+    return found
+
+
+def full() -> Metrics:
+    """Everything that is counted has been counted once."""
+    metrics = Metrics()
+    told = Emit(
+        Role.ELECTION, Term(64), logged(Kind.RESIGNED, because="why"), Cause.SILENCE, Role.PASSIVE
+    )
+    metrics.count_event(told)
+    metrics.count_event(replace(told, cause=Cause.SPLIT_BRAIN))
+    metrics.message("Alive", "in")
+    metrics.restarts.labels("exit").inc()
+    metrics.mismatch.labels(A).set(0)
+    return metrics
+
+
+def value(text: str, sample: str) -> float:
+    """Of one sample, as it is written."""
+    (line,) = (line for line in text.splitlines() if line.startswith(f"{sample} "))
+    return float(line.rsplit(" ", 1)[1])
+
+
+@pytest.mark.parametrize("name", re.findall(r"\w+(?:\{[\w,]+\})?", CONTRACT + PEERS))
+def test_every_name_of_the_contract_is_exposed(name: str) -> None:
+    """With exactly its labels, and the prefix."""
+    found = samples(full().text(RULES, follower(), NOW).decode())
+    plain, _, labels = name.removesuffix("}").partition("{")
+    assert found[f"hadelect_{plain}"] == set(filter(None, labels.split(",")))
+
+
+def test_what_an_alert_watches_is_there_from_the_start() -> None:
+    """Only a counter whose labels are not known yet has no sample before it counts."""
+    found = samples(Metrics().text(RULES, follower(), NOW).decode())
+    later = {"role_transitions_total", "messages_total", "config_mismatch"}
+    names = {word.split("{")[0] for word in re.findall(r"\w+(?:\{[\w,]+\})?", CONTRACT + PEERS)}
+    assert {f"hadelect_{name}" for name in names - later} <= set(found)
+
+
+def test_a_standby_alone_tells_of_its_peers() -> None:
+    """Who leads, whether the scheduler runs there, whether it is stuck, who is gone."""
+    text = full().text(RULES, follower(), NOW).decode()
+    assert value(text, "hadelect_leaders_seen") == 1
+    assert value(text, f'hadelect_peer_is_leader{{peer="{A}"}}') == 1
+    assert value(text, f'hadelect_peer_term{{peer="{A}"}}') == 64
+    assert value(text, f'hadelect_peer_controllee_up{{peer="{A}"}}') == 1
+    assert value(text, f'hadelect_peer_up{{peer="{C}"}}') == 0
+    assert value(text, f'hadelect_peer_last_heard_seconds{{peer="{C}"}}') == float("inf")
+    later = full().text(RULES, follower(), Millis(NOW + 3000)).decode()
+    assert value(later, "hadelect_leaders_seen") == 0
+    assert value(later, f'hadelect_peer_controllee_up{{peer="{A}"}}') == 0
+
+
+def test_a_standby_alone_sees_two_leaders_and_a_stuck_tree() -> None:
+    """What HadelectTwoLeaders and HadelectStopFailed need."""
+    state = follower()
+    stuck = Controllee("NEGOTIATOR", ControlleeState.STOP_FAILED)
+    also = replace(LEADS, leader=C, controllee=stuck)
+    state = with_peer(state, replace(state.peer(C), heard_at=NOW, peer_state=also))
+    text = full().text(RULES, state, NOW).decode()
+    assert value(text, "hadelect_leaders_seen") == 2
+    assert value(text, f'hadelect_peer_stop_failed{{peer="{C}"}}') == 1
+    left = replace(state, fitness=replace(state.fitness, leftover="pid 9"))
+    assert value(full().text(RULES, left, NOW).decode(), "hadelect_stop_failed") == 1
+
+
+def test_copies_are_as_old_as_they_are_at_the_scrape() -> None:
+    """Not as old as they were when their members said it."""
+    state = replace(follower(), replica=replace(THEIRS, lag_ms=Millis(50)), replica_at=NOW)
+    copied = replace(LEADS, role=Role.PASSIVE, replica=replace(THEIRS, lag_ms=Millis(100)))
+    state = with_peer(
+        state, replace(state.peer(C), heard_at=NOW, copy_reported_at=NOW, peer_state=copied)
+    )
+    text = full().text(RULES, state, Millis(NOW + 700)).decode()
+    assert value(text, "hadelect_replica_lag_seconds") == 0.75
+    assert value(text, f'hadelect_peer_replica_lag_seconds{{peer="{C}"}}') == 0.8
+
+
+def test_nobody_knows_how_old_the_copy_of_a_silent_peer_is() -> None:
+    """0 would say that nothing would be lost."""
+    state = replace(follower(), replica=UNKNOWN_YET, replica_at=NOW)
+    text = full().text(RULES, state, NOW).decode()
+    assert isnan(value(text, "hadelect_replica_lag_seconds"))
+    assert isnan(value(text, f'hadelect_peer_replica_lag_seconds{{peer="{C}"}}'))
+
+
+def test_a_leader_tells_of_itself() -> None:
+    """What is left of its lease, who could take its place, that it is drained: as it is now."""
+    leader = leader_of(rules_of(), *rules_of().peers)
+
+    def now(sample: str) -> float:
+        text = Metrics().text(leader.rules, leader.state, leader.now).decode()
+        return value(text, f"hadelect_{sample}")
+
+    assert leader.state.leading is not None
+    left = leader.state.leading.authority_until - leader.now
+    assert now("lease_remaining_seconds") == left / 1000 > 2
+    assert (now("members_fit"), now("redundancy"), now("drained")) == (3, 1, 0)
+    leader.hear(leader.rules.peers[0], Report(peer_state(fit=False)))
+    assert (now("members_fit"), now("redundancy")) == (2, 1)
+    leader.feed(Drain(1, drained=True, because="disk"))
+    assert (now("members_fit"), now("drained")) == (1, 1)
+
+
+class Counted(Member):
+    """A member whose metrics see every step, as the daemon's do."""
+
+    metrics = Metrics()
+
+    def feed(self, event: Event) -> tuple[Effect, ...]:
+        before = self.state
+        effects = super().feed(event)
+        self.metrics.stepped(before, self.state)
+        return effects
+
+
+def test_a_failover_is_measured() -> None:
+    """From the last sign of the old leader until our scheduler runs."""
+    member = Counted(rules_of(arbitration=Arbitration.NONE))
+    member.wait(3000)
+    member.follow(member.rules.peers[0], 65)
+    heard = member.now
+    member.wait(3500)
+    member.feed(Persisted(member.state.record.serial))
+    assert member.role() is Role.LEADER
+    running = ControlleeChanged(member.state.term, ControlleeState.RUNNING, pid=1)
+    member.feed(running)
+    text = member.metrics.text(member.rules, member.state, member.now).decode()
+    assert value(text, "hadelect_failover_seconds_count") == 1
+    assert value(text, "hadelect_failover_seconds_sum") == (member.now - heard) / 1000 == 3.5
+
+
+def test_replication_daemons_that_cannot_talk() -> None:
+    """Whichever of the two says it; nothing is known of a peer that is not reached."""
+    name = f'hadelect_peer_replica_unreachable{{peer="{C}"}}'
+    state = replace(follower(), replica=THEIRS, replica_at=NOW)
+    reached = replace(state.peer(C), heard_at=NOW, copy_reported_at=NOW)
+
+    def shown(ours: Replica, theirs: Replica) -> float:
+        peer = replace(reached, peer_state=replace(LEADS, role=Role.PASSIVE, replica=theirs))
+        told = replace(with_peer(state, peer), replica=ours)
+        return value(full().text(RULES, told, NOW).decode(), name)
+
+    assert shown(THEIRS, THEIRS) == 0
+    assert shown(replace(THEIRS, unreachable=((C, "no answer"),)), THEIRS) == 1
+    assert shown(THEIRS, replace(THEIRS, unreachable=((RULES.me, "no answer"),))) == 1
+    assert isnan(value(full().text(RULES, state, NOW).decode(), name))
+
+
+def test_a_pause_shows_who_asked_why_and_until_when() -> None:
+    """The operator's words stay text, and the sample goes with the pause."""
+    metrics, because = Metrics(), 'new "core" switch\\\n(alice)'
+
+    def shown(hold):
+        text = metrics.text(replace(RULES, hold=hold), follower(), NOW).decode()
+        (family,) = (f for f in text_string_to_metric_families(text) if "paused_until" in f.name)
+        return [(sample.labels, sample.value) for sample in family.samples]
+
+    assert shown(Hold(A, True, because, 1, 7201)) == [({"holder": A, "because": because}, 7201)]
+    assert shown(Hold(A, True, "why", 1)) == [({"holder": A, "because": "why"}, float("inf"))]
+    assert shown(None) == []
+
+
+def test_warnings_about_copies_are_counted() -> None:
+    """Those of a peer, too: one member alone can raise the alert."""
+    state = replace(follower(), replica=Replica(warnings=("one",)), replica_at=NOW)
+    warned = replace(LEADS, role=Role.PASSIVE, replica=Replica(warnings=("one", "two")))
+    state = with_peer(
+        state, replace(state.peer(C), heard_at=NOW, copy_reported_at=NOW, peer_state=warned)
+    )
+    text = full().text(RULES, state, NOW).decode()
+    assert value(text, "hadelect_replica_warnings") == 1
+    assert value(text, f'hadelect_peer_replica_warnings{{peer="{C}"}}') == 2

@@ -1,0 +1,135 @@
+"""A standby notices that something which a start needs has gone."""
+
+import asyncio
+import os
+import shutil
+import subprocess
+
+import pytest
+
+from hadelect.config.model import ActionSpec, ControlleeSpec, ExternalSpec
+from hadelect.core.fault_names import FaultName
+from hadelect.core.frozen import replace
+from hadelect.had import readiness
+from hadelect.startup.start_needs import start_obstacles
+from hadelect.status.takeover import failures_survived
+from tests.faults.pools import pool as pool_state
+from tests.had.members import addresses, config_of, led, pool_of, until
+
+
+def test_what_a_start_needs(tmp_path):
+    (me,) = addresses(1)
+    config, gone = config_of(me, (me,), tmp_path), (str(tmp_path / "gone"),)
+    assert not list(start_obstacles(config))
+    hooks = ("HAD_PRE_START", "HAD_POST_STOP", "HAD_FENCE_COMMAND")
+    other = ExternalSpec(gone, gone, ("true",), (), "", 1, 1, 1)
+    broken = replace(
+        config,
+        controllee=ControlleeSpec("X", gone, user="no such user", external=other),
+        actions=tuple((name, ActionSpec(name, gone, 1)) for name in hooks),
+    )
+    named = [text.split()[0].rstrip(":") for text in start_obstacles(broken)]
+    assert named == ["X", "HAD_PRE_START", "HAD_FENCE_COMMAND", "X_START", "X_USER"]
+
+
+async def test_a_standby_without_its_program_does_not_count(tmp_path, monkeypatch):
+    monkeypatch.setattr(readiness, "START_SECONDS", 0.02)
+    program = tmp_path / "scheduler"
+    shutil.copy("/bin/true", program)
+    spec = ControlleeSpec("NEGOTIATOR", (str(program),))
+    async with pool_of(tmp_path, 3, lambda config: replace(config, controllee=spec)) as pool:
+        await led(pool)
+        drivers = [one.member.driver for one in pool]
+
+        def survives(failures):
+            return all(failures_survived(it.rules, it.state, it.now) == failures for it in drivers)
+
+        def reasons():
+            return [it.state.fitness.unready_name for it in drivers if it.state.fitness.unready]
+
+        await until(lambda: survives(1))
+        program.chmod(0o644)
+        await until(lambda: survives(0) and reasons() == [FaultName.CANNOT_START] * 2)
+        program.chmod(0o755)
+        await until(lambda: survives(1))
+
+
+@pytest.mark.parametrize(
+    ("script", "words"),
+    [
+        (b"#! /bin/sh -e\nsleep 9\n", ""),
+        (b"#!/no/such/shell\n", "needs the interpreter /no/such/shell, which does not exist"),
+        (b"#!/bin/sh\r\nsleep 9\r\n", "has the line ends of Windows; convert it with dos2unix"),
+    ],
+)
+def test_a_script_needs_its_interpreter(tmp_path, script, words):
+    (me,) = addresses(1)
+    program = tmp_path / "scheduler"
+    program.write_bytes(script)
+    program.chmod(0o755)
+    config = replace(
+        config_of(me, (me,), tmp_path), controllee=ControlleeSpec("X", (str(program),))
+    )
+    assert list(start_obstacles(config)) == [f"X: {program} {words}"] * bool(words)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can ask as another user")
+def test_the_schedulers_user_must_be_allowed_to_run_it(tmp_path):
+    (me,) = addresses(1)
+    program = shutil.copy("/bin/true", tmp_path)
+    tmp_path.chmod(0o700)
+
+    def obstacles(path):
+        spec = ControlleeSpec("X", (path,), user="nobody")
+        return list(start_obstacles(replace(config_of(me, (me,), tmp_path), controllee=spec)))
+
+    assert obstacles("/bin/true") == []
+    assert obstacles(program) == [f"X: the user nobody may not run {program}; see its permissions"]
+
+
+@pytest.mark.full
+async def test_an_idle_voter_notices_that_its_disk_takes_no_writes(tmp_path, monkeypatch):
+    monkeypatch.setattr(readiness, "START_SECONDS", 0.02)
+    async with pool_of(tmp_path, 3) as pool:
+        await led(pool)
+        drivers = [one.member.driver for one in pool]
+        voter = next(one.member for one in pool if not one.member.driver.state.leading)
+        record = voter.config.state_dir / "election.record"
+
+        def survives(failures):
+            return all(failures_survived(it.rules, it.state, it.now) == failures for it in drivers)
+
+        def knows():
+            """On a busy machine, a new election may make the voter write first."""
+            fitness = voter.driver.state.fitness
+            return fitness.unready_name == FaultName.STATE_DIR_FAILS or fitness.store
+
+        await until(lambda: survives(1))
+        if not _chattr("+i", record):
+            pytest.skip("no file can be made immutable here")
+        try:
+            await until(lambda: knows() and survives(0))
+        finally:
+            _chattr("-i", record)
+        await until(lambda: survives(1))
+
+
+def _chattr(flag, path):
+    return (
+        shutil.which("chattr")
+        and not subprocess.run(["chattr", flag, path], check=False).returncode
+    )
+
+
+async def test_a_disk_that_does_not_answer(tmp_path, monkeypatch):
+    """Opening a pipe waits as a file server that is away does."""
+    monkeypatch.setattr(readiness, "START_SECONDS", 0.02)
+    monkeypatch.setattr(readiness, "DISK_SECONDS", 0.02)
+    os.mkfifo(record := tmp_path / "record")
+    told, (_, state) = [], pool_state()
+    checking = asyncio.create_task(readiness.keep_checking_disk(record, lambda: state, told.append))
+    await until(lambda: "HAD_STATE_DIR does not answer" in told)
+    reader = os.open(record, os.O_RDONLY | os.O_NONBLOCK)
+    await until(lambda: told[-1] == "")
+    checking.cancel()
+    os.close(reader)

@@ -1,0 +1,80 @@
+"""HTCondor's own HAD at a member's address, through a stand-in that answers as its daemons do."""
+
+import asyncio
+import socket
+import struct
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import pytest
+
+from hadelect.core.frozen import replace
+from hadelect.schedulers.htcondor.condor_had import RUNS, is_condor_daemon_at
+from tests.certificates import certify
+from tests.had.members import Running, addresses, config_of, taken, until
+from tests.ports import free_ports
+
+QUERY_INSTANCE = 60045
+
+
+async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """A packet that is no packet, or has another command, gets no word."""
+    try:
+        last, length = struct.unpack(">BI", await reader.readexactly(5))
+        if last <= 10 and length == 8:
+            (command,) = struct.unpack(">q", await reader.readexactly(length))
+            if command == QUERY_INSTANCE:
+                writer.write(struct.pack(">BI", 1, 16) + b"0123456789abcdef")
+                await writer.drain()
+    except (EOFError, ConnectionError):
+        pass
+    finally:
+        writer.close()
+
+
+@asynccontextmanager
+async def condor_had(port: int) -> AsyncIterator[None]:
+    server = await asyncio.start_server(serve, "127.0.0.1", port)
+    try:
+        yield
+    finally:
+        server.close()
+
+
+async def test_who_answers() -> None:
+    """A daemon of HTCondor's, and neither a silent port nor one that nobody serves."""
+    (port,) = free_ports(1)
+    assert not await is_condor_daemon_at("127.0.0.1", port, 30)
+    async with condor_had(port):
+        assert await is_condor_daemon_at("127.0.0.1", port, 30)
+    with taken(socket.SOCK_STREAM) as silent:
+        assert not await is_condor_daemon_at("127.0.0.1", silent, 0.05)
+
+
+@pytest.mark.parametrize("with_tls", [False, True])
+async def test_nobody_leads_beside_it_without_a_word(tmp_path: Path, with_tls: bool) -> None:
+    """Mode none: the member leads, and log and status say what runs there and what to do; not a
+    word of certificates. When it is gone, so is the warning.
+    """
+    members = addresses(2)
+    tls = certify(tmp_path, "IP:127.0.0.1", 99) if with_tls else None
+
+    config = config_of(members[0], members, tmp_path)
+    running = Running(replace(config, arbitration="none", tls=tls))
+    other, log = members[1], config.log.path
+    assert log is not None
+
+    def told() -> list[str]:
+        return [text for text in running.member.status().warnings if other.name in text]
+
+    async with condor_had(members[1].port):
+        await running.start()
+        await until(lambda: told() == [f"{other.name} is not connected: {RUNS}"])
+        await until(lambda: running.member.driver.state.leading)
+        beside = f"this member leads beside {other.name}: {RUNS}"
+        await until(lambda: f"warning: {beside}" in log.read_text())
+        assert f"warning: {other.name} is not connected: {RUNS}" in log.read_text()
+        assert "HAD_TLS_CERT" not in log.read_text()
+    await until(lambda: RUNS not in "".join(told()))
+    await running.vanish()

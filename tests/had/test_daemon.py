@@ -1,0 +1,305 @@
+"""The daemon as a process: its start, its ends, and what may hang without holding it up."""
+
+import asyncio
+import contextlib
+import os
+import resource
+import signal
+import socket
+import sys
+import threading
+import time
+from pathlib import Path
+
+import pytest
+
+from hadelect.config.model import Config
+from hadelect.core.frozen import replace
+from hadelect.core.vocabulary import Role
+from hadelect.supervisor import child_process, packets
+from hadelect.system import exits
+from tests.certificates import certify
+from tests.had.had import Had
+from tests.had.members import led, pool_of, until
+from tests.processes import children, completed, name_of
+
+
+async def test_a_pool_of_one_leads_and_stops_cleanly(had: Had) -> None:
+    """It takes part soon, runs its scheduler, and SIGTERM ends it with 0."""
+    had.start()
+    await until(lambda: had.says("NEGOTIATOR runs"))
+    had.process.send_signal(signal.SIGHUP)
+    await until(lambda: had.says("reload: nothing has changed"))
+    had.process.send_signal(signal.SIGTERM)
+    assert had.ends() == 0
+    assert "Traceback" not in had.log.read_text()
+    assert (had.home / "state" / "history").read_text().count("\n") >= 5
+
+
+@pytest.mark.full
+async def test_systemd_has_patience(had: Had) -> None:
+    """A member that waits in PRE until an earlier scheduler is dead, and one whose scheduler stops
+    slowly, ask systemd for more time, again and again: it would end them after 90 s.
+    """
+    lives, stops = had.home / "lives", had.home / "stops"
+    lives.touch()
+    del had.settings["NEGOTIATOR"], had.settings["NEGOTIATOR_ARGS"]
+    had.settings |= {
+        "NEGOTIATOR_START": f"/usr/bin/touch {lives}",
+        "NEGOTIATOR_STATUS": f"/bin/sh -c 'test -e {lives} && exit 0 || exit 3'",
+        "NEGOTIATOR_KILL": "/bin/true",
+        "NEGOTIATOR_STOP": f"/bin/sh -c 'until rm {stops}; do sleep 0.1; done; rm {lives}'",
+        "NEGOTIATOR_STOP_TIMEOUT": "600",
+    }
+    path = str(had.home / "notify")
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind(path)
+        systemd.settimeout(60)
+        had.start(NOTIFY_SOCKET=path)
+
+        def hears(words: bytes) -> list[bytes]:
+            heard = [systemd.recv(1000)]
+            while words not in heard[-1]:
+                heard.append(systemd.recv(1000))
+            return heard
+
+        more_time = b"EXTEND_TIMEOUT_USEC=30000000"
+        before = [*hears(more_time), *hears(more_time)]
+        assert not any(b"READY" in words for words in before)
+        lives.unlink()
+        hears(b"READY=1")
+        await until(lambda: had.says("NEGOTIATOR runs"))
+        had.process.send_signal(signal.SIGTERM)
+        hears(b"STOPPING=1")
+        assert hears(more_time)
+        assert hears(more_time)
+        stops.touch()
+        assert had.ends() == 0
+
+
+async def test_a_sigterm_while_it_starts_is_a_clean_stop(had: Had) -> None:
+    """The daemon does not listen to signals yet: 0 all the same."""
+    had.start()
+    supervisor = had.process.pid
+    await until(lambda: bool(children(supervisor)))
+    had.process.send_signal(signal.SIGTERM)
+    assert had.ends() == 0
+
+
+@pytest.mark.full
+async def test_many_may_connect_and_the_controllee_may_select(had: Had) -> None:
+    """Systemd's soft limit of 1024: the daemon raises its own; the scheduler's stays."""
+    given = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (1024, given[1]))
+    try:
+        had.start()
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, given)
+    await until(lambda: had.says("NEGOTIATOR runs"))
+    supervisor = had.process.pid
+    enough = min(given[1], child_process.MAX_OPEN_FILES)
+    daemon, *inits = children(supervisor)
+
+    def controllees() -> list[int]:
+        return [pid for init in inits for pid in children(init) if name_of(pid) == "sleep"]
+
+    await until(controllees)  # It may be in the middle of its exec.
+    (controllee,) = controllees()
+    limits = [resource.prlimit(pid, resource.RLIMIT_NOFILE) for pid in (daemon, controllee)]
+    assert limits == [(enough, given[1]), (1024, given[1])]
+
+
+def test_what_the_daemon_starts_gets_the_limit_that_was_given() -> None:
+    """Its raised limit is no gift to a status command."""
+    code = """if True:
+        import os, resource
+        from hadelect.supervisor import child_process
+        hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+        resource.setrlimit(resource.RLIMIT_NOFILE, (512, hard))
+        child_process.raise_fd_limit()
+        argv = ["/bin/sh", "-c", "ulimit -Sn"]
+        os.waitpid(child_process.start_by_spawn(argv, dict(os.environ), 1), 0)
+        print(resource.getrlimit(resource.RLIMIT_NOFILE)[0], flush=True)
+    """
+    given, ours = map(int, completed([sys.executable, "-c", code]).stdout.split())
+    assert given == 512
+    assert ours == min(resource.getrlimit(resource.RLIMIT_NOFILE)[1], child_process.MAX_OPEN_FILES)
+
+
+@pytest.mark.full
+async def test_configuration_errors_are_said_at_once(had: Had) -> None:
+    """Two mistakes, two lines, exit 78, no traceback."""
+    had.settings["HAD_ARBITRATION"] = "quorum"
+    had.settings["NEGOTIATOR"] = "/nonexistent/negotiator"
+    had.start()
+    assert had.ends() == 78
+    assert had.says("quorum")
+    assert had.says("/nonexistent/negotiator")
+    assert not had.says("Traceback")
+
+
+@pytest.mark.full
+async def test_a_misspelt_name_is_said_beside_the_errors(had: Had) -> None:
+    """HAD_LIST is missing since somebody wrote HAD_LSIT: both are told."""
+    had.settings["HAD_LSIT"] = had.settings.pop("HAD_LIST")
+    had.start()
+    assert had.ends() == 78
+    assert had.says("HAD_LIST: required")
+    assert had.says("did you mean HAD_LIST?")
+
+
+@pytest.mark.full
+async def test_a_certificate_that_has_ended_stops_the_start(had: Had) -> None:
+    """As any mistake in the configuration: one line with the remedy, exit 78."""
+    tls = certify(had.home, "IP:127.0.0.1", days=-1)
+    for name, path in (("CERT", tls.cert), ("KEY", tls.key), ("CA", tls.ca)):
+        had.settings[f"HAD_TLS_{name}"] = str(path)
+    had.start()
+    assert had.ends() == 78
+    (line,) = had.log.read_text().splitlines()
+    assert "certificate has expired" in line
+    assert "install a certificate that is valid now" in line
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("arguments", [["--no-such-option"], []])
+async def test_a_daemon_without_supervisor_is_refused(had: Had, arguments: list[str]) -> None:
+    """Nobody would hold the scheduler's deadline: 78, and how to start it."""
+    had.run([*had.part("hadelect.daemon"), *arguments])
+    assert had.ends() == 78
+    assert had.says("hadelect had")
+
+
+@pytest.mark.full
+async def test_a_supervisor_that_speaks_another_language(had: Had) -> None:
+    """The daemon ends, and not with 0: then nobody would start it again."""
+    had.settings["NEGOTIATOR"] = "/bin/true"
+    supervisor, daemons_end = packets.pair()
+    os.set_inheritable(daemons_end.fileno(), True)
+    fd = daemons_end.fileno()
+    had.run(had.part("hadelect.daemon"), [fd], HADELECT_SUPERVISOR_FD=str(fd))
+    daemons_end.close()
+    supervisor.settimeout(60)
+    while packets.receive(supervisor).do != "configure":  # type: ignore[union-attr]
+        pass
+    packets.send(supervisor, {"do": "ready"})  # Without a word of what it is.
+    assert had.ends() == 75
+    assert had.says("said what we do not understand: fence: a text is needed")
+    supervisor.close()
+
+
+@pytest.mark.full
+async def test_a_second_sigterm_gives_a_clean_stop_up(had: Had) -> None:
+    """A scheduler that does not stop: the second signal ends the daemon, and not with 0."""
+    stubborn = had.home / "stubborn"
+    stubborn.write_text("#!/bin/sh\ntrap '' TERM\necho deaf\nwhile :; do sleep 1; done\n")
+    stubborn.chmod(0o755)
+    had.settings.update({"NEGOTIATOR": str(stubborn), "NEGOTIATOR_STOP_TIMEOUT": "60"})
+    had.start()
+    await until(lambda: had.says("deaf"))
+    had.process.send_signal(signal.SIGTERM)
+    await until(lambda: had.says("stops its scheduler"))
+    time.sleep(1.2)  # Signals closer together count as one.
+    had.process.send_signal(signal.SIGTERM)
+    assert had.ends() != 0
+    assert had.says("ends without a clean stop")
+
+
+@pytest.mark.full
+async def test_a_reload_of_what_is_only_starting(had: Had) -> None:
+    """SIGHUP again and again, from the supervisor's first moment on, ends nobody."""
+    process = had.run(had.command())
+    words = Path(f"/proc/{process.pid}/cmdline")
+    await until(lambda: b"hadelect.supervisor" in words.read_bytes())
+    while not had.says("NEGOTIATOR runs"):
+        process.send_signal(signal.SIGHUP)
+        assert process.poll() is None
+        await asyncio.sleep(0.02)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root: a PID namespace")
+async def test_a_container_that_is_stopped_as_it_starts(had: Had) -> None:
+    """The kernel drops a signal for PID 1 that has no handler yet: SIGTERM waits for ours."""
+    pid = had.run(["unshare", "--pid", "--fork", "--kill-child", *had.command()]).pid
+
+    def first() -> int:
+        """The container's PID 1, once it has become the supervisor."""
+        for child in children(pid):
+            if b"hadelect.supervisor" in Path(f"/proc/{child}/cmdline").read_bytes():
+                return child
+        return 0
+
+    await until(first)
+    os.kill(first(), signal.SIGTERM)
+    assert had.ends() == 0
+
+
+async def test_a_reload_while_the_daemon_starts_is_not_lost(had: Had) -> None:
+    """It has read the configuration and does not listen yet: as soon as it does, it reads again."""
+    late = had.home / "config.d" / "late.conf"
+    late.parent.mkdir()
+    os.mkfifo(late)
+
+    def is_read(words: str = "") -> bool:
+        """By somebody at this moment."""
+        with contextlib.suppress(OSError):
+            fd = os.open(late, os.O_WRONLY | os.O_NONBLOCK)
+            os.write(fd, words.encode())
+            os.close(fd)
+            return True
+        return False
+
+    had.start()
+    await until(lambda: is_read("NEGOTIATOR_STOP_TIMEOUT = 5\n"))
+    await until(lambda: not is_read())
+    had.process.send_signal(signal.SIGHUP)
+    await until(lambda: is_read("NEGOTIATOR_STOP_TIMEOUT = 6\n"))
+    await until(lambda: had.says("reload: NEGOTIATOR_STOP_TIMEOUT"))
+
+
+@pytest.mark.full
+async def test_a_hung_log_does_not_delay_the_loop(tmp_path: Path) -> None:
+    """Nobody reads the log's pipe: it fills up, lines are lost, the leader goes on leading."""
+    pipe = tmp_path / "pipe"
+    os.mkfifo(pipe)
+    reader = os.open(pipe, os.O_RDONLY | os.O_NONBLOCK)
+
+    def into_pipe(config: Config) -> Config:
+        return replace(config, log=replace(config.log, path=pipe))
+
+    async with pool_of(tmp_path, 3, into_pipe) as pool:
+        leader = await led(pool)
+        for _ in range(5000):
+            leader.member.output("stdout", "x" * 100)
+        assert leader.member.log.dropped > 0
+        extends = leader.supervisor.extends
+        await until(lambda: leader.supervisor.extends > extends + 20)
+        assert [r.role for r in pool].count(Role.LEADER) == 1
+        assert leader.role is Role.LEADER
+        reading = threading.Thread(target=read_all, args=(reader,))
+        reading.start()  # So that the threads that write can end.
+    reading.join()
+    os.close(reader)
+
+
+def read_all(reader: int) -> None:
+    """Until every writer has closed the pipe."""
+    os.set_blocking(reader, True)
+    while os.read(reader, 65536):
+        pass
+
+
+async def test_a_clean_stop_among_too_many_processes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """There is no thread to be had (systemd's TasksMax): it ends all the same, and as it should."""
+
+    def start(_: threading.Thread) -> None:
+        raise RuntimeError("can't start new thread")
+
+    async with pool_of(tmp_path, 1) as pool:
+        leader = await led(pool)
+        monkeypatch.setattr(threading.Thread, "start", start)
+        assert await leader.end() == 0
+        exits.to_stderr("the last words")
+        monkeypatch.undo()

@@ -1,0 +1,302 @@
+"""A scheduler that hadelect did not start is found, and nothing else is taken for one."""
+
+import os
+import pwd
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from hadelect.config.load import load
+from hadelect.config.model import ControlleeSpec
+from hadelect.had import foreign
+from hadelect.had.foreign import ForeignWatch, find_foreign
+from tests.had import members
+from tests.ordinary_user import set_uid_program, users_container, users_process
+from tests.processes import ROOT, configure
+from tests.supervisor.harness import until
+
+Start = Callable[..., int]
+NOBODY = pwd.getpwnam("nobody").pw_uid
+as_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root starts processes as other users")
+
+
+@pytest.fixture
+def start() -> Iterator[Start]:
+    """Starts programs that are in their exec already, and ends them after the test."""
+    running = []
+
+    def go(
+        *words: object, cwd: Path | None = None, user: int | None = None, **environment: str
+    ) -> int:
+        clean = {key: value for key, value in os.environ.items() if "HADELECT" not in key}
+        words = tuple(map(str, words))
+        running.append(subprocess.Popen(words, env=clean | environment, cwd=cwd, user=user))
+        command = Path(f"/proc/{running[-1].pid}/cmdline")
+        until(lambda: str(words[-1]).encode() in command.read_bytes())
+        return running[-1].pid
+
+    yield go
+    for process in running:
+        process.kill()
+        process.wait()
+
+
+@pytest.fixture
+def slurmctld(tmp_path: Path) -> Path:
+    return program(tmp_path / "sbin", "slurmctld")
+
+
+def program(folder: Path, name: str) -> Path:
+    """A file of its own that runs until it is killed."""
+    folder.mkdir(exist_ok=True)
+    return Path(shutil.copy("/bin/sleep", folder / name))
+
+
+def found(*argv: object, supervisor: int = 0, state: tuple[Path, ...] = (), **spec) -> int:
+    return find_foreign(ControlleeSpec("X", tuple(map(str, argv)), **spec), state, supervisor)[1]
+
+
+def test_started_by_hand(start: Start, slurmctld: Path) -> None:
+    """Whatever its arguments are, and also after an upgrade has replaced its file."""
+    assert found(slurmctld, "-D") == 0
+    pid = start(slurmctld, "600")
+    assert found(slurmctld, "-D") == pid
+    program(slurmctld.parent, "new").replace(slurmctld)
+    assert found(slurmctld, "-D") == pid
+
+
+def test_a_link_to_the_program(start: Start, slurmctld: Path, tmp_path: Path) -> None:
+    """As /sbin is one to /usr/sbin."""
+    (tmp_path / "link").symlink_to(slurmctld)
+    pid = start(slurmctld, "600")
+    assert found(tmp_path / "link") == pid
+
+
+def test_no_other_program(start: Start, slurmctld: Path, tmp_path: Path) -> None:
+    """Neither a client of the scheduler, nor a program of the same name in another place."""
+    start(program(slurmctld.parent, "sbatch"), "600")
+    start(program(tmp_path / "other", "slurmctld"), "600")
+    assert found(slurmctld) == 0
+
+
+def test_not_what_hadelect_has_started(start: Start, slurmctld: Path) -> None:
+    """It has our variables, or it is below the supervisor, however it has changed since."""
+    start(slurmctld, "600", HADELECT_MEMBER="cm1:51450")
+    assert found(slurmctld) == 0
+    pid = start(slurmctld, "601", HADELECT_CONFIG="/etc/hadelect.conf")  # An administrator's shell.
+    assert found(slurmctld) == pid
+    assert found(slurmctld, supervisor=os.getpid()) == 0
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="a PID namespace needs root")
+def test_not_in_a_container(start: Start, slurmctld: Path) -> None:
+    """Another PID namespace is another machine's business."""
+    start("unshare", "--pid", "--fork", "--kill-child", slurmctld, "600")
+    time_limit = time.monotonic() + 30
+    while not any("slurmctld" in name for name in names()):
+        assert time.monotonic() < time_limit
+    assert found(slurmctld) == 0
+
+
+def names() -> list[str]:
+    done = subprocess.run(["ps", "-eo", "comm"], capture_output=True, text=True, check=True)
+    return done.stdout.split()
+
+
+def test_what_runs_all_kinds_of_things(start: Start) -> None:
+    """Python, a shell or `sleep` as the scheduler: only with the same arguments."""
+    start(sys.executable, "-c", "import time; time.sleep(600)  # another")
+    words = ("-c", "import time; time.sleep(600)  # the scheduler")
+    assert found(sys.executable, *words) == 0
+    pid = start(sys.executable, *words)
+    assert found(sys.executable, *words) == pid
+
+
+@pytest.mark.parametrize("first", ["#!/bin/sh", "#!/usr/bin/env sh", "#!/bin/sh -e"])
+def test_a_script(start: Start, tmp_path: Path, first: str) -> None:
+    """It counts by its own path, whatever else its interpreter runs."""
+    script, other = tmp_path / "scheduler", tmp_path / "other"
+    for path in (script, other):
+        path.write_text(f"{first}\nkill -STOP $$\n")
+        path.chmod(0o755)
+    start(other, "x")
+    assert found(script) == 0
+    pid = start(script, "y")
+    until(lambda: found(script) == pid)  # `env` has to run first.
+
+
+@pytest.mark.parametrize("body", ["", "cd /"])
+@pytest.mark.parametrize("typed", [("./scheduler",), ("sh", "scheduler"), ("../a//scheduler",)])
+def test_a_script_typed_with_a_relative_path(start: Start, tmp_path: Path, typed, body) -> None:
+    """A script of the same name in another directory is not taken for it."""
+    scripts = [tmp_path / place / "a/scheduler" for place in ("other", "ours")]
+    for script in scripts:
+        script.parent.mkdir(parents=True)
+        script.write_text(f"#!/bin/sh\n{body}\nkill -STOP $$\n")
+        script.chmod(0o755)
+        pid = stopped(start(*typed, cwd=script.parent))
+    assert found(scripts[1]) == pid
+
+
+def stopped(pid: int) -> int:
+    until(lambda: "State:\tT" in Path(f"/proc/{pid}/status").read_text())
+    return pid
+
+
+def test_a_script_whose_interpreter_has_closed_it(start: Start, tmp_path: Path) -> None:
+    script = tmp_path / "scheduler"
+    script.write_text(
+        f"#!{sys.executable} -IS\nimport os, signal\nos.chdir('/')\n"
+        "signal.raise_signal(signal.SIGSTOP)\n"
+    )
+    script.chmod(0o755)
+    pid = stopped(start("./scheduler", cwd=tmp_path, PWD=str(tmp_path)))
+    assert found(script) == pid
+
+
+# --- Whose process it is, and which pool it serves ---
+
+
+@pytest.fixture
+def public() -> Iterator[Path]:
+    """A directory that every user reaches."""
+    with tempfile.TemporaryDirectory() as name:
+        Path(name).chmod(0o755)
+        yield Path(name)
+
+
+@as_root
+def test_only_of_root_or_the_schedulers_user(start: Start, public: Path) -> None:
+    """That user is <X>_USER, or the one that the scheduler's own configuration names."""
+    slurmctld, negotiator = program(public, "slurmctld"), program(public, "condor_negotiator")
+    pids = [start(path, "600", user=NOBODY) for path in (slurmctld, negotiator)]
+    assert (found(slurmctld), found(negotiator)) == (0, 0)
+    assert found(slurmctld, user="nobody") == pids[0]
+    assert found(slurmctld, user="no such user") == 0
+    (public / "slurm.conf").write_text("SlurmUser=nobody\n")
+    assert found(slurmctld, "-f", public / "slurm.conf") == pids[0]
+    assert found(negotiator, environment=(("CONDOR_IDS", f"{NOBODY}.1"),)) == pids[1]
+
+
+@as_root
+def test_not_a_set_uid_program_that_a_user_has_started(public: Path) -> None:
+    with users_process(*set_uid_program(public / "scheduler")):
+        assert found(public / "scheduler") == 0
+
+
+@as_root
+def test_not_of_a_user_who_is_root_in_a_namespace(public: Path) -> None:
+    slurmctld = shutil.copy("/bin/sh", public / "slurmctld")
+    with users_container(f"exec {slurmctld} -c 'echo; read _'"):
+        assert found(slurmctld) == 0
+
+
+def daemon(start: Start, path: Path, *arguments: str, first: str = ":", **more) -> int:
+    """Start a program of that name which takes any arguments."""
+    shutil.copy("/bin/sh", path)
+    return stopped(start(path, "-ec", f"{first}; kill -STOP $$", "-", *arguments, **more))
+
+
+OURS = {
+    "slurmctld": ("-f", "ours/slurm.conf"),
+    "condor_negotiator": ("-f", "-c", "ours/condor_config"),
+    "pbs_server": ("-D", "-d", "ours"),
+}
+
+
+@pytest.mark.parametrize(
+    "case",
+    [
+        ("slurmctld", "-D", "", True),
+        ("slurmctld", "-f @/ours/slurm.conf", "SLURM_CONF=@/other/slurm.conf", True),
+        ("slurmctld", "-f @/link/slurm.conf", "", True),
+        ("slurmctld", "-f ours/slurm.conf", "", True),
+        ("slurmctld", "-f gone/slurm.conf", "", True),
+        ("slurmctld", "-f @/other/same-state.conf", "", True),
+        ("slurmctld", "-Df@/other/slurm.conf", "", False),
+        ("slurmctld", "-f other/slurm.conf", "", False),
+        ("slurmctld", "-D", "SLURM_CONF=@/other/slurm.conf", False),
+        ("slurmctld", "-D", "SLURM_CONF=@/deleted/slurm.conf", False),
+        ("condor_negotiator", "-f", "", True),
+        ("condor_negotiator", "-f", "CONDOR_CONFIG=@/ours/condor_config", True),
+        ("condor_negotiator", "-f", "CONDOR_CONFIG=@/other/condor_config", False),
+        ("condor_negotiator", "-f", "CONDOR_CONFIG=ONLY_ENV", False),
+        ("pbs_server", "-D", "", True),
+        ("pbs_server", "-d @/ours/", "", True),
+        ("pbs_server", "-d @/other", "", False),
+        ("pbs_server", "-d@/other", "", False),
+    ],
+)
+def test_only_with_this_pools_configuration(start: Start, tmp_path: Path, case) -> None:
+    """A process that names no configuration counts, and so does one that names our state."""
+    name, arguments, variables, counts = case
+    for place in ("ours", "other"):
+        (tmp_path / place).mkdir()
+        (tmp_path / place / "slurm.conf").write_text(f"StateSaveLocation={tmp_path}/{place}/s\n")
+    shutil.copy(tmp_path / "ours/slurm.conf", tmp_path / "other/same-state.conf")
+    (tmp_path / "link").symlink_to("ours")
+    words = arguments.replace("@", str(tmp_path)).split()
+    environ = dict(one.split("=") for one in variables.replace("@", str(tmp_path)).split())
+    pid = daemon(start, tmp_path / name, *words, cwd=tmp_path, **environ)
+    *options, ours = OURS[name]
+    assert found(tmp_path / name, *options, tmp_path / ours) == (pid if counts else 0)
+
+
+def test_the_usual_configuration_may_be_named(start: Start, tmp_path: Path) -> None:
+    negotiator = tmp_path / "condor_negotiator"
+    pid = daemon(start, negotiator, "-f", CONDOR_CONFIG="/etc/condor/condor_config")
+    assert found(negotiator, environment=(("CONDOR_CONFIG", ""),)) == pid
+
+
+def test_another_configuration_with_our_state_open(start: Start, tmp_path: Path) -> None:
+    negotiator, log = tmp_path / "condor_negotiator", tmp_path / "Accountantnew.log"
+    pid = daemon(start, negotiator, "-f", first=f"exec 3>{log}", CONDOR_CONFIG=f"{tmp_path}/old")
+    assert found(negotiator) == 0
+    assert found(negotiator, state=(log,)) == pid
+
+
+def test_pbs_server_is_found_without_our_wrapper(start: Start, tmp_path: Path) -> None:
+    """Its own service does not use the wrapper that <X> names."""
+    pid = daemon(start, tmp_path / "pbs_server", "-F", "-d", str(tmp_path))
+    wrapper = ROOT / "deploy/pbs/pbs-server"
+    assert found(wrapper, tmp_path / "pbs_server", "-D", "-d", tmp_path) == pid
+
+
+# --- On a witness ---
+
+
+def witness(home: Path, scheduler: object):
+    settings = {
+        "HAD_LIST": "127.0.0.1:51451, 127.0.0.1:51452",
+        "HAD_WITNESS_LIST": "127.0.0.1:51453",
+        "HAD_ARBITRATION": "majority",
+        "HAD_STATE_DIR": home / "state",
+        "HAD_CONTROLLEE": "SLURMCTLD",
+        "SLURMCTLD": scheduler,
+        "SLURMCTLD_USER": "nobody-here",
+    }
+    configure(home / "hadelect.conf", settings)
+    return load(home / "hadelect.conf", environ={}, port=51453)
+
+
+async def test_a_witness_looks_too(start: Start, slurmctld: Path, tmp_path: Path, monkeypatch):
+    monkeypatch.setattr(foreign, "CONFIRM_MS", 0)
+    monkeypatch.setattr(os, "getppid", lambda: 0)  # All that this test starts is below its parent.
+    config, heard = witness(tmp_path, slurmctld), []
+    pid = start(slurmctld, "600")
+    watch = ForeignWatch(lambda: config, heard.append)
+    await members.until(lambda: watch.look() or heard)
+    assert f"slurmctld runs on 127.0.0.1:51453 with pid {pid}" in str(heard[0])
+
+
+@pytest.mark.parametrize("scheduler", ["/not/installed", "slurmctld", "", "/"])
+def test_a_witness_needs_no_scheduler(tmp_path: Path, scheduler: str) -> None:
+    config = witness(tmp_path, scheduler)
+    assert config.controllee.argv == ()
+    assert found(*config.witnessed_argv) == 0

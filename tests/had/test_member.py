@@ -1,0 +1,476 @@
+"""Members that really talk: real gRPC, UDP, Unix sockets, HTTP and files, and the real core."""
+
+import asyncio
+import http.client
+import json
+import random
+import socket
+from pathlib import Path
+from typing import Any
+
+import grpc
+import grpc.aio
+import pytest
+from grpc_health.v1 import health_pb2, health_pb2_grpc
+
+from hadelect.config.model import Config, LogSpec
+from hadelect.core.events import ReplicaChanged, ServiceChanged
+from hadelect.core.frozen import replace
+from hadelect.core.messages import ServiceReport
+from hadelect.core.replication.versions import Replica
+from hadelect.core.vocabulary import MAX_TERM, Name, Role
+from hadelect.had.admin import commands, watchers
+from hadelect.pb.control_pb2 import (
+    DrainRequest,
+    ExplainRequest,
+    HandoverRequest,
+    HistoryReply,
+    HistoryRequest,
+    RestartRequest,
+    StatusRequest,
+)
+from hadelect.pb.control_pb2_grpc import ControlStub
+from tests.configs import replicating
+from tests.had.members import DEADLINE, Running, agreed, led, pool_of, until
+
+DICE = random.Random(51450)
+
+
+def unix(running: Running) -> grpc.aio.Channel:
+    options = (("grpc.default_authority", "localhost"), ("grpc.use_local_subchannel_pool", 1))
+    return grpc.aio.insecure_channel(f"unix:{running.config.control_socket}", options=options)
+
+
+def tcp(running: Running) -> grpc.aio.Channel:
+    options = (("grpc.use_local_subchannel_pool", 1),)
+    return grpc.aio.insecure_channel(running.name, options=options)
+
+
+async def get(running: Running, path: str) -> tuple[int, str]:
+    def ask() -> tuple[int, str]:
+        link = http.client.HTTPConnection("127.0.0.1", running.member.http_port, timeout=30)
+        link.request("GET", path)
+        answer = link.getresponse()
+        text = answer.read().decode()
+        link.close()
+        return answer.status, text
+
+    return await asyncio.to_thread(ask)
+
+
+async def test_three_members_elect_one_leader(tmp_path: Path) -> None:
+    """Exactly one leads and runs the scheduler; its deadline is extended; the others follow."""
+    async with pool_of(tmp_path) as pool:
+        leader = await led(pool)
+        await until(lambda: leader.supervisor.extends > 3)
+        assert [r.supervisor.running is not None for r in pool] == [r is leader for r in pool]
+        await until(lambda: all(len(r.supervisor.peers) == 2 for r in pool))
+
+
+async def test_a_full_disk_under_the_history_is_a_warning(tmp_path: Path) -> None:
+    """It holds up nobody; once there is room the lines are written, and the log says so."""
+
+    def full(config: Config) -> Config:
+        (config.state_dir / "history").symlink_to("/dev/full")
+        return config
+
+    async with pool_of(tmp_path, 1, full) as (running,):
+        await led([running])
+        history, log = running.config.state_dir / "history", running.config.log.path
+        warning = f"{history} takes no lines: No space left on device"
+        await until(lambda: any(warning in words for words in running.member.status().warnings))
+        assert log is not None
+        history.unlink()
+        await until(lambda: f"warning: {history} takes lines again; lost: 0" in log.read_text())
+        await until(lambda: '"role":"LEADER"' in history.read_text())
+        assert not running.member.status().warnings
+        assert running.member.http_port
+
+
+@pytest.mark.full
+async def test_a_clean_stop_hands_over_at_once(tmp_path: Path) -> None:
+    """SIGTERM's way: exit 0, and a peer leads long before the lease is over."""
+    async with pool_of(tmp_path) as pool:
+        leader = await led(pool)
+        others = [r for r in pool if r is not leader]
+        assert await leader.end() == 0
+        await led_by_one(others)
+
+
+async def led_by_one(pool: list[Running]) -> None:
+    await until(lambda: sum(r.role is Role.LEADER for r in pool) == 1)
+
+
+@pytest.mark.full
+async def test_a_silent_leader_is_replaced(tmp_path: Path) -> None:
+    """The leader vanishes without a word: another one leads within lease and round."""
+    async with pool_of(tmp_path) as pool:
+        leader = await agreed(pool)
+        await leader.vanish()
+        await led_by_one([r for r in pool if r is not leader])
+
+
+@pytest.mark.full
+async def test_http_says_who_leads(tmp_path: Path) -> None:
+    """/leader is 200 on the leader alone; status, page and metrics agree."""
+    async with pool_of(tmp_path) as pool:
+        leader = await led(pool)
+        for running in pool:
+            assert (await get(running, "/leader"))[0] == (200 if running is leader else 503)
+            assert (await get(running, "/health"))[0] == 200
+            assert (await get(running, "/ready"))[0] == 200
+            status = json.loads((await get(running, "/status.json"))[1])
+            assert status["leader"] == leader.name
+            assert status["answered_by"] == running.name
+            assert len(status["members"]) == 3
+            page = (await get(running, "/"))[1]
+            assert f"leader {leader.name}" in page
+            assert f"{leader.name} leads term" in page  # It explains itself, as `explain` does.
+            metrics = (await get(running, "/metrics"))[1]
+            assert f"hadelect_is_leader {float(running is leader)}" in metrics
+            assert 'hadelect_messages_total{direction="in",kind="Hello",result="ok"}' in metrics
+
+
+@pytest.mark.full
+async def test_another_configuration_is_seen_on_every_member(tmp_path: Path) -> None:
+    """By the digest of each: config_mismatch is 1 for the peer that differs, 0 for the others."""
+    digests = iter(("c0ffee", "c0ffee", "f00d"))
+    async with pool_of(tmp_path, 3, lambda c: replace(c, digest=next(digests))) as pool:
+        first, second, other = pool
+
+        async def shown(peer: Running, value: float) -> None:
+            line = f'hadelect_config_mismatch{{peer="{peer.name}"}} {value}'
+            while line not in (await get(first, "/metrics"))[1]:
+                await asyncio.sleep(0.05)
+
+        await shown(second, 0.0)
+        await shown(other, 1.0)
+        await other.vanish()
+        await shown(other, 0.0)  # What it had is of no interest while it is away.
+
+
+async def test_full_debug_says_every_step(tmp_path: Path) -> None:
+    """What is heard and what is done about it; not without being asked."""
+    loud = iter((True, False))
+
+    def change(config: Config) -> Config:
+        return replace(config, log=replace(config.log, debug=next(loud)))
+
+    async with pool_of(tmp_path, 2, change) as pool:
+        await led(pool)
+        log, quiet = (running.config.state_dir / "log" for running in pool)
+        await until(lambda: f"hears {pool[1].name}: " in log.read_text())
+        await until(lambda: f"; tells {pool[1].name}: " in log.read_text())
+        assert "hears" not in quiet.read_text()
+
+
+async def test_a_member_that_is_refused_is_a_mismatch(tmp_path: Path) -> None:
+    """It never told its digest: its pool has another name."""
+    names = iter(("one", "another"))
+    async with pool_of(tmp_path, 2, lambda c: replace(c, pool=next(names))) as (first, second):
+        expected = f'hadelect_config_mismatch{{peer="{second.name}"}} 1.0'
+        while expected not in (await get(first, "/metrics"))[1]:
+            await asyncio.sleep(0.05)
+
+
+async def test_a_lesser_fence_is_a_warning(tmp_path: Path) -> None:
+    """Beside the promise, which it weakens."""
+    async with pool_of(tmp_path, 1) as (running,):
+        assert not running.member.status().warnings
+        running.supervisor.fence_kind = "subreaper"
+        (warning,) = running.member.status().warnings
+        assert "would outlive a SIGKILL" in warning
+
+
+async def test_status_over_both_doors_commands_over_one(tmp_path: Path) -> None:
+    """Reading is free; a command over TCP is refused with the remedy."""
+    async with pool_of(tmp_path) as pool:
+        leader = await led(pool)
+        for channel in (unix(pool[0]), tcp(pool[0])):
+            async with channel:
+                reply = await ControlStub(channel).Status(StatusRequest())
+                assert reply.leader == leader.name
+        async with tcp(leader) as channel:
+            with pytest.raises(grpc.aio.AioRpcError) as refused:
+                await ControlStub(channel).Handover(HandoverRequest())
+        assert refused.value.code() is grpc.StatusCode.PERMISSION_DENIED
+        assert "HAD_CONTROL_SOCKET" in str(refused.value.details())
+        assert (await led(pool)) is leader
+
+
+@pytest.mark.full
+async def test_a_handover_asked_of_anybody_moves_the_leader(tmp_path: Path) -> None:
+    """A member that does not lead forwards it; the answer comes when the successor leads."""
+    async with pool_of(tmp_path) as pool:
+        leader = await led(pool)
+        asked, to = (r for r in pool if r is not leader)
+        async with unix(asked) as channel:
+            stub = ControlStub(channel)
+            dry = await stub.Handover(HandoverRequest(to=to.name, dry_run=True))
+            assert (dry.ok, to.name in dry.text) == (True, True)
+            assert leader.role is Role.LEADER
+            request = HandoverRequest(to=to.name, reason="kernel update", operator="ann")
+            reply = await stub.Handover(request)
+        assert reply.ok, reply.text
+        assert (await led(pool)) is to
+        history = leader.config.state_dir / "history"
+        await until(lambda: "kernel update (ann)" in history.read_text())
+        assert '"operator":"ann"' in history.read_text()
+
+
+@pytest.mark.full
+async def test_a_restart_asked_of_anybody_is_the_leaders(tmp_path: Path) -> None:
+    """The leader stays; the answer comes when its scheduler runs again. A standby has none."""
+    async with pool_of(tmp_path) as pool:
+        leader = await led(pool)
+        asked, standby = (r for r in pool if r is not leader)
+        term = leader.member.driver.state.term
+        async with unix(asked) as channel:
+            stub = ControlStub(channel)
+            request = RestartRequest(reason="new arguments", operator="ann")
+            reply = await stub.Restart(request)
+            assert reply.ok, reply.text
+            assert reply.text == f"NEGOTIATOR runs again on {leader.name}, pid 4712"
+            refused = await stub.Restart(RestartRequest(member=standby.name))
+            assert not refused.ok
+            assert f"does not run on {standby.name}: {leader.name} leads" in refused.text
+        state = leader.member.driver.state
+        assert (state.role, state.term, state.exits) == (Role.LEADER, term, ())
+        history = leader.config.state_dir / "history"
+        await until(lambda: "restarts NEGOTIATOR: new arguments (ann)" in history.read_text())
+
+
+def replicates(config: Config) -> Config:
+    """No replication daemon is there: a test says what it would."""
+    return replicating(config, log=LogSpec(path=config.state_dir / "replication.log"))
+
+
+async def test_a_planned_move_waits_for_a_replication_daemon_that_returns(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """One that is restarted is away for a moment: no reason to refuse; one that stays away is."""
+    copy = Replica(ready=True, led=MAX_TERM)
+    async with pool_of(tmp_path, 2, replicates) as pool:
+        for running in pool:
+            driver = running.member.driver
+            await until(lambda d=driver: "does not answer" in str(d.state.replica))  # type: ignore[misc]
+            driver.hear(ReplicaChanged(copy))
+        leader = await led(pool)
+        other = next(r for r in pool if r is not leader)
+        driver = leader.member.driver
+        apart = replace(copy, unreachable=((Name(other.name), "no answer"),))
+        driver.hear(ReplicaChanged(apart))
+        async with unix(leader) as channel:
+            stub = ControlStub(channel)
+            monkeypatch.setattr(commands, "RESTART_SECONDS", 0.01)
+            request = HandoverRequest(dry_run=True, wait_seconds=4 * DEADLINE)
+            for refused in (await stub.Handover(request), await stub.Drain(DrainRequest())):
+                assert not refused.ok
+                assert "cannot talk: no answer" in refused.text
+            monkeypatch.setattr(commands, "RESTART_SECONDS", DEADLINE)
+            answer = asyncio.ensure_future(stub.Handover(request))
+            await until(lambda: driver._waiters)
+            driver.hear(ReplicaChanged(copy))
+            assert (await answer).ok
+
+
+@pytest.mark.full
+async def test_a_refused_command_says_why(tmp_path: Path) -> None:
+    """Strangers, impossible successors: ok is false and the text names the reason."""
+    async with pool_of(tmp_path) as pool:
+        await led(pool)
+        async with unix(pool[0]) as channel:
+            stub = ControlStub(channel)
+            handover = await stub.Handover(HandoverRequest(to="cm9:1"))
+            drain = await stub.Drain(DrainRequest(member="cm9:1"))
+        for reply in (handover, drain):
+            assert not reply.ok
+            assert "cm9:1 is no member of this pool" in reply.text
+
+
+@pytest.mark.full
+async def test_drain_of_another_member(tmp_path: Path) -> None:
+    """A drained leader hands over, does not lead again, and says so everywhere."""
+    async with pool_of(tmp_path) as pool:
+        leader = await led(pool)
+        asked = next(r for r in pool if r is not leader)
+        async with unix(asked) as channel:
+            reply = await ControlStub(channel).Drain(DrainRequest(member=leader.name))
+        assert reply.ok, reply.text
+        await until(lambda: leader.role is not Role.LEADER)
+        others = [r for r in pool if r is not leader]
+        await led_by_one(others)
+        await until(lambda: any(row.drained for row in asked.member.status().members))
+
+
+async def test_a_deleted_control_socket_is_made_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """However often a cleaner deletes it; commands work again, and nothing else notices."""
+    monkeypatch.setattr("hadelect.had.network.grpc_server.SOCKET_CHECK_SECONDS", 0.01)
+    async with pool_of(tmp_path, 1) as (alone,):
+        socket = alone.member.config.control_socket
+        for _ in range(2):
+            socket.unlink()
+            await until(socket.is_socket)
+            async with unix(alone) as channel:
+                stub = ControlStub(channel)
+                reply = await stub.Drain(DrainRequest(undrain=True), wait_for_ready=True)
+            assert reply.ok, reply.text
+            assert socket.stat().st_mode & 0o777 == 0o660
+
+
+async def test_watchers_hear_of_a_change_and_are_bounded(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """At once, and again after a change; one more than there are seats is refused."""
+    monkeypatch.setattr(watchers, "MOST_WATCHERS", 2)
+    async with pool_of(tmp_path) as pool:
+        leader = await led(pool)
+        watched = next(r for r in pool if r is not leader)
+        async with unix(watched) as channel:
+            stub = ControlStub(channel)
+            calls = [stub.Watch(StatusRequest()) for _ in range(2)]
+            assert [(await call.read()).leader for call in calls] == [leader.name] * 2
+            with pytest.raises(grpc.aio.AioRpcError) as refused:
+                await stub.Watch(StatusRequest()).read()
+            assert refused.value.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
+            await leader.end()
+            for call in calls:
+                while (await asyncio.wait_for(call.read(), DEADLINE)).leader in ("", leader.name):
+                    pass
+                call.cancel()
+        await until(lambda: len(watched.member.watchers) == 0)
+
+
+async def test_watchers_hear_of_a_fault_of_the_member_that_they_watch(tmp_path: Path) -> None:
+    async with pool_of(tmp_path, 1) as (running,):
+        await led([running])
+        await until(lambda: running.member.driver.state.controllee.pid)
+        _, watcher = running.member.watchers.take()
+        await watcher.next()
+        running.member.hear(ServiceChanged(ServiceReport(faults=("no job starts",))))
+        news = await asyncio.wait_for(watcher.next(), DEADLINE)
+        assert news.members[0].faults == ["no job starts"]
+
+
+async def test_standard_health(tmp_path: Path) -> None:
+    """grpc.health.v1 says SERVING once the member takes part."""
+    async with pool_of(tmp_path, 1) as pool:
+        await led(pool)
+        async with tcp(pool[0]) as channel:
+            stub = health_pb2_grpc.HealthStub(channel)
+            reply = await stub.Check(health_pb2.HealthCheckRequest(service=""))
+        assert reply.status == health_pb2.HealthCheckResponse.SERVING
+
+
+PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+JUNK = [
+    DICE.randbytes(1),
+    DICE.randbytes(1200),
+    b"GET / HTTP/1.1\r\nHost: x\r\n\r\n",
+    PREFACE + b"\xff\xff\xff\x00" + DICE.randbytes(64),
+    PREFACE + DICE.randbytes(4000),
+    b"",
+    b'{"v":1}',
+    b"[" * 1000,
+]
+
+
+def pour(address: tuple[str, int] | str, data: bytes) -> None:
+    family = socket.AF_UNIX if isinstance(address, str) else socket.AF_INET
+    with socket.socket(family) as link:
+        link.settimeout(0.1)
+        try:
+            link.connect(address)
+            link.sendall(data)
+            link.recv(4096)
+        except OSError:
+            return
+
+
+@pytest.mark.full
+async def test_junk_on_every_port_moves_nobody(tmp_path: Path) -> None:
+    """Noise on TCP, UDP, HTTP and the Unix socket is refused; the datagrams are counted."""
+    async with pool_of(tmp_path) as pool:
+        leader = await led(pool)
+        term = leader.member.driver.state.term
+        with socket.socket(type=socket.SOCK_DGRAM) as udp:
+            for data in JUNK:
+                udp.sendto(data, ("127.0.0.1", leader.config.me.port))
+                await asyncio.to_thread(pour, ("127.0.0.1", leader.config.me.port), data)
+                await asyncio.to_thread(pour, str(leader.config.control_socket), data)
+                assert leader.member.http_port
+                await asyncio.to_thread(pour, ("127.0.0.1", leader.member.http_port), data)
+        await until(lambda: leader.counted("refused") >= len(JUNK))
+        assert (await led(pool)) is leader
+        assert leader.member.driver.state.term == term
+
+
+async def said(channel: grpc.aio.Channel, data: bytes) -> object:
+    call: Any = channel.stream_stream("/hadelect.v1.Election/Connect")()
+    await call.write(data)
+    return await call.read()
+
+
+async def test_junk_on_the_election_stream_is_refused_and_counted(tmp_path: Path) -> None:
+    """Bytes that are no envelope, and a message that is far too long, end that stream alone."""
+    async with pool_of(tmp_path) as pool:
+        leader = await led(pool)
+        before = leader.counted("refused")
+        async with tcp(leader) as channel:
+            for data in (DICE.randbytes(500), b"", b"\0" * 200_000):
+                with pytest.raises(grpc.aio.AioRpcError) as refused:
+                    await said(channel, data)
+                assert refused.value.code() in (
+                    grpc.StatusCode.INVALID_ARGUMENT,
+                    grpc.StatusCode.RESOURCE_EXHAUSTED,
+                )
+        await until(lambda: leader.counted("refused") >= before + 2)
+        assert (await led(pool)) is leader
+
+
+async def test_every_member_explains_itself_and_its_peers(tmp_path: Path) -> None:
+    """By both doors; a stranger's name is refused with those that there are."""
+    async with pool_of(tmp_path) as pool:
+        leader = await led(pool)
+        standby = next(r for r in pool if r is not leader)
+        async with tcp(standby) as channel:
+            stub = ControlStub(channel)
+            own = await stub.Explain(ExplainRequest())
+            assert (own.role, own.leader) == ("PASSIVE", leader.name)
+            assert f"{leader.name} leads term" in own.lines[0].text
+            other = await stub.Explain(ExplainRequest(member=leader.name))
+            assert (other.member, other.answered_by) == (leader.name, standby.name)
+            with pytest.raises(grpc.aio.AioRpcError) as refused:
+                await stub.Explain(ExplainRequest(member="stranger:1"))
+        assert "stranger:1 is no member of this pool" in str(refused.value.details())
+        async with unix(leader) as channel:
+            told = await ControlStub(channel).Explain(ExplainRequest())
+            assert told.lines[0].topic == "leads"
+
+
+@pytest.mark.full
+async def test_every_member_reads_its_history_out(tmp_path: Path) -> None:
+    """What it wrote down, from a cursor on; asked by too many it refuses some and goes on."""
+    async with pool_of(tmp_path) as pool:
+        leader = await led(pool)
+        async with tcp(leader) as channel:
+            stub = ControlStub(channel)
+
+            async def became_leader() -> HistoryReply | None:
+                reply: HistoryReply = await stub.History(HistoryRequest())
+                return reply if '"role":"LEADER"' in "".join(reply.lines) else None
+
+            while (reply := await became_leader()) is None:
+                await asyncio.sleep(0.02)
+            assert reply.member == leader.name
+            again = await stub.History(HistoryRequest(cursor=reply.cursor))
+            assert not set(again.lines) & set(reply.lines)
+            since = await stub.History(HistoryRequest(since="9"))
+            assert list(since.lines) == []
+            crowd = (stub.History(HistoryRequest()) for _ in range(100))
+            answers = await asyncio.gather(*crowd, return_exceptions=True)
+        assert any(isinstance(answer, HistoryReply) for answer in answers)
+        failed = [a for a in answers if isinstance(a, grpc.aio.AioRpcError)]
+        assert all("too many" in str(error.details()) for error in failed)

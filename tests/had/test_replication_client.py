@@ -1,0 +1,367 @@
+"""The client of the replication daemon, over a real Unix socket, against a daemon by script."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncIterator, Callable
+from pathlib import Path
+from typing import Any
+
+import grpc.aio
+import pytest
+from prometheus_client import CollectorRegistry
+
+from hadelect.core.effects import Cancel, Run
+from hadelect.core.events import ActionFinished, Event, Received, ReplicaChanged, ReplicationLogged
+from hadelect.core.frozen import replace
+from hadelect.core.member import boot
+from hadelect.core.messages import Hello
+from hadelect.core.replication.versions import UNREPLICATED, Replica, Version
+from hadelect.core.scheduler.start_gate import leader_update
+from hadelect.core.state import State
+from hadelect.core.vocabulary import ActionKind, Cause, Millis, Name, Outcome, Role, Term
+from hadelect.had import replication_client
+from hadelect.had.replication_client import ClientDeps, ReplicationClient, put_leader_update
+from hadelect.had.telemetry.metrics import ReplicaMetrics
+from hadelect.pb import replication_pb2 as pb
+from tests.core.member import A, B, C, leader_of, rules_of, with_peer
+
+RULES = replace(rules_of(), replicates=True)
+DIGEST = "ab" * 32
+HELD = pb.Replica(version=pb.Version(term=64, sequence=5, digest=DIGEST), ready=True)
+PREPARE = Run(7, ActionKind.PREPARE_STATE, Term(64), Cause.SILENCE, None, A)
+FLUSH = Run(8, ActionKind.FLUSH_STATE, Term(64), Cause.HANDOVER, A, B)
+
+
+def as_bytes(said: Any) -> bytes:
+    data: bytes = said if isinstance(said, bytes) else said.SerializeToString()
+    return data
+
+
+class ByScript:
+    """A replication daemon that notes what it is told and says what a test wants."""
+
+    def __init__(self, socket: Path) -> None:
+        self._socket = socket
+        self.heard: list[pb.FromHad] = []
+        self.streams: list[Any] = []
+        self._server: grpc.aio.Server | None = None
+        self._news = asyncio.Condition()
+
+    async def start(self) -> None:
+        server = grpc.aio.server()
+        follow = grpc.stream_stream_rpc_method_handler(
+            self._follow,
+            request_deserializer=pb.FromHad.FromString,
+            response_serializer=as_bytes,
+        )
+        server.add_generic_rpc_handlers(
+            (grpc.method_handlers_generic_handler("hadelect.v1.Local", {"Follow": follow}),)
+        )
+        server.add_insecure_port(f"unix:{self._socket}")
+        await server.start()
+        self._server = server
+
+    async def stop(self) -> None:
+        if self._server is not None:
+            await self._server.stop(0)
+        self.streams.clear()
+
+    async def _follow(self, words: Any, context: Any) -> None:
+        self.streams.append(context)
+        async for word in words:
+            async with self._news:
+                self.heard.append(word)
+                self._news.notify_all()
+
+    async def say(self, said: Any) -> None:
+        await self.streams[-1].write(said)
+
+    async def until(self, holds: Callable[[list[pb.FromHad]], bool]) -> None:
+        async with self._news, asyncio.timeout(10):
+            await self._news.wait_for(lambda: holds(self.heard))
+
+    async def hears(self, kind: str) -> pb.FromHad:
+        await self.until(lambda words: any(w.WhichOneof("message") == kind for w in words))
+        return next(w for w in self.heard if w.WhichOneof("message") == kind)
+
+
+class Side:
+    """HAD's side: the client, and what it told the core."""
+
+    def __init__(self, socket: Path, flush_seconds: float = 30.0) -> None:
+        self.events: asyncio.Queue[Event] = asyncio.Queue()
+        self.state = boot(RULES, None, same_boot=True, now=Millis(0)).state
+        self.registry = CollectorRegistry()
+        self.metrics = ReplicaMetrics(self.registry)
+        listed = {A: "a:41450", B: "b:41451"}
+        beside = ClientDeps(lambda: RULES, socket, flush_seconds, lambda: self.state, listed)
+        self.client = ReplicationClient(beside, self.events.put_nowait, self.metrics)
+
+    async def next(self) -> Event:
+        async with asyncio.timeout(10):
+            return await self.events.get()
+
+    async def ran(self) -> ActionFinished:
+        while not isinstance(event := await self.next(), ActionFinished):
+            pass
+        return event
+
+    async def changed(self, wanted: Callable[[Replica], bool]) -> Replica:
+        while True:
+            event = await self.next()
+            if isinstance(event, ReplicaChanged) and wanted(event.replica):
+                return event.replica
+
+    def count(self, name: str, **labels: str) -> float | None:
+        return self.registry.get_sample_value(name, labels)
+
+
+@contextlib.asynccontextmanager
+async def both(tmp_path: Path, **kinds: Any) -> AsyncIterator[tuple[Side, ByScript]]:
+    """A conversation that has begun."""
+    daemon, side = ByScript(tmp_path / "s"), Side(tmp_path / "s", **kinds)
+    await daemon.start()
+    life = asyncio.create_task(side.client.keep())
+    try:
+        await daemon.hears("told")
+        yield side, daemon
+    finally:
+        life.cancel()
+        await asyncio.gather(life, return_exceptions=True)
+        await daemon.stop()
+
+
+async def test_what_the_daemon_says_of_the_copy_is_an_event(tmp_path: Path) -> None:
+    """Once per change."""
+    async with both(tmp_path) as (side, daemon):
+        await daemon.say(pb.ToHad(replica=HELD))
+        await daemon.say(pb.ToHad(replica=HELD))
+        await daemon.say(pb.ToHad(said=pb.Said(because="a line is aside", warning=True)))
+        expected = Replica(Version(Term(64), 5, DIGEST), ready=True)
+        assert await side.next() == ReplicaChanged(expected)
+        assert await side.next() == ReplicationLogged("a line is aside", warning=True)
+
+
+@pytest.mark.parametrize(
+    "answer, outcome",
+    [
+        (pb.ToHad(done=pb.Done(id=7, because="12 s lost")), (Outcome.DONE, "12 s lost")),
+        (pb.ToHad(failed=pb.Failed(id=7, because="no room")), (Outcome.FAILED, "no room")),
+    ],
+)
+async def test_an_action_ends_as_the_daemon_says(
+    tmp_path: Path, answer: pb.ToHad, outcome: tuple[Outcome, str]
+) -> None:
+    """It is told of the leadership before it is asked."""
+    async with both(tmp_path) as (side, daemon):
+        side.state = leader_of(rules_of(), B).state
+        side.client.run(PREPARE)
+        asked = (await daemon.hears("prepare")).prepare
+        assert (asked.id, asked.term) == (7, 64)
+        told = pb.Told(leader=A, term=64, leads=True, started=True, since=side.state.since)
+        told.mark.CopyFrom(pb.StateMark(term=64, state_id=UNREPLICATED))
+        assert daemon.heard[-2].told == told
+        assert (daemon.heard[-1].pool, daemon.heard[-1].member) == ("pool", A)
+        await daemon.say(answer)
+        assert await side.ran() == ActionFinished(7, *outcome)
+
+
+async def test_a_change_of_leader_is_told_once(tmp_path: Path) -> None:
+    """What changes nothing for the daemon is not said."""
+    async with both(tmp_path) as (side, daemon):
+        member = leader_of(rules_of(), B)
+        side.client.stepped(side.state, member.state)
+        side.client.stepped(member.state, member.state)
+        await daemon.until(lambda words: len(words) == 3)
+        assert daemon.heard[2].told.leads
+
+
+async def test_the_daemon_is_told_the_members(tmp_path: Path) -> None:
+    """Where each said that its own daemon listens; before that, as REPLICATION_LIST has it; and a
+    member that is not in there has our port.
+    """
+    async with both(tmp_path) as (side, daemon):
+        told = daemon.heard[0].daemons.daemons
+        assert [(one.member, one.seat, one.address) for one in told] == [
+            (A, 0, "a:41450"),
+            (B, 1, "b:41451"),
+            (C, 2, f"{C.rpartition(':')[0]}:41450"),
+        ]
+        hello = Hello(RULES.identity, "1", "life", replication="elsewhere:7")
+        silent = Hello(RULES.identity, "1", "life")
+        for sender, said in ((B, silent), (C, hello), (C, silent)):
+            side.client.hears(RULES, side.state, Received(sender, said), Millis(0))
+        side.client.stepped(side.state, side.state)
+        await daemon.until(lambda words: words[-1].HasField("daemons") and len(words) > 2)
+        told = daemon.heard[-1].daemons.daemons
+        assert [one.address for one in told] == ["a:41450", "b:41451", "elsewhere:7"]
+
+
+async def test_a_daemon_that_was_restarted_is_asked_again(tmp_path: Path) -> None:
+    """The same question on the next stream; between the two nobody is to be started."""
+    async with both(tmp_path) as (side, daemon):
+        await daemon.say(pb.ToHad(replica=HELD))
+        await side.changed(lambda copy: copy.ready)
+        side.client.run(PREPARE)
+        await daemon.hears("prepare")
+        await daemon.stop()
+        lost = await side.changed(lambda copy: bool(copy.problem))
+        assert lost.version == Version(Term(64), 5, DIGEST)
+        assert not lost.ready
+        assert "`systemctl restart hadelect-replication`" in lost.problem
+        daemon.heard.clear()
+        await daemon.start()
+        assert (await daemon.hears("prepare")).prepare.id == 7
+        kinds = [word.WhichOneof("message") for word in daemon.heard]
+        assert kinds == ["daemons", "told", "prepare"]
+        await daemon.say(pb.ToHad(done=pb.Done(id=7)))
+        assert (await side.ran()).outcome is Outcome.DONE
+
+
+async def test_without_a_daemon_an_action_ends_unknown(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """After a while: it may be on its way."""
+    monkeypatch.setattr(replication_client, "SILENT_SECONDS", 0.2)
+    side = Side(tmp_path / "s")
+    life = asyncio.create_task(side.client.keep())
+    side.client.run(PREPARE)
+    assert (await side.ran()).outcome is Outcome.UNKNOWN
+    life.cancel()
+    await asyncio.gather(life, return_exceptions=True)
+
+
+async def test_a_cancel_that_is_lost_in_grpc_ends_it(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """One that comes while a call begins is swallowed there, and the read ends as if by itself."""
+    reads = asyncio.Event()
+
+    async def swallow(*_: Any) -> None:
+        reads.set()
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.sleep(3600)
+
+    monkeypatch.setattr(ReplicationClient, "_listen", swallow)
+    life = asyncio.create_task(Side(tmp_path / "s").client.keep())
+    await reads.wait()
+    life.cancel()
+    done, _ = await asyncio.wait([life], timeout=60)
+    assert done
+
+
+async def test_a_daemon_that_says_nothing_does_not_answer(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A frozen one keeps its connections."""
+    monkeypatch.setattr(replication_client, "SILENT_SECONDS", 0.2)
+    async with both(tmp_path) as (side, daemon):
+        await daemon.say(pb.ToHad(replica=HELD))
+        assert "does not answer" in (await side.changed(lambda copy: not copy.ready)).problem
+
+
+async def test_a_copy_is_not_ready_while_its_daemon_is_overdue(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(replication_client, "OVERDUE_SECONDS", 0.2)
+    monkeypatch.setattr(replication_client, "SILENT_SECONDS", 60)
+    async with both(tmp_path) as (side, daemon):
+        await daemon.say(pb.ToHad(replica=HELD))
+        reported = await side.changed(lambda copy: copy.ready)
+        doubted = Replica(reported.version, lag_ms=Millis(200))
+        assert await side.next() == ReplicaChanged(doubted, silent=True)
+        await daemon.say(pb.ToHad(counts=pb.Counts()))
+        assert await side.next() == ReplicaChanged(reported)
+
+
+async def test_a_last_copy_has_its_time(tmp_path: Path) -> None:
+    """Then it failed, and the daemon is told that nobody waits."""
+    async with both(tmp_path, flush_seconds=0.1) as (side, daemon):
+        side.client.run(FLUSH)
+        assert (await daemon.hears("flush")).flush == pb.Flush(
+            id=8, term=64, successor=B, patience_ms=0
+        )
+        assert (await daemon.hears("cancel")).cancel.id == 8
+        ran = await side.ran()
+        assert (ran.outcome, ran.because) == (
+            Outcome.FAILED,
+            "not done in 0.1 s (REPLICATION_FLUSH_TIMEOUT)",
+        )
+
+
+async def test_a_daemon_that_does_not_compare_holds_no_stop_up(tmp_path: Path, monkeypatch) -> None:
+    """That of 0.2.0 does not know the request."""
+    monkeypatch.setattr("hadelect.had.replication_client.COMPARE_SECONDS", 0.1)
+    async with both(tmp_path) as (side, _):
+        side.client.run(Run(9, ActionKind.COMPARE_STATE, FLUSH.term, FLUSH.cause))
+        ran = await side.ran()
+        assert (ran.id, ran.outcome) == (9, Outcome.UNKNOWN)
+
+
+async def test_what_nobody_wants_is_not_answered(tmp_path: Path) -> None:
+    """A late answer finds nobody; who is not ours is not cancelled."""
+    async with both(tmp_path) as (side, daemon):
+        side.client.run(PREPARE)
+        side.client.cancel(Cancel(7))
+        side.client.cancel(Cancel(99))
+        assert (await daemon.hears("cancel")).cancel.id == 7
+        await daemon.say(pb.ToHad(done=pb.Done(id=7)))
+        await daemon.say(pb.ToHad(replica=HELD))
+        assert isinstance(await side.next(), ReplicaChanged)
+
+
+@pytest.mark.parametrize(
+    "junk",
+    [
+        b"\xff\xff",
+        pb.ToHad(replica=pb.Replica(version=pb.Version(term=1, sequence=1, digest="x"))),
+        pb.ToHad(failed=pb.Failed(id=7, because="x" * 9999)),
+    ],
+)
+async def test_junk_ends_the_stream_and_nothing_else(tmp_path: Path, junk: Any) -> None:
+    """The next stream is as good as new."""
+    async with both(tmp_path) as (side, daemon):
+        await daemon.say(pb.ToHad(replica=HELD))
+        await side.changed(lambda copy: copy.ready)
+        daemon.heard.clear()
+        await daemon.say(junk)
+        await side.changed(lambda copy: not copy.ready)
+        await daemon.hears("told")
+        await daemon.say(pb.ToHad())  # A later version's word.
+        await daemon.say(pb.ToHad(replica=HELD))
+        await side.changed(lambda copy: copy.ready)
+
+
+async def test_what_the_daemon_counts_goes_on_over_its_restarts(tmp_path: Path) -> None:
+    """A smaller number is a new life."""
+    async with both(tmp_path) as (side, daemon):
+        for counts in (
+            pb.Counts(bytes_in=10, bytes_out=3, conflicts=1, asides=1, refused={"rot": 2}),
+            pb.Counts(bytes_in=15, bytes_out=3, conflicts=1, asides=1),
+            pb.Counts(bytes_in=4, conflicts=1, asides=1, alarming_asides=1, refused={"rot": 1}),
+        ):
+            await daemon.say(pb.ToHad(counts=counts))
+        await daemon.say(pb.ToHad(replica=HELD))
+        await side.next()
+        assert side.count("hadelect_replica_bytes_total", direction="in") == 19
+        assert side.count("hadelect_replica_bytes_total", direction="out") == 3
+        assert side.count("hadelect_replica_conflicts_total") == 1
+        assert side.count("hadelect_replica_refused_total", what="rot") == 3
+        assert side.count("hadelect_replica_asides") == 1
+        assert side.count("hadelect_replica_asides_alarming") == 1
+
+
+def test_who_is_told_of() -> None:
+    """A leader that is heard; nobody, once it is silent for all whom it would need."""
+    state: State = boot(RULES, None, same_boot=True, now=Millis(0)).state
+    followed = replace(state, role=Role.PASSIVE, leader=Name(B), term=Term(65))
+    heard = replace(followed, patience_until=Millis(state.now + 1))
+    assert put_leader_update(leader_update(RULES, heard)) == pb.Told(
+        leader=B, term=65, mark=pb.StateMark()
+    )
+    silent = replace(followed, patience_until=Millis(state.now))
+    assert put_leader_update(leader_update(RULES, silent)) == pb.Told(
+        leader=B, term=65, mark=pb.StateMark()
+    )  # We may be cut off.
+    among_us = with_peer(silent, replace(silent.peer(Name(C)), heard_at=silent.now))
+    assert put_leader_update(leader_update(RULES, among_us)) == pb.Told(
+        term=65, mark=pb.StateMark()
+    )

@@ -1,0 +1,109 @@
+"""`hadelect had --reset-membership`: it writes the list of the file, and runs for systemd only."""
+
+import os
+import signal
+import socket
+
+import pytest
+
+from hadelect.core.effects import Record
+from hadelect.core.vocabulary import Name, Term
+from hadelect.state_dir.record_codec import decode
+from hadelect.state_dir.record_file import FILE, Store, Voters
+from hadelect.supervisor import double_slot_file
+from tests.had.had import Had
+from tests.had.members import until
+from tests.ports import free_ports
+from tests.processes import children, completed
+
+
+def in_force(had: Had) -> tuple[str, ...]:
+    """What the state directory remembers."""
+    with (had.home / "state" / FILE).open("rb") as file:
+        newest = double_slot_file.read(file.fileno()).newest
+    assert newest
+    return decode(newest.content).voters.members
+
+
+def other_list(had: Had) -> str:
+    """One more member in the file, which does not run."""
+    (port,) = free_ports(1)
+    had.settings["HAD_LIST"] = f"127.0.0.1:{had.port}, 127.0.0.1:{port}"
+    return f"127.0.0.1:{port}"
+
+
+@pytest.mark.full
+def test_it_writes_the_list_and_starts_nothing(had: Had) -> None:
+    """The next command is printed; typed once more it changes nothing."""
+    me = f"127.0.0.1:{had.port}"
+    Store(had.home / "state", Voters((Name(me), Name("old:1")))).close(60)
+    other = other_list(had)
+    done = completed(had.command("--reset-membership"))
+    assert (done.returncode, done.stderr) == (0, "")
+    said, following = done.stdout.splitlines()
+    assert said == f"{me}: the list of members in force is now {me} {other}, before {me} old:1"
+    assert "hadelect had" in following or "systemctl start hadelect-had" in following
+    assert "--reset-membership on every other member" in following
+    assert in_force(had) == (me, other)
+    assert not (had.home / "state" / "history").exists()
+    again = completed(had.command("--reset-membership"))
+    assert again.returncode == 0
+    assert f"the list of members in force is {me} {other} already" in again.stdout
+
+
+@pytest.mark.full
+async def test_it_refuses_beside_a_had_that_runs(had: Had) -> None:
+    """Also while that one's daemon has crashed: its supervisor starts another. Its list stays."""
+    had.start()
+    await until(lambda: had.says("NEGOTIATOR runs"))
+    other_list(had)
+    done = completed(had.command("--reset-membership"))
+    assert (done.returncode, done.stdout) == (78, "")
+    assert f"a HAD (pid {had.process.pid}) already runs on it; stop that one" in done.stderr
+    had.process.terminate()
+    assert had.ends() == 0
+    assert in_force(had) == (f"127.0.0.1:{had.port}",)
+
+
+@pytest.mark.full
+async def test_without_it_the_member_warns_and_names_it(had: Had) -> None:
+    """The member has voted, and the pool has agreed on no list yet."""
+    me = f"127.0.0.1:{had.port}"
+    store = Store(had.home / "state", Voters((Name(me), Name("127.0.0.1:1"))))
+    store.persist(Record(term=Term(64), vote=Name(me), led=Term(64)), lambda *_: None)
+    store.close(60)
+    other = other_list(had)
+    had.start()
+    await until(lambda: had.says(f"the configuration proposes {me} {other}; to take it"))
+    had.process.terminate()
+    assert had.ends() == 0
+
+
+def test_a_mistake_in_the_file_changes_nothing(had: Had) -> None:
+    """78, and every error on a line of its own."""
+    had.settings |= {"HAD_ARBITRATION": "maybe", "HAD_PRESET": "slow"}
+    done = completed(had.command("--reset-membership"))
+    assert done.returncode == 78
+    assert [line.split()[0] for line in done.stderr.splitlines()] == ["hadelect:", "hadelect:"]
+    assert not (had.home / "state").exists()
+
+
+@pytest.mark.full
+async def test_by_systemd_it_runs_and_a_corrected_file_counts(had: Had) -> None:
+    """The list is taken at the start of the unit. Until the pool has had a leader, a daemon that is
+    started again after a crash takes that of the file.
+    """
+    me, other = f"127.0.0.1:{had.port}", other_list(had)
+    Store(had.home / "state", Voters((Name(me),))).close(60)
+    path = str(had.home / "notify")
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind(path)
+        supervisor = had.run(had.command("--reset-membership"), NOTIFY_SOCKET=path).pid
+        await until(lambda: had.says("PASSIVE (was PRE)"))
+        assert had.says(f"the list of members in force is now {me} {other}")
+        had.config.write_text(had.config.read_text().replace(f", {other}", ""))
+        os.kill(children(supervisor)[0], signal.SIGKILL)
+        await until(lambda: in_force(had) == (me,))
+        had.process.terminate()
+        assert had.ends() == 0
+    assert in_force(had) == (me,)

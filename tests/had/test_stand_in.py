@@ -1,0 +1,59 @@
+"""When HAD starts and ends its stand-in. Shell commands play the replication daemon."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+
+from hadelect.had.stand_in import ATTEMPTS, StandIn, command_for
+from hadelect.startup.arguments import Arguments, parse
+
+
+async def notes_until_it_gives_up(*command: str) -> list[str]:
+    notes: asyncio.Queue[str] = asyncio.Queue()
+    stand_in = StandIn(command, notes.put_nowait, print)
+    stand_in.follow(needed=True, answers=False)
+    found = []
+    while stand_in.is_coming or not notes.empty():
+        found.append(await notes.get())
+    return found
+
+
+@pytest.mark.parametrize(
+    ("command", "starts"),
+    [(("sh", "-c", "exit 70"), ATTEMPTS), (("sh", "-c", "exit 78"), 1), (("/missing",), ATTEMPTS)],
+    ids=["crash", "configuration", "no program"],
+)
+async def test_a_stand_in_that_fails_is_not_waited_for_for_ever(
+    command: tuple[str, ...], starts: int
+) -> None:
+    notes = await notes_until_it_gives_up(*command)
+    assert sum("is started" in note for note in notes) == starts
+
+
+@pytest.mark.parametrize(("needed", "answers"), [(False, False), (True, True)])
+async def test_none_is_started_without_need(*, needed: bool, answers: bool) -> None:
+    stand_in = StandIn(("false",), print, print)
+    stand_in.follow(needed=needed, answers=answers)
+    assert not stand_in.is_coming
+
+
+async def test_one_that_is_only_starting_ends_with_had() -> None:
+    notes: asyncio.Queue[str] = asyncio.Queue()
+    stand_in = StandIn(("sleep", "1000"), notes.put_nowait, print)
+    stand_in.follow(needed=True, answers=False)
+    await stand_in.close()
+    await notes.get()
+    assert "has ended: signal" in await notes.get()
+
+
+async def test_it_cannot_speak_to_systemd_for_had(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("NOTIFY_SOCKET", "/nowhere")
+    notes = await notes_until_it_gives_up("sh", "-c", 'test -z "$NOTIFY_SOCKET" && exit 78')
+    assert "exit code 78" in notes[-1]
+
+
+def test_it_gets_the_options_of_had_but_not_its_port() -> None:
+    had = Arguments(51450, Path("/etc/other.conf"), ("A=1", "B=2"))
+    words = command_for(had, "cm1:51450")[4:]
+    assert parse(list(words)) == Arguments(None, had.config, had.sets, "cm1:51450")

@@ -1,0 +1,136 @@
+"""Only operators learn whose jobs were lost, whichever way they are asked for."""
+
+import json
+import stat
+from pathlib import Path
+
+import grpc.aio
+import pytest
+
+from hadelect.cli import history as command
+from hadelect.cli.client import ask_member, credentials_of
+from hadelect.cli.history import LocalHistory, RemoteHistory
+from hadelect.config.load import load_pool
+from hadelect.config.model import Config, PoolView
+from hadelect.core.effects import Emit
+from hadelect.core.events import ServiceLogged
+from hadelect.core.frozen import replace
+from hadelect.core.texts.log_events import Kind, logged
+from hadelect.core.vocabulary import Role, Term
+from hadelect.history.history_file import (
+    LIMIT,
+    History,
+    entry_for,
+    excerpt,
+    for_anybody,
+    for_operator,
+)
+from hadelect.pb.control_pb2 import HistoryRequest
+from hadelect.pb.control_pb2_grpc import ControlStub
+from tests.certificates import certify
+from tests.had.members import DEADLINE, Running, led, pool_of, until
+from tests.had.test_member import get, unix
+from tests.processes import configure
+
+LOST = logged(Kind.JOB_LOST, job=7, user="alice", directory="/alice/dir", script="/alice/run")
+
+
+def line_of(event=LOST) -> str:
+    """As release 0.4.0 wrote it into the history."""
+    entry = entry_for(Emit(Role.LEADER, Term(64), event), "2026-01-01T00:00:00.000Z", "cm1:1")
+    return json.dumps(entry, separators=(",", ":"))
+
+
+def open_files_that_name_her(directory: Path) -> list[str]:
+    files = (path for path in directory.iterdir() if path.is_file())
+    open_ones = (path for path in files if path.stat().st_mode & stat.S_IROTH)
+    return [path.name for path in open_ones if b"alice" in path.read_bytes()]
+
+
+def view_from(member: Running, home: Path) -> PoolView:
+    config = member.config
+    names = ", ".join(one.name for one in config.members)
+    configure(home / "conf", {"HAD_LIST": names, "HAD_STATE_DIR": config.state_dir})
+    view = load_pool(home / "conf", ())
+    return replace(view, pool=config.pool, control_socket=config.control_socket, tls=config.tls)
+
+
+async def lose_a_job(pool: list[Running]) -> Running:
+    leader = await led(pool)
+    leader.member.hear(ServiceLogged(LOST, warning=True))
+    for name in ("history", "log"):
+        path = leader.config.state_dir / name
+        await until(lambda path=path: "job 7 is lost" in path.read_text())
+    return leader
+
+
+@pytest.fixture(autouse=True)
+def patient(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(command, "ANSWER_SECONDS", DEADLINE)
+
+
+async def test_only_the_socket_leads_to_the_owner(tmp_path: Path) -> None:
+    """Without TLS: the files, the page and the port tell only the id."""
+
+    def talkative(config: Config) -> Config:
+        return replace(config, log=replace(config.log, debug=True))
+
+    async with pool_of(tmp_path, 2, talkative) as pool:
+        leader = await lose_a_job(pool)
+        for member in pool:
+            for route in ("/", "/status.json", "/explain.json", "/timeline.json", "/metrics"):
+                assert "alice" not in (await get(member, route))[1]
+            operator = view_from(member, tmp_path)
+            user = replace(operator, control_socket=tmp_path / "none")
+            for view, is_operator in ((operator, True), (user, False)):
+                source = RemoteHistory(view, leader.name)
+                (line,) = [one for one in await source.new_lines("") if "job 7 is lost" in one]
+                assert ("alice" in line, source.withheld) == (is_operator, not is_operator)
+        async with unix(leader) as channel:
+            with pytest.raises(grpc.aio.AioRpcError, match="nobody:1"):
+                await ControlStub(channel).History(HistoryRequest(member="nobody:1"))
+    assert "/alice/dir" in "".join(await LocalHistory(view_from(leader, tmp_path)).new_lines(""))
+    assert open_files_that_name_her(leader.config.state_dir) == []
+    assert not (leader.config.state_dir / "flight").stat().st_mode & stat.S_IRWXO
+
+
+async def test_with_tls_only_a_members_certificate_does(tmp_path: Path) -> None:
+    """The command of release 0.4.0 shows one. A machine that only monitors has another one."""
+    members, monitors = (certify(tmp_path, name) for name in ("IP:127.0.0.1", "DNS:monitor"))
+    async with pool_of(tmp_path, 2, lambda config: replace(config, tls=members)) as pool:
+        leader = await lose_a_job(pool)
+        (other,) = (one.name for one in pool if one is not leader)
+        for tls, sender, is_shown in ((members, "", True), (monitors, other, False)):
+            request = HistoryRequest(sender=sender)
+            reply = await ask_member(leader.config.me, credentials_of(tls), request, DEADLINE)
+            assert ("alice" in str(reply), reply.withheld) == (is_shown, not is_shown)
+
+
+def test_lines_of_the_last_release_become_private_in_their_places(tmp_path: Path) -> None:
+    """So the cursor of `monitor` stays valid. Operators read the same lines as before."""
+    path = tmp_path / "history"
+    lines = (line_of(logged(Kind.STARTS)), line_of(), line_of(logged(Kind.READY)))
+    for name in ("history", "history.old"):
+        (tmp_path / name).write_text("".join(f"{line}\n" for line in lines))
+    assert "alice" not in "".join(for_anybody(path, "", "").lines)
+    before = excerpt(path)
+    for _ in range(2):
+        History(path, 0).close()
+    assert open_files_that_name_her(tmp_path) == []
+    assert for_operator(path, "", "") == before
+    assert for_operator(path, before.cursor, "").lines == lines
+    assert json.loads(excerpt(path).lines[1])["event"].keys() == LOST.as_dict().keys()
+
+
+def test_long_names_do_not_make_a_reply_too_large(tmp_path: Path) -> None:
+    path, long = tmp_path / "history", "\N{SNOWMAN}" * 300
+    events = (
+        logged(Kind.JOB_LOST, job=n, user=long, directory=long, script="") for n in range(200)
+    )
+    lines = tuple(map(line_of, events))
+    path.write_text("".join(f"{line}\n" for line in lines))
+    History(path, 0).close()
+    first = for_operator(path, "", "")
+    assert sum(map(len, first.lines)) <= LIMIT
+    assert first.more
+    assert first.lines + for_operator(path, first.cursor, "").lines == lines

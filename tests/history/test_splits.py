@@ -1,0 +1,174 @@
+"""A split brain in the histories: the rule, `history --moves`, the timeline and the note."""
+
+import json
+
+import pytest
+
+from hadelect.cli.moves import move_line, moves_in
+from hadelect.core.frozen import replace
+from hadelect.had.admin.split_watch import Leader, last_split, notes
+from hadelect.had.admin.timeline import DAY, ReadHistory
+from hadelect.history.leaders import Answers, in_order, leaderships, scheduler_runs
+from hadelect.history.milestones import Mark, Milestone
+from hadelect.history.splits import splits
+from tests.cli.monitored_days import BEGIN, lived
+
+BOTH = frozenset({"cm1", "cm2"})
+
+
+def leads(at: float, member: str, term: int, cause: str = "silence") -> list[Milestone]:
+    return [
+        Milestone(at, member, Mark.LEADS, term, cause=cause),
+        Milestone(at, member, Mark.RUNS, term),
+    ]
+
+
+def loses(at: float, term: int = 64, cause: str = "silence") -> Milestone:
+    return Milestone(at, "cm2", Mark.LOST, term, other="cm1", cause=cause)
+
+
+def mended(at: float) -> list[Milestone]:
+    return [
+        Milestone(at, "cm1", Mark.RIVAL, 64, cause="split_brain", other="cm2"),
+        Milestone(at, "cm2", Mark.LEFT, 65, "yields", "split_brain", "cm1"),
+        Milestone(at, "cm2", Mark.FOLLOWS, 64, other="cm1"),
+    ]
+
+
+FIRST = leads(10, "cm1", 64, "cold_start")
+SECOND = [loses(97), *leads(100, "cm2", 65)]
+STOPPED = Milestone(100.5, "cm2", Mark.LEFT, 65, cause="shutdown")
+RETURNS = [
+    Milestone(200, "cm2", Mark.STARTED, 0),
+    Milestone(201, "cm2", Mark.FOLLOWS, 128, other="cm1"),
+]
+
+
+def found(events, answered=BOTH, active=None):
+    ordered = in_order(events)
+    runs = scheduler_runs(ordered, Answers(1000, answered, active or {}))
+    return [(one.remaining.member, one.seconds) for one in splits(runs, ordered, answered)]
+
+
+def moves(events, active=None):
+    return list(moves_in(in_order(events), Answers(1000, BOTH, active or {})))
+
+
+@pytest.mark.parametrize("first", [FIRST, []], ids=["", "led_before_the_first_line"])
+@pytest.mark.parametrize(
+    ("end", "seconds"),
+    [(mended(120), 20), (mended(100.125), 0.125), ([STOPPED, *RETURNS], 0.5), (RETURNS, None)],
+    ids=["mended", "short", "stopped", "powered_off"],
+)
+def test_a_split_is_found_however_it_ends(first, end, seconds) -> None:
+    events = [*first, *SECOND, *end]
+    assert found(events, active={"cm1": 10}) == [("cm1", seconds)]
+    assert [(one["to"], one["gap_seconds"]) for one in moves(events, {"cm1": 10})[-2:]] == [
+        ("cm2", 0),
+        ("cm1", 0),
+    ]
+
+
+def test_the_first_leader_is_the_one_that_is_stopped() -> None:
+    events = [*FIRST, *SECOND, Milestone(120, "cm1", Mark.LEFT, 64, cause="shutdown")]
+    assert found(events) == [("cm2", 20)]
+    assert moves(events)[-1]["to"] == "cm2"
+
+
+def test_the_first_leaders_supervisor_is_killed() -> None:
+    killed = [
+        Milestone(120, "cm1", Mark.ENDED, 64),
+        Milestone(120, "cm1", Mark.LEFT, 64, cause="unfit"),
+    ]
+    events = [*FIRST, *SECOND, *killed]
+    assert found(events) == [("cm2", 20)]
+    assert {one["gap_seconds"] for one in moves(events)[1:]} == {0}
+
+
+@pytest.mark.parametrize("member", sorted(BOTH))
+def test_one_history_is_enough_after_a_meeting(member: str) -> None:
+    events = [one for one in (*FIRST, *SECOND, *mended(120)) if one.member == member]
+    assert [one[0] for one in found(events, frozenset({member}))] == ["cm1"]
+
+
+def test_a_split_that_lasts_has_no_end() -> None:
+    line = move_line(moves([*FIRST, *SECOND])[-1])
+    assert "cm1 -> cm2  split brain, two schedulers for 15 min so far, on cm1 and cm2" in line
+
+
+def test_two_leaders_with_one_scheduler() -> None:
+    events = [*FIRST, *SECOND[:-1], *mended(120)]
+    assert found(events) == []
+    assert moves(events)[-1]["to"] == "cm1"
+
+
+@pytest.mark.parametrize("end", [mended(120), [STOPPED, *RETURNS]], ids=["mended", "stopped"])
+@pytest.mark.parametrize("first", [FIRST, []], ids=["", "led_before_the_first_line"])
+def test_the_next_failover_has_its_true_gap(first, end) -> None:
+    """cm1 loses power long after the split."""
+    events = [*first, *SECOND, *end, loses(500, 128), *leads(503, "cm2", 129)]
+    events.append(Milestone(600, "cm1", Mark.STARTED, 0))
+    last = moves(events)[-1]
+    assert (last["from"], last["to"], last["gap_seconds"]) == ("cm1", "cm2", 3)
+    led = leaderships(in_order(events), Answers(1000, BOTH, {}))
+    assert (led[0].member, led[0].end) == ("cm1", 500)
+
+
+def test_the_timeline_has_no_gap_under_a_leader_of_many_days() -> None:
+    first, _ = leaderships(in_order([*SECOND, *mended(120)]), Answers(1000, BOTH, {}))
+    assert (first.member, first.end) == ("cm1", 1000)
+
+
+@pytest.mark.parametrize("ahead", [-95, -60, -0.5, 60])
+@pytest.mark.parametrize(
+    ("left", "second"),
+    [
+        ("handover", [loses(100, cause="handover"), *leads(100, "cm2", 65, "handover")]),
+        ("lost_authority", SECOND),
+        ("shutdown", leads(130, "cm2", 65, "cold_start")),
+    ],
+)
+def test_a_clock_that_was_wrong_makes_no_split(left: str, second, ahead: float) -> None:
+    events = [*FIRST, Milestone(100, "cm1", Mark.LEFT, 64, cause=left)]
+    assert found([*events, *(replace(one, at=one.at + ahead) for one in second)]) == []
+
+
+def test_a_frozen_leader_with_the_higher_term_makes_no_split() -> None:
+    wakes = Milestone(200, "cm1", Mark.LEFT, 192, cause="lost_authority")
+    assert found([*leads(10, "cm1", 192), *leads(100, "cm2", 129, "cold_start"), wakes]) == []
+
+
+def test_a_history_that_begins_late_makes_no_split() -> None:
+    """cm1 was elected after cm2, in a line that is gone."""
+    assert found([*SECOND, STOPPED, Milestone(500, "cm1", Mark.LEFT, 128, cause="unfit")]) == []
+
+
+def test_three_leaders_end_with_the_right_one() -> None:
+    day = lived("fault_everybody_alone_none")
+    answers = Answers(day.present.now, day.present.answered, {})
+    *_, last = moves_in(in_order(day._events({})), answers)
+    assert [last["to"]] == list(day.present.running)
+
+
+def test_a_real_split_in_the_moves_and_in_the_note() -> None:
+    day = lived("case19_partition_none")
+    now = day.present.now
+    *_, begin, end = moves_in(in_order(day._events({})), Answers(now, day.present.answered, {}))
+    assert "cm1 -> cm2  split brain, two schedulers for 3.4 s, on cm1 and cm2" in move_line(begin)
+    assert "cm2 -> cm1  end of the split brain, cm1 remains the leader" in move_line(end)
+    known = {
+        name: ReadHistory(tuple(json.dumps(one) for one in day.entries if one["member"] == name))
+        for name in day.present.answered
+    }
+    split = last_split(known, Leader("cm1", BEGIN + 1), now)
+    (note,) = notes(split, now)
+    assert note == (
+        "split brain: cm1 and cm2 both ran a scheduler for 3.4 s, until 2026-01-01T00:00:11Z;"
+        " see `hadelect history --moves`"
+    )
+    assert notes(split, now + DAY) == []
+
+
+def test_a_split_that_began_before_the_first_line_has_no_length():
+    """The first leader has run since 10, which says nothing about the second one."""
+    assert found(mended(120), active={"cm1": 10}) == [("cm1", None)]

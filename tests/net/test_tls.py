@@ -1,0 +1,406 @@
+"""Members with mutual TLS, with real certificates."""
+
+import asyncio
+import os
+import subprocess
+import time
+from collections.abc import Callable
+from pathlib import Path
+from unittest.mock import Mock
+
+import grpc
+import grpc.aio
+import pytest
+
+from hadelect.config.errors import ConfigError
+from hadelect.config.model import Config, LogSpec, TlsSpec
+from hadelect.core.frozen import replace
+from hadelect.net import transport
+from hadelect.net.tls import DAY, NEVER, admits, credentials, expiry_warning, read, watch_expiry
+from hadelect.net.transport import Endpoint, reason
+from hadelect.pb.control_pb2 import HandoverRequest, StatusRequest
+from hadelect.pb.control_pb2_grpc import ControlStub
+from hadelect.replication.daemon import daemon
+from hadelect.startup import reload
+from hadelect.startup.startup_checks import prepare
+from tests.certificates import authority, certify
+from tests.configs import replicating
+from tests.had.members import Running, addresses, config_of, led, pool_of, until
+from tests.had.test_member import unix
+
+
+@pytest.mark.full
+async def test_members_with_certificates_elect_and_hand_over(tmp_path: Path) -> None:
+    """The streams, and a command forwarded between members, go through mutual TLS."""
+    tls = certify(tmp_path, "IP:127.0.0.1")
+    async with pool_of(tmp_path, 3, lambda config: replace(config, tls=tls)) as pool:
+        leader = await led(pool)
+        asked = next(r for r in pool if r is not leader)
+        async with unix(asked) as channel:
+            reply = await ControlStub(channel).Handover(HandoverRequest())
+        assert reply.ok, reply.text
+
+
+async def test_who_shows_no_certificate_hears_nothing(tmp_path: Path) -> None:
+    """Not even the status: with TLS on, TCP is for holders of a certificate."""
+    tls = certify(tmp_path, "IP:127.0.0.1")
+    async with pool_of(tmp_path, 1, lambda config: replace(config, tls=tls)) as pool:
+        await led(pool)
+        ca = grpc.ssl_channel_credentials(tls.ca.read_bytes())
+        for channel in (
+            grpc.aio.insecure_channel(pool[0].name),
+            grpc.aio.secure_channel(pool[0].name, ca),
+        ):
+            async with channel:
+                with pytest.raises(grpc.aio.AioRpcError):
+                    await ControlStub(channel).Status(StatusRequest(), timeout=3)
+
+
+async def test_a_certificate_for_another_host_is_refused(tmp_path: Path) -> None:
+    """A member whose certificate names another host is told apart, and why is said.
+
+    Nothing else that it says of itself counts.
+    """
+    members = addresses(2)
+    right, wrong = certify(tmp_path, "IP:127.0.0.1"), certify(tmp_path, "DNS:cm9.example")
+
+    def config(number: int, tls: TlsSpec) -> Config:
+        return replace(config_of(members[number], members, tmp_path), tls=tls)
+
+    other = replace(config(1, right), arbitration="none")
+    senior, junior = Running(config(0, right)), Running(other)
+    assert junior.prepared.tls is not None
+    junior.prepared.tls.renew(read(wrong))  # With which it would not have started.
+    await senior.start()
+    await junior.start()
+    log = senior.config.log.path
+    assert log is not None
+    await until(lambda: "its certificate is for cm9.example" in log.read_text())
+    assert not senior.member.peers.link(senior.member.rules.peers[0]).session
+    await junior.vanish()
+    await senior.vanish()
+
+
+async def test_each_with_an_authority_of_its_own(tmp_path: Path) -> None:
+    """Log and status say that it is TLS, also to who had heard that nothing runs there."""
+    members = addresses(2)
+    running = []
+    for number, member in enumerate(members):
+        (home := tmp_path / f"authority{number}").mkdir()
+        config = config_of(member, members, tmp_path)
+        running.append(Running(replace(config, tls=certify(home, "IP:127.0.0.1"))))
+    first, second = running
+    log = first.config.log.path
+    assert log is not None
+    await first.start()
+    await until(lambda: "is not connected: connection refused" in log.read_text())
+    await second.start()
+    await until(lambda: "is not connected: TLS handshake failed" in log.read_text())
+    handshake = "is not connected: TLS handshake"
+    await until(lambda: handshake in " ".join(first.member.status().warnings))
+    await first.vanish()
+    await second.vanish()
+
+
+async def test_the_words_of_this_grpcio(tmp_path: Path) -> None:
+    """A failed handshake is told from a dead host by gRPC's text alone: another one fails here."""
+    (tmp_path / "other").mkdir()
+    homes = (tmp_path, tmp_path / "other")
+    ours, theirs = (credentials(certify(x, "IP:127.0.0.1"), "127.0.0.1") for x in homes)
+    assert ours is not None
+    server = grpc.aio.server()
+    port = server.add_secure_port("127.0.0.1:0", ours.for_port())
+    await server.start()
+    dialled = Endpoint("127.0.0.1", port)
+    try:
+        for tls, words in ((theirs, "TLS handshake failed (un"), (None, "it hung up: no hadelect")):
+            async with transport.dial(dialled, "127.0.0.1", [], tls) as channel:
+                with pytest.raises(grpc.aio.AioRpcError) as refused:
+                    await ControlStub(channel).Status(StatusRequest(), timeout=5)
+                assert reason(refused.value).startswith(words)
+    finally:
+        await server.stop(0)
+
+
+async def test_each_port_takes_a_renewed_certificate_once(tmp_path, monkeypatch):
+    """GRPC may abort when it gets a new configuration while other handshakes begin."""
+    tls = credentials(certify(tmp_path, "IP:127.0.0.1"), "127.0.0.1")
+    server = grpc.aio.server()
+    ports = [server.add_secure_port("127.0.0.1:0", tls.for_port()) for _ in range(2)]
+    await server.start()
+    configurations = Mock(wraps=grpc.ssl_server_certificate_configuration)
+    monkeypatch.setattr(grpc, "ssl_server_certificate_configuration", configurations)
+    (tmp_path / "other").mkdir()
+    of_another_authority = certify(tmp_path / "other", "IP:127.0.0.1")
+
+    async def connect_three_times():
+        for port in ports * 3:
+            async with transport.dial(Endpoint("127.0.0.1", port), "127.0.0.1", [], tls) as channel:
+                with pytest.raises(grpc.aio.AioRpcError, match="UNIMPLEMENTED"):
+                    await ControlStub(channel).Status(StatusRequest(), timeout=5)
+
+    try:
+        await connect_three_times()
+        assert configurations.call_count == 0
+        for _ in ("renewed", "reloaded with the same files"):
+            tls.renew(read(of_another_authority))
+            await connect_three_times()
+            assert configurations.call_count == len(ports)
+    finally:
+        await server.stop(0)
+
+
+def encrypted(tls: TlsSpec) -> TlsSpec:
+    key = tls.key.with_name("encrypted.key")
+    words = f"pkcs8 -topk8 -in {tls.key} -passout pass:secret -out {key}"
+    subprocess.run(["openssl", *words.split()], check=True, capture_output=True)
+    return replace(tls, key=key)
+
+
+CURVE = "ec -pkeyopt ec_paramgen_curve:"  # A kind of key, as `openssl req` takes it.
+SPOILED: list[tuple[Callable[[TlsSpec, Path], TlsSpec], str]] = [
+    (lambda _, home: certify(home, "IP:127.0.0.1", days=-1), "has expired; this machine's clock"),
+    (lambda _, home: certify(home, "IP:127.0.0.1", days=9, first=1), "is not yet valid; this mach"),
+    (lambda _, home: certify(home, "DNS:cm9.example"), "it is for cm9.example, members expect 127"),
+    (lambda tls, home: replace(certify(home, "DNS:cm9.example"), cert=tls.cert), "mismatch"),
+    (lambda _, home: certify(home, "IP:127.0.0.1", key=f"{CURVE}P-224"), "use ECDSA keys on"),
+    (lambda tls, _: encrypted(tls), "unencrypted"),
+    (lambda tls, home: replace(tls, key=home / "missing"), "No such file"),
+    (lambda tls, _: replace(tls, cert=Path(os.devnull)), "HAD_TLS_CERT"),
+    (lambda tls, _: replace(tls, ca=Path(os.devnull)), "HAD_TLS_CA: it holds no certificate"),
+    (lambda tls, _: replace(tls, ca=tls.cert), "unable to get"),
+]
+spoiled = pytest.mark.parametrize(("spoil", "words"), SPOILED)
+
+
+@pytest.mark.full
+@spoiled
+async def test_a_certificate_that_peers_would_refuse_stops_the_start(
+    tmp_path: Path, spoil: Callable[[TlsSpec, Path], TlsSpec], words: str
+) -> None:
+    """With what is wrong and what to install, beside all other problems; HAD's start and the
+    replication daemon's.
+    """
+    tls = spoil(certify(tmp_path, "IP:127.0.0.1"), tmp_path)
+    me = addresses(1)
+    for name, start_of in (("had", prepare), ("replication", replicates)):
+        taken = replace(config_of(me[0], me, tmp_path), tls=tls, log=LogSpec(path=tmp_path))
+        with pytest.raises(ConfigError) as refused:
+            start_of(taken)
+        first, *others = refused.value.problems
+        assert words in first, name
+        assert "install" in first or "name files" in first
+        assert others
+
+
+def replicates(config: Config) -> daemon.Prepared:
+    """The replication daemon of a member."""
+    return daemon.prepare(replicating(config))
+
+
+# --- what only gRPC refuses ---
+
+only_grpc_refuses = pytest.mark.parametrize("key", ["ed25519", f"{CURVE}P-521", "rsa-pss"])
+
+
+def pair_of(home: Path, tls: TlsSpec, count: int = 2) -> Config:
+    """The first of so many members."""
+    members = addresses(count)
+    return replace(config_of(members[0], members, home), tls=tls)
+
+
+@pytest.mark.full
+@only_grpc_refuses
+async def test_a_key_that_grpc_cannot_use_stops_the_start(tmp_path: Path, key: str) -> None:
+    """OpenSSL accepts it; members would not hear each other. HAD's start and the replication
+    daemon's, with the kinds of key that work.
+    """
+    config = pair_of(tmp_path, certify(tmp_path, "IP:127.0.0.1", key=key))
+    for start_of in (prepare, replicates):
+        with pytest.raises(ConfigError) as refused:
+            start_of(replace(config, log=LogSpec(path=tmp_path)))
+        problem, _ = refused.value.problems  # The other one is the log's.
+        assert "gRPC" in problem
+        assert "P-256 or P-384, or RSA keys" in problem
+
+
+@pytest.mark.full
+@only_grpc_refuses
+def test_a_key_that_grpc_cannot_use_is_refused_by_a_reload(tmp_path: Path, key: str) -> None:
+    """The old one stays in use."""
+    old = pair_of(tmp_path, certify(tmp_path, "IP:127.0.0.1"))
+    new = replace(old, tls=certify(tmp_path, "IP:127.0.0.1", key=key))
+    with pytest.raises(ConfigError, match="gRPC"):
+        reload.read_all(lambda: new, old, alone=False)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("key", [f"{CURVE}P-384", "rsa:2048"])
+def test_other_keys_that_work(tmp_path: Path, key: str) -> None:
+    """Those that the refusal and the manual name, besides P-256."""
+    tls = credentials(certify(tmp_path, "IP:127.0.0.1", key=key), "127.0.0.1")
+    assert tls is not None
+    assert not tls.warnings
+
+
+async def test_a_pool_of_one_needs_nobody_to_accept_its_key(tmp_path: Path) -> None:
+    """It starts and reloads with a warning: its scheduler is worth more than its certificate."""
+    tls = certify(tmp_path, "IP:127.0.0.1", key="ed25519")
+    async with pool_of(tmp_path, 1, lambda config: replace(config, tls=tls)) as (running,):
+        await led([running])
+        (said,) = [text for text in running.member.status().warnings if "gRPC" in text]
+        assert "because it is the only one" in said
+        assert not running.member.rules.others
+        found = reload.read_all(lambda: running.config, running.config, alone=True)
+        found.log.close()
+        assert said in found.merged.warnings
+
+
+def test_no_proxy_stands_between_a_member_and_itself(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The handshake stays on this machine, whatever the environment says."""
+    monkeypatch.setenv("http_proxy", "http://127.0.0.1:1")
+    tls = credentials(certify(tmp_path, "IP:127.0.0.1"), "127.0.0.1")
+    assert tls is not None
+    assert not tls.warnings
+
+
+def test_a_machine_too_busy_to_try_it_is_no_refusal(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It goes on, and says how to try it again."""
+    monkeypatch.setattr(
+        "hadelect.net.tls.PATIENCE_SECONDS", -1
+    )  # Over, however quick the answer is.
+    tls = credentials(certify(tmp_path, "IP:127.0.0.1"), "127.0.0.1")
+    assert tls is not None
+    (said,) = tls.warnings
+    assert "hadelect check config tries it again" in said
+
+
+# --- a key for everybody ---
+
+
+@pytest.mark.full
+@pytest.mark.parametrize(("mode", "is_open"), [(0o600, False), (0o640, False), (0o644, True)])
+def test_a_key_that_everybody_can_read(tmp_path: Path, mode: int, is_open: bool) -> None:
+    """A warning with the command that mends it, at the start of both daemons and at a reload."""
+    tls = certify(tmp_path, "IP:127.0.0.1")
+    tls.key.chmod(mode)
+    config = pair_of(tmp_path, tls)
+    member, daemon = prepare(config), replicates(config)
+    member.udp.close()
+    member.store.close(1.0)
+    found = reload.read_all(lambda: config, config, alone=False)
+    for opened in (member.log, member.history, daemon.log, found.log):
+        opened.close()
+    for judged in (member.config, daemon.config, found.merged):
+        said = [text for text in judged.warnings if f"chmod o= {tls.key}" in text]
+        assert len(said) == is_open
+
+
+async def test_a_reload_says_in_the_log_that_everybody_can_read_the_key(tmp_path: Path) -> None:
+    """Also if nobody waits for its answer, as with a signal."""
+    tls = certify(tmp_path, "IP:127.0.0.1")
+    async with pool_of(tmp_path, 1, lambda config: replace(config, tls=tls)) as (running,):
+        tls.key.chmod(0o644)
+        running.member.reload("SIGHUP")
+        log = running.config.log.path
+        assert log is not None
+        await until(lambda: "chmod o=" in log.read_text())
+
+
+# --- the end in sight ---
+
+
+@pytest.mark.parametrize(
+    ("left", "words"),
+    [
+        (14 * DAY, ""),
+        (14 * DAY - 1, "ends in 13 days (2026-"),
+        (DAY - 1, "ends in 0 days"),
+        (0, "has ended"),
+        (-DAY, "has ended"),
+        (NEVER, ""),
+    ],
+)
+def test_two_weeks_before_its_end_it_is_said(left: float, words: str) -> None:
+    """With the day, what happens then, and what to do."""
+    text = expiry_warning(1_782_000_000 + left, 1_782_000_000)
+    assert words in text
+    assert bool(text) == bool(words)
+    assert not text or "renew it, then hadelect reload" in text
+
+
+def test_the_first_end_of_a_chain_counts_and_the_last_of_the_authorities(tmp_path: Path) -> None:
+    """An old authority may stay in the file after its end."""
+    tls = certify(tmp_path, "IP:127.0.0.1", 40)  # Its authority: 99 days.
+    old, new = (authority(tmp_path, f"for-{days}-days", days) for days in (9, 10_000))
+
+    def days_left(cert: list[Path], ca: list[Path]) -> int:
+        files = []
+        for parts in (cert, ca):
+            files.append(tmp_path / f"{len(files)}.pem")
+            files[-1].write_bytes(b"".join(part.read_bytes() for part in parts))
+        found = credentials(TlsSpec(files[0], tls.key, files[1]), "127.0.0.1")
+        assert found is not None
+        return round((found.expires_at - time.time()) / DAY)
+
+    assert days_left([tls.cert], [tls.ca]) == 40
+    assert days_left([tls.cert], [tls.ca, old]) == 40
+    assert days_left([tls.cert, old], [tls.ca, new]) == 9
+    long = certify(
+        tmp_path, "IP:127.0.0.1", 9_000
+    )  # After 2049 a certificate writes years in full.
+    assert days_left([long.cert], [old, tls.ca]) == 99
+    assert days_left([long.cert], [tls.ca, new]) == 9_000
+
+
+async def test_the_log_has_the_end_once_a_day_and_status_has_it_until_it_is_renewed(
+    tmp_path: Path,
+) -> None:
+    """A reload with a new one, and the warning is gone."""
+    tls = certify(tmp_path, "IP:127.0.0.1")
+    async with pool_of(tmp_path, 1, lambda config: replace(config, tls=tls)) as (running,):
+        log = running.config.log.path
+        assert log is not None
+        await until(lambda: "ends in 1 day (" in log.read_text())
+        (said,) = [text for text in running.member.status().warnings if "HAD_TLS_CERT" in text]
+        assert "ends in 1 day (" in said
+        assert running.prepared.tls is not None
+        running.prepared.tls.renew(read(certify(tmp_path, "IP:127.0.0.1", 30)))
+        assert not [text for text in running.member.status().warnings if "HAD_TLS_CERT" in text]
+
+
+async def test_each_day_that_is_left_is_said_once(tmp_path: Path) -> None:
+    """However often it is looked at; another end is said anew."""
+    tls = credentials(certify(tmp_path, "IP:127.0.0.1", 5), "127.0.0.1")
+    assert tls is not None
+    said: list[str] = []
+    watching = asyncio.create_task(watch_expiry(tls, said.append, pause_seconds=0))
+    for days in (4, 3):
+        tls.expires_at = time.time() + days * DAY + 3600
+        for _ in range(9):
+            await asyncio.sleep(0)  # It looks once in every turn of the loop.
+    watching.cancel()
+    assert ["in 4 days" in said[0], "in 3 days" in said[1], len(said)] == [True, True, 2]
+
+
+def test_which_names_admit_a_host() -> None:
+    """Exactly, whatever the case, or by a wildcard of one label."""
+    assert admits({"cm1.example"}, "CM1.example")
+    assert admits({"*.example"}, "cm1.example")
+    assert not admits({"*.example"}, "a.cm1.example")
+    assert not admits({"cm2.example"}, "cm1.example")
+    assert not admits(set(), "cm1.example")
+
+
+def test_a_certificate_for_an_ipv6_address(tmp_path: Path) -> None:
+    """OpenSSL writes ::1 in full, gRPC in short, HAD_LIST either way: one address."""
+    for host in ("::1", "0:0::1"):
+        tls = credentials(certify(tmp_path, "IP:::1"), host)
+        assert tls is not None
+        assert not tls.warnings
+    assert admits({"::1"}, "0::1")
+    assert not admits({"0:0:0:0:0:0:0:2", "localhost"}, "::1")

@@ -1,0 +1,38 @@
+"""Why a stream ended, in words an administrator knows."""
+
+import grpc
+import grpc.aio
+import pytest
+
+from hadelect.net.transport import reason
+
+NOBODY = "failed to connect to all addresses; last error: "
+STRANGER = (
+    "Tls handshake failed (TSI_PROTOCOL_FAILURE): SSL_ERROR_SSL: error:1000007d:SSL routines:"
+    "OPENSSL_internal:CERTIFICATE_VERIFY_FAILED: unable to get local issuer certificate"
+)
+
+
+@pytest.mark.parametrize(
+    ("details", "said"),
+    [
+        (
+            f"{NOBODY}UNKNOWN: ipv4:10.0.0.1:51450: connect: Connection refused",
+            "connection refused",
+        ),
+        (
+            f"{NOBODY}UNKNOWN: ipv4:10.0.0.1:51450: {STRANGER}: OK",
+            "TLS handshake failed (unable to",
+        ),
+        (
+            f"{NOBODY}UNAVAILABLE: ipv4:10.0.0.1:51450: Socket closed",
+            "it hung up: no hadelect, or TLS",
+        ),
+        ("Socket closed", "socket closed"),
+    ],
+)
+def test_the_cause_is_told(details: str, said: str) -> None:
+    """What gRPC 1.7x says, and what of it reaches the log."""
+    nothing = grpc.aio.Metadata()
+    error = grpc.aio.AioRpcError(grpc.StatusCode.UNAVAILABLE, nothing, nothing, details)
+    assert reason(error).startswith(said)

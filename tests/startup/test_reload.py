@@ -1,0 +1,529 @@
+"""A reload of a running member: what is taken over, what is refused, and that nothing moves."""
+
+import asyncio
+import gzip
+import json
+import threading
+import time
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import grpc
+import grpc.aio
+import pytest
+
+from hadelect.config.errors import ConfigError
+from hadelect.config.load import load
+from hadelect.config.model import ActionSpec, CheckSpec, Config, LogSpec
+from hadelect.config.schema import VARIABLES
+from hadelect.core.frozen import replace
+from hadelect.core.vocabulary import ActionKind, Role
+from hadelect.had.admin import commands
+from hadelect.pb.control_pb2 import ReloadReply, ReloadRequest, RestartRequest, StatusRequest
+from hadelect.pb.control_pb2_grpc import ControlStub
+from hadelect.startup import reload as reload_module
+from hadelect.status.status_json import status_dict
+from tests.certificates import certify
+from tests.had.members import LONG, Running, addresses, config_of, led, pool_of, until
+from tests.had.test_member import get, unix
+from tests.net.test_tls import spoiled
+
+
+def written(config: Config, **texts: str) -> Config:
+    """With the texts in force that the loader would have noted."""
+    names = (row.name.replace("<X>", config.controllee.name) for row in VARIABLES)
+    before = dict(config.values)
+    return replace(config, values=tuple((n, texts.get(n, before.get(n, ""))) for n in names))
+
+
+async def asked(running: Running) -> ReloadReply:
+    async with unix(running) as channel:
+        reply: ReloadReply = await ControlStub(channel).Reload(ReloadRequest(operator="alice"))
+    return reply
+
+
+def facts(running: Running) -> tuple[Any, ...]:
+    state = running.member.driver.state
+    return state.role, state.term, state.leader, running.supervisor.running
+
+
+def failed(running: Running) -> float:
+    metrics = running.member.metrics.reload_failed.collect()
+    return next(iter(metrics)).samples[0].value
+
+
+def slower(config: Config) -> Config:
+    texts = {"HAD_HEARTBEAT_INTERVAL": "0.2", "HAD_LEASE_DURATION": "120"}
+    return replace(written(config, **texts), heartbeat=0.2, lease=120, digest="f00d")
+
+
+@pytest.mark.full
+async def test_new_timings_are_applied_and_nothing_moves(tmp_path: Path) -> None:
+    """Rules, streams, supervisor, digest and warnings follow; leader and scheduler stay."""
+    async with pool_of(tmp_path, 3, written) as pool:
+        leader = await led(pool)
+        before = [facts(running) for running in pool]
+        for running in pool:
+            running.file = lambda c=running.config: slower(c)  # type: ignore[misc]
+            reply = await asked(running)
+            assert reply.ok
+            heartbeat, lease = sorted(reply.variables, key=lambda variable: variable.name)
+            assert (heartbeat.name, heartbeat.new) == ("HAD_HEARTBEAT_INTERVAL", "0.2")
+            assert heartbeat.outcome == "applied"
+            assert (lease.name, lease.new) == ("HAD_LEASE_DURATION", "120")
+            assert lease.outcome in {"applied", "proposed"}, "proposed: all have yet to agree"
+            assert running.member.driver.own.lease_ms == 120_000
+            assert running.supervisor.adjusted is not None
+        await until(lambda: all(r.member.driver.rules.lease_ms == 120_000 for r in pool))
+        assert [facts(running) for running in pool] == before
+        peer = leader.member.rules.peers[0]
+        await until(lambda: leader.member.peers.link(peer).config_digest == "f00d")
+        assert leader.member.status().members[0].config_digest == "f00d"
+        heard = leader.supervisor.extends
+        await until(lambda: leader.supervisor.extends > heard + 5)
+        history = leader.config.state_dir / "history"
+        await until(lambda: "HAD_LEASE_DURATION: unset -> 120, " in history.read_text())
+        await asyncio.sleep(1.5)
+        assert [facts(running) for running in pool] == before
+
+
+async def test_a_mistake_keeps_the_old_configuration(tmp_path: Path) -> None:
+    """Nothing of the file is taken, the reply says every mistake, the metric is raised."""
+    async with pool_of(tmp_path, 1, written) as (running,):
+        await led([running])
+        before = facts(running)
+
+        def broken() -> Config:
+            raise ConfigError(["a.conf:7: no", "a.conf:9: neither"], [])
+
+        running.file = broken
+        reply = await asked(running)
+        assert not reply.ok
+        assert [problem.split(" (")[0] for problem in reply.problems] == [
+            "a.conf:7: no",
+            "a.conf:9: neither",
+        ]
+        assert failed(running) == 1
+        assert "the old configuration holds: a.conf:7: no" in running.member.status().warnings[0]
+        log = running.config.log.path
+        assert log is not None
+        await until(lambda: "warning: LEADER" in log.read_text())
+        assert "the old configuration holds: a.conf:7: no" in log.read_text()
+        running.file = lambda: running.config
+        assert (await asked(running)).ok
+        assert failed(running) == 0
+        assert not running.member.status().warnings
+        assert facts(running) == before
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda c: replace(written(c, HAD_ARBITRATION="none"), arbitration="none"),
+        lambda c: replace(written(c, HAD_POOL="other"), pool="other"),
+        lambda c: replace(
+            written(c, HAD_CONTROLLEE="SCHEDD"), controllee=replace(c.controllee, name="SCHEDD")
+        ),
+    ],
+)
+async def test_what_must_be_equal_is_refused_as_a_whole(
+    tmp_path: Path, change: Callable[[Config], Config]
+) -> None:
+    """Arbitration, pool and scheduler: not even the timing beside them is taken."""
+    async with pool_of(tmp_path, 1, written) as (running,):
+        await led([running])
+        running.file = lambda: replace(change(running.config), lease=9.0)
+        reply = await asked(running)
+        assert not reply.ok
+        assert "it must be equal on all members" in reply.problems[0]
+        assert running.member.driver.rules.lease_ms == 1000 * LONG
+
+
+async def test_too_many_processes_for_a_reload(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It is refused, and the history has who asked, as for any other reload."""
+    async with pool_of(tmp_path, 1, written) as (running,):
+        await led([running])
+
+        def start(_: threading.Thread) -> None:
+            raise RuntimeError("can't start new thread")
+
+        with monkeypatch.context() as patched:
+            patched.setattr(threading.Thread, "start", start)
+            outcome = await running.member._reloads.reload("ann")
+        assert outcome.operator == "ann"
+        assert outcome.problems == (
+            "can't start new thread: there are too many processes; ask again later",
+        )
+
+
+async def test_another_list_is_kept_and_warned_of(tmp_path: Path) -> None:
+    """The voters' list in force is durable; status says what the file proposes."""
+    async with pool_of(tmp_path, 1, written) as (running,):
+        await led([running])
+        members = (*running.config.members, *addresses(1))
+        text = " ".join(member.name for member in members)
+        running.file = lambda: replace(written(running.config, HAD_LIST=text), members=members)
+        reply = await asked(running)
+        assert reply.ok
+        assert reply.variables[0].outcome == "kept"
+        assert any("hadelect member apply" in words for words in running.member.status().warnings)
+        assert len(running.member.driver.rules.voters) == 1
+
+
+async def test_a_file_with_the_agreed_list_is_right(tmp_path: Path) -> None:
+    """Once the file says what the pool agreed on, nobody is told to change the pool."""
+    async with pool_of(tmp_path, 1, written) as (running,):
+        await led([running])
+        running.file = lambda: written(running.config, HAD_LIST="as the pool agreed")
+        assert (await asked(running)).variables[0].outcome == "applied"
+        assert not (await asked(running)).variables
+        assert not running.member.status().warnings
+
+
+async def test_another_program_waits_for_the_next_start(tmp_path: Path) -> None:
+    """The supervisor is told for the next start; status warns until then."""
+    async with pool_of(tmp_path, 1, written) as (running,):
+        await led([running])
+        changed = replace(running.config.controllee, argv=("/bin/false",), stop_timeout=7.0)
+        texts = {"NEGOTIATOR": "/bin/false", "NEGOTIATOR_STOP_TIMEOUT": "7"}
+        running.file = lambda: replace(written(running.config, **texts), controllee=changed)
+        reply = await asked(running)
+        assert [v.outcome for v in reply.variables] == ["needs a restart", "applied"]
+        told, program = running.supervisor.adjusted, running.supervisor.program
+        assert told is not None
+        assert told.controllee.stop_timeout == 7.0
+        defaults = [["_CONDOR_SEC_USE_FAMILY_SESSION", "False"]]
+        assert program == {
+            "argv": ["/bin/false"],
+            "environment": [],
+            "defaults": defaults,
+            "user": None,
+        }
+        assert any("needs a restart" in words for words in running.member.status().warnings)
+        async with unix(running) as channel:
+            answer = await ControlStub(channel).Restart(RestartRequest())
+        assert answer.ok, answer.text
+        assert not any("needs a restart" in words for words in running.member.status().warnings)
+
+
+async def test_a_program_that_nobody_may_start_refuses_the_reload(tmp_path: Path) -> None:
+    """A user that does not exist: the running scheduler keeps what it could be started with."""
+    async with pool_of(tmp_path, 1, written) as (running,):
+        await led([running])
+        changed = replace(running.config.controllee, user="nobody-of-that-name")
+        text = {"NEGOTIATOR_USER": "nobody-of-that-name"}
+        running.file = lambda: replace(written(running.config, **text), controllee=changed)
+        reply = await asked(running)
+        assert "no such user on this host" in "".join(reply.problems)
+        assert running.supervisor.adjusted is None
+
+
+async def test_hooks_and_probe_are_applied(tmp_path: Path) -> None:
+    """The core's rules, the supervisor's commands and the patience of orders follow; nobody moves.
+    STATUS_INTERVAL of an external scheduler waits for a restart.
+    """
+    async with pool_of(tmp_path, 1, written) as (running,):
+        await led([running])
+        before, patience = facts(running), running.member.in_force.command_timeout()
+        hook = ActionSpec("HAD_PRE_STOP", ("/bin/true",), 20.0)
+        probe = ActionSpec("NEGOTIATOR_CHECK", ("/bin/true",), 2.0)
+        actions = (("HAD_PRE_STOP", hook), ("CHECK", probe))
+        texts = {"HAD_PRE_STOP": "/bin/true", "HAD_HOOK_TIMEOUT": "20",
+                 "NEGOTIATOR_CHECK": "/bin/true", "NEGOTIATOR_CHECK_INTERVAL": "0.2",
+                 "NEGOTIATOR_STATUS_INTERVAL": "9"}  # fmt: skip
+        running.file = lambda: replace(
+            written(running.config, **texts), actions=actions, check=CheckSpec(0.2, 5)
+        )
+        reply = await asked(running)
+        assert {v.name: v.outcome for v in reply.variables} == {
+            **dict.fromkeys(texts, "applied"),
+            "NEGOTIATOR_STATUS_INTERVAL": "needs a restart",
+        }
+        rules = running.member.driver.rules
+        assert (rules.actions, rules.check_failures) == (
+            (ActionKind.PRE_STOP, ActionKind.CHECK),
+            5,
+        )
+        assert running.supervisor.adjusted is not None
+        assert running.supervisor.adjusted.actions == actions
+        assert running.member.in_force.command_timeout() == patience + 3 * 20.0
+        await until(lambda: running.member.driver.state.check.passed)
+        own = status_dict(running.member.status())["members"][0]["controllee"]
+        assert own["check"] == {"state": "passing", "failures": 0, "because": ""}
+        assert facts(running) == before
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("form", ["text", "json"])
+async def test_passwords_stay_where_they_are(tmp_path: Path, form: str) -> None:
+    """Environment, arguments and commands of a reload, taken or refused: `(changed)` in the answer,
+    and nothing of them in log, history, flight recorder, status, explanation and page.
+    """
+    file = tmp_path / "hadelect.conf"
+
+    def logged(config: Config) -> Config:
+        return replace(written(config), log=replace(config.log, json=form == "json", debug=True))
+
+    async with pool_of(tmp_path, 1, logged) as (running,):
+        await led([running])
+        secret = {
+            "NEGOTIATOR_ENVIRONMENT": "PASSWORD=hunter2",
+            "NEGOTIATOR_ARGS": "--password hunter2",
+            "HAD_PRE_STOP": "/bin/true hunter2",
+        }
+        running.file = lambda: written(running.config, **secret)
+        reply = await asked(running)
+        assert {(v.name, v.old, v.new) for v in reply.variables} == {
+            (name, "(changed)", "(changed)") for name in secret
+        }
+        told = [str(reply), str(status_dict(running.member.status())), await pages(running)]
+        assert "NEGOTIATOR_ARGS: (changed), needs a restart" in told[1]
+        file.write_text("HAD_PRE_START = hunter2\nNEGOTIATOR_ENVIRONMENT = hunter2\n")
+        running.file = lambda: load(file, (), {})
+        reply = await asked(running)
+        assert not reply.ok
+        told += [str(reply), str(status_dict(running.member.status())), await pages(running)]
+        assert "NEGOTIATOR_ENVIRONMENT: entry 1 is not NAME=value" in told[-1]
+    files = [path for path in running.config.state_dir.rglob("*") if path.is_file()]
+    assert {"log", "history", "00000001.jsonl.gz"} <= {path.name for path in files}
+    for path in files:
+        content = path.read_bytes()
+        told.append((gzip.decompress(content) if path.suffix == ".gz" else content).decode("latin"))
+    assert "hunter2" not in "".join(told)
+
+
+async def pages(running: Running) -> str:
+    """What HTTP shows to everybody."""
+    return "".join([(await get(running, path))[1] for path in ("/status.json", "/", "/metrics")])
+
+
+async def test_the_history_names_who_asked(tmp_path: Path) -> None:
+    """Of a reload that was taken and of one that was refused; whatever the name is made of."""
+    async with pool_of(tmp_path, 1, written) as (running,):
+        await led([running])
+        await asked(running)
+        running.file = lambda: replace(written(running.config, HAD_POOL="other"), pool="other")
+        assert not (await asked(running)).ok
+        running.member.reload("mal\nlory")
+        history = running.config.state_dir / "history"
+
+        def told() -> list[dict[str, str]]:
+            lines = [json.loads(line) for line in history.read_text().splitlines()]
+            return [line for line in lines if line["because"].startswith("reload")]
+
+        await until(lambda: len(told()) == 3)
+        assert [line["operator"] for line in told()] == ["alice", "alice", "mal\\nlory"]
+        taken, refused, odd = (line["because"] for line in told())
+        assert taken == "reload: nothing has changed (alice)"
+        assert refused.startswith("reload refused")
+        assert refused.endswith("(alice)")
+        assert odd.endswith("(mal\\nlory)")
+
+
+async def test_the_log_is_opened_anew(tmp_path: Path) -> None:
+    """After logrotate has moved it away; and elsewhere, in another form, when so configured. With
+    HAD_DEBUG it says more, until that is taken back.
+    """
+    async with pool_of(tmp_path, 1, written) as (running,):
+        await led([running])
+        path = running.config.log.path
+        assert path is not None
+        path.rename(path.with_suffix(".1"))
+        await asked(running)
+        await until(lambda: path.exists() and "nothing has changed" in path.read_text())
+        running.member.log.debug("no detail")
+        other = LogSpec(path=tmp_path / "new" / "other", json=True, debug=True)
+        running.file = lambda: replace(running.config, log=other)
+        await asked(running)
+        assert other.path is not None
+        running.member.log.debug("a detail")
+        await until(lambda: other.path is not None and "a detail" in other.path.read_text())
+        assert '"message"' in other.path.read_text()
+        running.file = lambda: replace(running.config, log=replace(other, debug=False))
+        await asked(running)
+        running.member.log.debug("another detail")
+        running.member.log.info("the end")
+        await until(lambda: other.path is not None and "the end" in other.path.read_text())
+        assert "another detail" not in other.path.read_text()
+        running.file = lambda: replace(running.config, log=LogSpec(path=path / "log"))
+        reply = await asked(running)
+        assert not reply.ok
+        assert "HAD_LOG" in reply.problems[0]
+
+
+@pytest.mark.full
+async def test_a_file_that_hangs_delays_nothing(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It is said, heartbeats go on, and the reload is done when the file server is back."""
+    monkeypatch.setattr(reload_module, "PATIENCE_SECONDS", 0.3)
+    released = threading.Event()
+
+    async with pool_of(tmp_path, 3, written) as pool:
+        leader = await led(pool)
+        before = facts(leader)
+
+        def hangs() -> Config:
+            released.wait(20)
+            return slower(leader.config)
+
+        leader.file = hangs
+        call = asyncio.create_task(asked(leader))
+        await until(lambda: failed(leader) == 1)
+        heard = leader.supervisor.extends
+        await until(lambda: leader.supervisor.extends > heard + 10)
+        released.set()
+        assert (await call).ok
+        assert (failed(leader), facts(leader)) == (0, before)
+
+
+async def test_a_storm_of_reloads_is_two_or_three(tmp_path: Path) -> None:
+    """Whoever asks while one runs shares the next one."""
+    async with pool_of(tmp_path, 1, written) as (running,):
+        await led([running])
+        reads: list[float] = []
+
+        def read() -> Config:
+            reads.append(time.monotonic())
+            return running.config
+
+        running.file = read
+        for _ in range(100):
+            running.member.reload("SIGHUP")
+        assert (await asked(running)).ok
+        await asyncio.sleep(0.3)
+        assert len(reads) <= 3
+
+
+async def test_a_bug_in_reading_ends_no_daemon(tmp_path: Path) -> None:
+    """A reload never moves the leader, not by a mistake of ours either."""
+    async with pool_of(tmp_path, 1, written) as (running,):
+        await led([running])
+
+        def bug() -> Config:
+            raise RecursionError("deep")
+
+        running.file = bug
+        reply = await asked(running)
+        assert "a bug of ours" in reply.problems[0]
+        assert running.role is Role.LEADER
+
+
+async def test_reload_is_for_the_socket_only(tmp_path: Path) -> None:
+    """Over TCP nobody commands."""
+    async with pool_of(tmp_path, 1, written) as (running,):
+        await led([running])
+        async with grpc.aio.insecure_channel(running.name) as channel:
+            with pytest.raises(grpc.aio.AioRpcError) as refused:
+                await ControlStub(channel).Reload(ReloadRequest(), timeout=3)
+        assert refused.value.code() is grpc.StatusCode.PERMISSION_DENIED
+
+
+# --- certificates ---
+
+
+@pytest.mark.full
+async def test_a_new_certificate_is_used_for_new_connections(tmp_path: Path) -> None:
+    """Of another authority even: who connects from now on is shown the new one, streams go on."""
+    old_home, new_home = tmp_path / "old", tmp_path / "new"
+    old_home.mkdir()
+    new_home.mkdir()
+    old, new = certify(old_home, "IP:127.0.0.1"), certify(new_home, "IP:127.0.0.1")
+    both = old.ca.read_bytes() + new.ca.read_bytes()
+
+    def tls(config: Config) -> Config:
+        return replace(written(config), tls=old)
+
+    async with pool_of(tmp_path, 2, tls) as pool:
+        leader = await led(pool)
+        before = [facts(running) for running in pool]
+        peer = leader.member.rules.peers[0]
+        session = leader.member.peers.link(peer).session
+        for path, content in ((old.ca, both), (old.cert, new.cert.read_bytes()),
+                              (old.key, new.key.read_bytes())):  # fmt: skip
+            path.write_bytes(content)
+        for running in pool:
+            reply = await asked(running)
+            assert reply.ok, reply.problems
+        assert leader.member.peers.link(peer).session is session
+        client = grpc.ssl_channel_credentials(
+            new.ca.read_bytes(), new.key.read_bytes(), new.cert.read_bytes()
+        )
+        async with grpc.aio.secure_channel(leader.name, client) as channel:
+            await ControlStub(channel).Status(StatusRequest(), timeout=5)
+        assert session is not None
+        session.end("so that it is made anew")
+        await until(lambda: leader.member.peers.link(peer).session not in (None, session))
+        assert [facts(running) for running in pool] == before
+
+
+@pytest.mark.full
+@spoiled
+async def test_a_certificate_that_peers_would_refuse_is_refused(
+    tmp_path: Path, spoil: Callable[..., Any], words: str
+) -> None:
+    """Ended, not begun, for another host, with another key…: the old one goes on."""
+    tls = certify(tmp_path, "IP:127.0.0.1")
+    async with pool_of(tmp_path, 1, lambda c: replace(written(c), tls=tls)) as (running,):
+        await led([running])
+        before = facts(running)
+        expiry = running.member.metrics.certificate.collect()
+        ends = next(iter(expiry)).samples[0].value
+        assert ends > time.time() + 3600
+        good = [path.read_bytes() for path in (tls.ca, tls.key, tls.cert)]
+        spoiled = await asyncio.to_thread(spoil, tls, tmp_path)
+        running.file = lambda: replace(running.config, tls=spoiled)
+        reply = await asked(running)
+        assert not reply.ok
+        assert words in reply.problems[0]
+        assert (failed(running), facts(running)) == (1, before)
+        client = grpc.ssl_channel_credentials(*good)
+        async with grpc.aio.secure_channel(running.name, client) as channel:
+            await ControlStub(channel).Status(StatusRequest(), timeout=5)
+
+
+async def test_tls_is_switched_on_with_all_members_stopped(tmp_path: Path) -> None:
+    """Another kind of port: the first member that had it would hear nobody, and lead."""
+    tls = certify(tmp_path, "IP:127.0.0.1")
+    async with pool_of(tmp_path, 1, written) as (running,):
+        await led([running])
+        text = {"HAD_TLS_CERT": str(tls.cert)}
+        running.file = lambda: replace(written(running.config, **text), tls=tls)
+        reply = await asked(running)
+        assert not reply.ok
+        assert "HAD_TLS_CERT" in reply.problems[0]
+        assert "stop all members" in reply.problems[0]
+        async with grpc.aio.insecure_channel(running.name) as channel:
+            await ControlStub(channel).Status(StatusRequest(), timeout=5)
+
+
+def test_the_scheduler_module_stays_until_a_restart(tmp_path: Path) -> None:
+    me = addresses(1)
+    without = written(config_of(me[0], me, tmp_path))
+    assert reload_module.reloaded(replace(without, scheduler="slurm"), without).scheduler == "slurm"
+
+
+def test_config_of_is_what_a_reload_compares(tmp_path: Path) -> None:
+    """Every name of the schema has its text."""
+    me = addresses(1)
+    assert len(written(config_of(me[0], me, tmp_path)).values) == len(VARIABLES)
+
+
+@pytest.mark.full
+async def test_a_standby_counts_all_that_agreed_on_a_lease(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It knows the new lease before the others have reported that they know it."""
+    monkeypatch.setattr(commands, "AGREE_SECONDS", LONG)
+    monkeypatch.setattr(commands, "REPORT_SECONDS", LONG)
+    async with pool_of(tmp_path, 3, written) as pool:
+        leader = await led(pool)
+        await until(lambda: all(one.member.driver.state.record.config for one in pool))
+        standby = next(one for one in pool if one is not leader)
+        longer = replace(written(standby.config, HAD_LEASE_DURATION="12"), lease=12)
+        standby.file = lambda: longer
+        (lease,) = (await asked(standby)).variables
+        assert lease.remedy == "agreed by 3 of 3"

@@ -1,0 +1,199 @@
+"""What stops a start: all of it at once, one line each, with the remedy."""
+
+import os
+import socket
+from pathlib import Path
+
+import pytest
+
+from hadelect.config.errors import ConfigError
+from hadelect.config.model import Address, LogSpec, TlsSpec
+from hadelect.core.effects import Record
+from hadelect.core.frozen import replace
+from hadelect.core.vocabulary import Term
+from hadelect.had.member import Member, MemberDeps
+from hadelect.net import ports
+from hadelect.net.ports import ANY, Place, PortError, place_of
+from hadelect.startup.arguments import Arguments, UsageError, parse
+from hadelect.startup.startup_checks import Prepared, prepare
+from hadelect.state_dir import record_file
+from hadelect.state_dir.membership import member_key, reset
+from hadelect.state_dir.record_file import LastWrite
+from hadelect.supervisor import double_slot_file
+from hadelect.supervisor.linux import Notifier
+from tests.had.members import addresses, config_of, taken
+
+
+def put_away(prepared: Prepared) -> None:
+    prepared.store.close(60)
+    prepared.udp.close()
+    prepared.log.close()
+    prepared.history.close()
+
+
+def test_everything_wrong_is_said_at_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """State directory, port, certificate and log: four lines."""
+    monkeypatch.setattr(ports, "TRY_SECONDS", 0.0)
+    with taken(socket.SOCK_DGRAM) as port:
+        me = Address(f"127.0.0.1:{port}", "127.0.0.1", port)
+        gone = tmp_path / "gone"
+        config = replace(
+            config_of(me, (me,), tmp_path),
+            state_dir=Path("/proc/hadelect"),
+            tls=TlsSpec(gone, gone, gone),
+            log=LogSpec(path=Path("/proc/no/log")),
+        )
+        with pytest.raises(ConfigError) as refused:
+            prepare(config)
+    lines = refused.value.problems
+    assert len(lines) == 4
+    for line, words in zip(
+        sorted(lines), ("in use", "HAD_LOG", "/proc/hadelect", "HAD_TLS"), strict=True
+    ):
+        assert words in line
+
+
+def test_a_damaged_half_of_the_record_is_said(tmp_path: Path) -> None:
+    """In the log and in the status, where all warnings of the start stand."""
+    (me,) = addresses(1)
+    config = config_of(me, (me,), tmp_path)
+    put_away(prepare(config))
+    with (config.state_dir / record_file.FILE).open("r+b") as file:
+        file.seek(double_slot_file.SLOT_BYTES)
+        file.write(b"torn")
+    prepared = prepare(config)
+    put_away(prepared)
+    assert "was damaged" in prepared.config.warnings[-1]
+
+
+@pytest.mark.parametrize("kind", [socket.SOCK_STREAM, socket.SOCK_DGRAM])
+def test_a_port_in_use(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: socket.SocketKind
+) -> None:
+    """TCP or UDP: the port, and how to find who has it."""
+    monkeypatch.setattr(ports, "TRY_SECONDS", 0.0)
+    with taken(kind) as port:
+        me = Address(f"127.0.0.1:{port}", "127.0.0.1", port)
+        with pytest.raises(ConfigError, match=rf"port {port} .*in use.*ss -lnp") as refused:
+            prepare(config_of(me, (me,), tmp_path))
+    assert not refused.value.passing
+
+
+def test_a_port_that_somebody_calls_from(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """To whom the kernel gave it: that passes, and is worth another try (exit code 75)."""
+    monkeypatch.setattr(ports, "TRY_SECONDS", 0.0)
+    with (
+        socket.create_server(("127.0.0.1", 0)) as server,
+        socket.create_connection(server.getsockname()) as call,
+    ):
+        port = call.getsockname()[1]
+        me = Address(f"127.0.0.1:{port}", "127.0.0.1", port)
+        with pytest.raises(ConfigError, match=rf"port {port} .*in use") as refused:
+            prepare(config_of(me, (me,), tmp_path))
+    assert refused.value.passing
+
+
+async def test_the_doors_that_open_later_are_checked_too(tmp_path: Path) -> None:
+    """HTTP port in use and a control socket of another HAD: both lines at once."""
+    (me,) = addresses(1)
+    sock = tmp_path / "c.sock"
+    with taken(socket.SOCK_STREAM) as port, socket.socket(socket.AF_UNIX) as other:
+        other.bind(str(sock))
+        other.listen()
+        config = replace(
+            config_of(me, (me,), tmp_path), http_address=("127.0.0.1", port), control_socket=sock
+        )
+        prepared = prepare(config)
+        member = Member(prepared, MemberDeps(lambda: None, Notifier({})))
+        with pytest.raises(PortError) as refused:
+            await member.start()
+        put_away(prepared)
+    assert "HAD_CONTROL_SOCKET" in str(refused.value)
+    assert f"HAD_HTTP_ADDRESS: 127.0.0.1:{port}: address already in use" in str(refused.value)
+
+
+async def test_a_socket_left_behind_is_replaced_and_closed_to_others(tmp_path: Path) -> None:
+    """A dead member's socket file is no obstacle; the new one has mode 0660."""
+    (me,) = addresses(1)
+    config = config_of(me, (me,), tmp_path)
+    with socket.socket(socket.AF_UNIX) as dead:
+        dead.bind(str(config.control_socket))
+    prepared = prepare(config)
+    member = Member(prepared, MemberDeps(lambda: None, Notifier({})))
+    await member.start()
+    assert os.stat(config.control_socket).st_mode & 0o777 == 0o660  # noqa: PTH116 - a socket
+    await member._server.stop(0)
+    member.datagrams.close()
+    if member._http is not None:
+        member._http.close()
+    put_away(prepared)
+
+
+def led_once(prepared: Prepared) -> Prepared:
+    """Others may rely on its list from now on."""
+    record = Record(term=Term(64), vote=prepared.rules.me, led=Term(64))
+    prepared.store.persist(record, lambda *_: None)
+    return prepared
+
+
+def test_the_list_in_force_outlives_the_configuration(tmp_path: Path) -> None:
+    """Another HAD_LIST in the file: the durable one stays; a reset takes it."""
+    old = addresses(3)
+    put_away(led_once(prepare(config_of(old[0], old, tmp_path))))
+    proposal = (old[0], *addresses(1))
+    config = config_of(old[0], proposal, tmp_path)
+    kept = prepare(config)
+    assert kept.rules.identity.members == tuple(a.name for a in old)
+    assert {a.name for a in kept.membership.addresses} == {a.name for a in old[1:]}
+    put_away(kept)
+    old_list, new_list, _ = reset(config)
+    assert old_list.members == tuple(a.name for a in old)
+    taken_over = prepare(config)
+    assert new_list == taken_over.membership.voters
+    assert taken_over.rules.identity.members == tuple(a.name for a in proposal)
+    put_away(taken_over)
+
+
+def test_a_member_that_the_list_in_force_does_not_know(tmp_path: Path) -> None:
+    """Its own entry is new: refused with the remedy, which need not be to stop the whole pool."""
+    first, second = addresses(2)
+    put_away(led_once(prepare(config_of(first, (first,), tmp_path))))
+    config = replace(config_of(second, (second,), tmp_path), state_dir=tmp_path / str(first.port))
+    with pytest.raises(ConfigError, match="write it as it is there, or .* stop this one, type"):
+        prepare(config)
+
+
+def test_where_to_listen() -> None:
+    """Our own address: there alone. A name, or an address behind a translation: everywhere."""
+    assert place_of(Address("127.0.0.1:1", "127.0.0.1", 1)) == Place("127.0.0.1", 1)
+    assert place_of(Address("cm1:1", "cm1", 1)) == Place(ANY, 1)
+    assert place_of(Address("192.0.2.7:1", "192.0.2.7", 1)) == Place(ANY, 1)
+    assert place_of(Address("localhost:1", "localhost", 1)).ip in ("127.0.0.1", "::1")
+
+
+def test_the_daemons_arguments() -> None:
+    """Those that `hadelect had` hands on; a supervisor of an older release says one more."""
+    line = "-p 51450 --config /x --set A=1 --set B=2 --member a:1 --reset-membership"
+    assert parse(line.split()) == Arguments(51450, Path("/x"), ("A=1", "B=2"), "a:1")
+    assert parse([]) == Arguments()
+
+
+@pytest.mark.parametrize("line", ["-p x", "-p 0", "-p 70000", "--what", "stray", "--config"])
+def test_other_arguments_are_refused(line: str) -> None:
+    """With a hint where to look."""
+    with pytest.raises(UsageError):
+        parse(line.split())
+
+
+def test_a_backup_from_before_the_pool_grew_leads_nothing(tmp_path: Path) -> None:
+    """It knows a pool of one: it would lead alone, beside the others."""
+    entries = addresses(3)
+    (one, *_) = entries
+    alone = config_of(one, (one,), tmp_path)
+    put_away(led_once(prepare(alone)))
+    LastWrite.path_for(alone.state_dir, member_key(alone)).unlink()  # As a reboot does.
+    grown = config_of(one, entries, tmp_path)
+    with pytest.raises(ConfigError, match="remembers .* as the only member, the file lists more"):
+        prepare(grown)
+    reset(grown)
+    put_away(prepare(grown))

@@ -1,0 +1,476 @@
+"""The store: what was said to be on disk is there after any crash, and damage is never a reset."""
+
+import contextlib
+import fcntl
+import os
+import queue
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from hadelect.core.effects import Record
+from hadelect.core.frozen import replace
+from hadelect.core.vocabulary import Name, Term
+from hadelect.state_dir import record_file
+from hadelect.state_dir.record_file import FILE, LastWrite, Memory, Store, StoreError, Voters
+from hadelect.supervisor import double_slot_file
+
+VOTERS = Voters((Name("cm1:51450"), Name("cm2:51450")), (Name("w:51450"),))
+RECORD = Record(serial=1, term=Term(64), vote=Name("cm1:51450"), clean=True)
+
+
+def write(store: Store, *records: Record) -> None:
+    """Returns when the last one is on disk."""
+    answers: queue.Queue[tuple[int, str]] = queue.Queue()
+    for record in records:
+        store.persist(record, lambda serial, failed: answers.put((serial, failed)))
+    assert [answers.get(timeout=60) for _ in records] == [(r.serial, "") for r in records]
+
+
+def reopened(directory: Path, voters: Voters = VOTERS) -> Store:
+    store = Store(directory, voters)
+    store.close(60)
+    return store
+
+
+def test_a_missing_file_is_a_blank_member(tmp_path: Path) -> None:
+    """A member without a file starts blank and remembers the list it started with."""
+    store = reopened(tmp_path / "not" / "there" / "yet")
+    assert store.found.record is None
+    assert store.voters == VOTERS
+
+
+def test_a_container_without_proc_sys(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It is said in one line what is missing, and what for."""
+
+    def boot_id() -> str:
+        return Path("/proc/sys/not/there").read_text()
+
+    monkeypatch.setattr(record_file, "boot_id", boot_id)
+    with pytest.raises(StoreError, match="/proc/sys/not/there: No such file .*let this container"):
+        Store(tmp_path, VOTERS)
+
+
+def test_what_was_written_is_found(tmp_path: Path) -> None:
+    """The newest of several records is what a restart finds."""
+    store = Store(tmp_path, VOTERS)
+    for serial in range(1, 6):
+        write(store, replace(RECORD, serial=serial))
+    store.close(60)
+    assert reopened(tmp_path).found.record == replace(RECORD, serial=5)
+
+
+def test_close_writes_what_is_queued(tmp_path: Path) -> None:
+    """A record that was queued before the end is on disk after it."""
+    store = Store(tmp_path, VOTERS)
+    for serial in range(1, 50):
+        store.persist(replace(RECORD, serial=serial), lambda _serial, _failed: None)
+    store.close(60)
+    found = reopened(tmp_path).found.record
+    assert found is not None
+    assert found.serial == 49
+
+
+def test_the_list_in_force_is_durable(tmp_path: Path) -> None:
+    """Another list in the configuration is a proposal; only a reset takes it."""
+    store = Store(tmp_path, VOTERS)
+    write(store, RECORD)
+    store.close(60)
+    other = Voters((Name("cm1:51450"), Name("cm9:51450")))
+    assert reopened(tmp_path, other).voters == VOTERS
+    store = Store(tmp_path, other, reset_voters=True)
+    store.close(60)
+    assert store.voters == other
+    assert store.found.record == RECORD
+    assert reopened(tmp_path).voters == other
+    assert reopened(tmp_path).found.record == replace(RECORD, started_without_record=True)
+
+
+# --- whether the record is the newest of this boot ------------------------------------------------
+
+
+def lived(directory: Path, *serials: int) -> bytes:
+    """A life that wrote these; what its file holds in the end."""
+    store = Store(directory, VOTERS)
+    write(store, *(replace(RECORD, serial=serial) for serial in serials))
+    store.close(60)
+    return (directory / FILE).read_bytes()
+
+
+def is_current(directory: Path, content: bytes | None = None) -> bool:
+    """Whether a start believes it, with this content of the file."""
+    if content is not None:
+        (directory / FILE).write_bytes(content)
+    return reopened(directory).current
+
+
+def test_an_older_copy_of_this_boot_is_recognised(tmp_path: Path) -> None:
+    """A restored backup holds promises that were replaced since: it is not current, until it has
+    been written anew; and then no copy of the time before is.
+    """
+    older = lived(tmp_path, 1, 2)
+    newer = lived(tmp_path, 3)
+    assert is_current(tmp_path)
+    assert not is_current(tmp_path, older)
+    assert not is_current(tmp_path, newer), "a life has begun without it"
+    (tmp_path / FILE).write_bytes(older)
+    lived(tmp_path, 9)
+    assert is_current(tmp_path)
+    assert not is_current(tmp_path, newer)
+    assert not is_current(tmp_path, older)
+
+
+def test_a_copy_in_a_new_directory_of_the_same_name(tmp_path: Path) -> None:
+    """The directory was removed and unpacked again, or a link was turned."""
+    state = tmp_path / "state"
+    older = lived(state, 1)
+    lived(state, 2)
+    state.rename(tmp_path / "kept")
+    state.mkdir()
+    assert not is_current(state, older)
+
+
+def test_two_directories_do_not_meet(tmp_path: Path) -> None:
+    """Each has a memory of its own; a copy that a second HAD starts on is none of it."""
+    content = lived(tmp_path / "a", 1)
+    (tmp_path / "b").mkdir()
+    assert not is_current(tmp_path / "b", content)
+    lived(tmp_path / "b", 2)
+    assert is_current(tmp_path / "a")
+
+
+def test_a_refusal_keeps_nothing_open(tmp_path: Path) -> None:
+    """Else the next try would be told that another HAD runs here."""
+    lived(tmp_path, 1)
+    (tmp_path / FILE).write_bytes(b"?" * 8192)
+    for _ in range(2):
+        with pytest.raises(StoreError, match="is damaged"):
+            Store(tmp_path, VOTERS)
+
+
+def test_a_member_that_goes_back_to_an_earlier_directory(tmp_path: Path) -> None:
+    """HAD_STATE_DIR was changed and changed back: what it promised meanwhile is elsewhere."""
+    for number, name in enumerate(("a", "b", "a")):
+        store = Store(tmp_path / name, VOTERS, "cm1 majority")
+        assert not store.current
+        write(store, replace(RECORD, term=Term(number)))
+        store.close(60)
+    store = Store(tmp_path / "a", VOTERS, "cm1 majority")
+    assert store.current
+    store.close(60)
+
+
+def test_a_life_in_mode_none_writes_no_memory_for_mode_majority(tmp_path: Path) -> None:
+    """It began with whatever it found, also a backup."""
+    for number, mode in enumerate(("majority", "none", "majority")):
+        store = Store(tmp_path, VOTERS, f"cm1 {mode}")
+        assert not store.current
+        write(store, replace(RECORD, term=Term(number)))
+        store.close(60)
+
+
+def test_a_record_of_another_boot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It is not current, whatever is left in memory."""
+    lived(tmp_path, 1)
+    monkeypatch.setattr(record_file, "boot_id", lambda: "another")
+    assert not is_current(tmp_path)
+
+
+def test_a_new_list_makes_no_old_record_current(tmp_path: Path) -> None:
+    """--reset-membership writes the record that it found: what that is worth stays as it was."""
+    other = Voters((Name("cm1:51450"), Name("cm9:51450")))
+    older = lived(tmp_path, 1)
+    lived(tmp_path, 2)
+    Store(tmp_path, other, reset_voters=True).close(60)
+    assert is_current(tmp_path)
+    (tmp_path / FILE).write_bytes(older)
+    Store(tmp_path, other, reset_voters=True).close(60)
+    assert not is_current(tmp_path)
+
+
+class Killed(BaseException):
+    """As by SIGKILL: nothing after it is done."""
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("steps", range(4))
+def test_killed_while_it_writes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, steps: int
+) -> None:
+    """Wherever it is killed, what is on disk is current; and a copy of the record before it is
+    only as long as nobody was told of the new one.
+    """
+    oldest = lived(tmp_path, 1)
+    before = lived(tmp_path, 2)
+    left, really = [steps], os.pwrite
+
+    def pwrite(fd: int, data: bytes, offset: int) -> int:
+        if not left[0]:
+            raise Killed
+        left[0] -= 1
+        return really(fd, data, offset)
+
+    store = Store(tmp_path, VOTERS)
+    told = False
+    with monkeypatch.context() as patched:
+        patched.setattr(os, "pwrite", pwrite)
+        with contextlib.suppress(Killed):
+            store._write(Memory(VOTERS, store._boot_id, replace(RECORD, serial=3)))
+            told = True
+    store.close(60)
+    assert told == (steps == 3), "memory, disk, memory"
+    assert is_current(tmp_path)
+    assert is_current(tmp_path, before) == (not told)
+    assert not is_current(tmp_path, oldest)
+
+
+def test_a_full_disk_makes_nothing_old(tmp_path: Path) -> None:
+    """What could not be written was said to nobody: the record before it is the newest."""
+    lived(tmp_path, 1)
+    store = Store(tmp_path, VOTERS)
+    answers: queue.Queue[tuple[int, str]] = queue.Queue()
+    good, store._fd = store._fd, os.open("/dev/full", os.O_RDWR)
+    store.persist(RECORD, lambda serial, failed: answers.put((serial, failed)))
+    assert answers.get(timeout=60)[1]
+    os.close(store._fd)
+    store._fd = good
+    store.close(60)
+    assert is_current(tmp_path)
+
+
+def memory_of(directory: Path) -> Path:
+    return LastWrite.path_for(directory)
+
+
+def test_without_a_word_in_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Removed, damaged, another user's, no such file system or one that is not in memory: the
+    record counts as older, and the member goes on as ever.
+    """
+    lived(tmp_path, 1)
+    memory_of(tmp_path).unlink()
+    assert not is_current(tmp_path)
+    lived(tmp_path, 2)
+    assert is_current(tmp_path)
+    memory_of(tmp_path).write_text("")
+    assert not is_current(tmp_path)
+    for place in ("/not/there", "/proc/self"):
+        monkeypatch.setattr(record_file, "IN_MEMORY", place)
+        lived(tmp_path, 3)
+        assert not is_current(tmp_path)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root: a file is given to another user")
+def test_another_users_word_is_not_believed(tmp_path: Path) -> None:
+    """Anybody may write to /dev/shm."""
+    lived(tmp_path, 1)
+    os.chown(memory_of(tmp_path), 65534, 65534)
+    assert not is_current(tmp_path)
+    lived(tmp_path, 2)
+    assert is_current(tmp_path)
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="needs root: a file is given to another user")
+@pytest.mark.parametrize("make", [os.mkdir, os.mkfifo])
+def test_what_a_user_puts_into_memory_changes_nothing(tmp_path: Path, monkeypatch, make) -> None:
+    """A pipe blocked the start for ever, and a directory cost the vote after each restart."""
+    with tempfile.TemporaryDirectory(dir=record_file.IN_MEMORY) as memory:
+        monkeypatch.setattr(record_file, "IN_MEMORY", memory)
+        make(memory_of(tmp_path))
+        os.chown(memory_of(tmp_path), 65534, 65534)
+        lived(tmp_path, 1)
+        assert is_current(tmp_path)
+
+
+def test_a_reader_of_the_directory_cannot_prevent_the_start(tmp_path: Path) -> None:
+    reader = os.open(tmp_path, os.O_RDONLY)
+    fcntl.flock(reader, fcntl.LOCK_EX)
+    lived(tmp_path, 1)
+    os.close(reader)
+
+
+def test_no_word_outlives_its_directory(tmp_path: Path) -> None:
+    """The next start anywhere removes it."""
+    lived(tmp_path / "a", 1)
+    shutil.rmtree(tmp_path / "a")
+    assert memory_of(tmp_path / "a").exists()
+    lived(tmp_path / "b", 1)
+    assert not memory_of(tmp_path / "a").exists()
+
+
+# --- damage --------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("torn", [0, 1])
+def test_a_torn_slot_leaves_the_other(tmp_path: Path, torn: int) -> None:
+    """One damaged slot: the other one holds, which is said; a clean stop is no longer believed."""
+    store = Store(tmp_path, VOTERS)
+    for serial in (1, 2):
+        write(store, replace(RECORD, serial=serial))
+    store.close(60)
+    damage(tmp_path / FILE, torn * double_slot_file.SLOT_BYTES + 60)
+    store = reopened(tmp_path)
+    assert store.found.record == replace(RECORD, serial=1 if torn == 0 else 2, clean=False)
+    assert f"one half of {tmp_path / FILE} was damaged" in store.warnings[0]
+    assert store.current == (torn == 1), "whether the newest record is left"
+
+
+def damage(path: Path, *offsets: int) -> None:
+    data = bytearray(path.read_bytes())
+    for offset in offsets:
+        data[offset] ^= 0xFF
+    path.write_bytes(data)
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        b"",
+        b"\0" * 2 * double_slot_file.SLOT_BYTES,
+        b"\xde\xad" * double_slot_file.SLOT_BYTES,
+        b"x" * 100,
+    ],
+    ids=["empty", "zeros", "garbage", "short"],
+)
+def test_a_damaged_file_is_refused_and_kept(tmp_path: Path, content: bytes) -> None:
+    """No whole slot: the start is refused with the path, and the file is not touched."""
+    (tmp_path / FILE).write_bytes(content)
+    with pytest.raises(StoreError, match=f"{FILE} is damaged"):
+        Store(tmp_path, VOTERS)
+    assert (tmp_path / FILE).read_bytes() == content
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        b"[]",
+        b"{}",
+        b'{"boot_id":"x","members":[],"witnesses":[],"record":{"term":"9"}}',
+        b'{"boot_id":"x","members":[1],"witnesses":[],"record":null}',
+        b"not json",
+    ],
+)
+def test_nonsense_under_a_good_checksum_is_refused(tmp_path: Path, body: bytes) -> None:
+    """A slot that is whole but does not hold a record is damage, too."""
+    block = double_slot_file.pack(double_slot_file.Slot(7, body))
+    (tmp_path / FILE).write_bytes(bytes(double_slot_file.SLOT_BYTES) + block)
+    with pytest.raises(StoreError, match="is damaged"):
+        Store(tmp_path, VOTERS)
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("field", ["term", "led", "promised_term"])
+@pytest.mark.parametrize("value", [-1, 2**53 + 1, 2**63 - 1, 2**64])
+def test_a_term_that_no_peer_could_read_is_damage(tmp_path: Path, field: str, value: int) -> None:
+    """A member that went on from it would be refused by all the others, for ever."""
+    highest = replace(RECORD, **{field: Term(2**53)})  # type: ignore[arg-type]
+    store = Store(tmp_path, VOTERS)
+    write(store, highest)
+    store.close(60)
+    assert reopened(tmp_path).found.record == highest
+    store = Store(tmp_path, VOTERS)
+    write(store, replace(RECORD, **{field: Term(value)}))  # type: ignore[arg-type]
+    store.close(60)
+    with pytest.raises(StoreError, match=f"is damaged .{field} is {value}, .* remove the file"):
+        Store(tmp_path, VOTERS)
+
+
+def test_one_state_directory_one_member(tmp_path: Path) -> None:
+    """A second daemon on the same directory is refused with the remedy."""
+    first = Store(tmp_path, VOTERS)
+    with pytest.raises(StoreError, match="used by another HAD"):
+        Store(tmp_path, VOTERS)
+    first.close(60)
+
+
+def test_one_member_begins_in_a_new_directory(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A second one starts while the first makes the file: it must not make another."""
+    replaced = os.replace
+
+    def replace_later(old: str, new: str) -> None:
+        monkeypatch.setattr(os, "replace", replaced)
+        with pytest.raises(StoreError, match="used by another HAD"):
+            Store(tmp_path, VOTERS)
+        replaced(old, new)
+
+    monkeypatch.setattr(os, "replace", replace_later)
+    Store(tmp_path, VOTERS).close(60)
+
+
+@pytest.mark.parametrize("directory", ["/proc/hadelect", "/etc/passwd/state"])
+def test_a_directory_that_cannot_be_written_is_refused(directory: str) -> None:
+    """The path and the remedy are in the one line."""
+    with pytest.raises(StoreError, match=directory):
+        Store(Path(directory), VOTERS)
+
+
+def test_a_list_too_long_is_refused(tmp_path: Path) -> None:
+    """More names than a slot can hold: said at the start, not at the first write."""
+    names = tuple(Name("x" * 200 + f"{n}:1") for n in range(60))
+    with pytest.raises(StoreError, match="HAD_LIST"):
+        Store(tmp_path, Voters(names))
+
+
+def test_a_full_disk_is_said_and_a_later_success_too(tmp_path: Path) -> None:
+    """A failed write is told with its reason; the next good one replaces nothing newer."""
+    store = Store(tmp_path, VOTERS)
+    answers: queue.Queue[tuple[int, str]] = queue.Queue()
+    good, store._fd = store._fd, os.open("/dev/full", os.O_RDWR)
+    store.persist(RECORD, lambda serial, failed: answers.put((serial, failed)))
+    serial, failed = answers.get(timeout=60)
+    assert serial == 1
+    assert FILE in failed
+    store._fd = good
+    write(store, replace(RECORD, serial=2))
+    store.close(60)
+    assert reopened(tmp_path).found.record == replace(RECORD, serial=2)
+
+
+def test_a_write_has_happened_once_it_is_synced() -> None:
+    """What takes every byte and cannot sync (/dev/null) has written nothing."""
+    fd = os.open("/dev/null", os.O_RDWR)
+    try:
+        with pytest.raises(OSError, match="Invalid argument"):
+            double_slot_file.write(fd, double_slot_file.Slot(1, b"content"))
+    finally:
+        os.close(fd)
+
+
+WRITER = """
+import sys
+from dataclasses import replace
+from pathlib import Path
+from hadelect.core.effects import Record
+from hadelect.state_dir.record_file import Store, Voters
+store = Store(Path(sys.argv[1]), Voters(("a:1", "b:1")))
+def told(serial, failed):
+    print(serial, failed, flush=True)
+    store.persist(Record(serial=serial + 1), told)
+store.persist(Record(serial=1), told)
+sys.stdin.read()
+"""
+
+
+@pytest.mark.parametrize("writes", [1, 2, 7, 40])
+def test_kill_9_between_slots_loses_nothing_that_was_said(tmp_path: Path, writes: int) -> None:
+    """After SIGKILL in the middle of writing, the newest record is not older than the last ack."""
+    with subprocess.Popen(
+        [sys.executable, "-c", WRITER, str(tmp_path)],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+    ) as writer:
+        assert writer.stdout is not None
+        for _ in range(writes):
+            writer.stdout.readline()
+        writer.kill()
+        acked = [writes, *(int(line.split()[0]) for line in writer.stdout if line.endswith("\n"))]
+    store = reopened(tmp_path)
+    assert store.found.record is not None
+    assert store.found.record.serial >= acked[-1]
+    assert store.current

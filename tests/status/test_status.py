@@ -1,0 +1,475 @@
+"""The pool as one member sees it, in a reply, in JSON and as a page."""
+
+import pytest
+
+from hadelect.core.frozen import replace
+from hadelect.core.member import boot
+from hadelect.core.membership.pool_config import settings_of
+from hadelect.core.messages import Controllee, PeerState
+from hadelect.core.replication.events import UNKNOWN_MS
+from hadelect.core.replication.versions import Replica, Version
+from hadelect.core.state import Check, State
+from hadelect.core.vocabulary import (
+    ActionKind,
+    Arbitration,
+    ControlleeState,
+    Hold,
+    Identity,
+    Millis,
+    Name,
+    Role,
+    Rules,
+    Term,
+)
+from hadelect.faults.fault import Severity
+from hadelect.faults.health import Verdict, judge_pool
+from hadelect.faults.notices import hold_warning
+from hadelect.had.telemetry.metrics import Metrics
+from hadelect.pb.control_pb2 import Notice
+from hadelect.status.explanation import explain_reply
+from hadelect.status.pages import line_of, page
+from hadelect.status.reply import Facts, status_of
+from hadelect.status.status_json import status_dict
+from tests.core.member import with_peer
+from tests.core.test_commands import DONE, FAILED, checked, probe
+from tests.faults import pools
+
+A, B, C = (Name(f"cm{number}:1") for number in (1, 2, 3))
+RULES = Rules(
+    B, Identity("pool", (A, B), (C,), Arbitration.MAJORITY, "NEGOTIATOR"), use_primary=True
+)
+FACTS = Facts(
+    RULES,
+    "0.1.0",
+    "c0ffee",
+    settings_of(RULES),
+    (Notice(name="config_warning", text="a warning of the configuration"),),
+)
+NOW = Millis(100_000)
+LEADS = PeerState(
+    role=Role.LEADER,
+    term=Term(64),
+    leader=A,
+    leader_heard_ms=Millis(0),
+    known_term=Term(64),
+    never_saw_leader=False,
+    vote_embargoed=False,
+    fit=True,
+    unfit_because="",
+    drained=False,
+    hears=(B,),
+    controllee=Controllee("NEGOTIATOR", ControlleeState.RUNNING, 4711, "2026-01-01T00:00:00Z", 2),
+)
+
+
+def follower() -> State:
+    """cm2: follows cm1, which it heard 200 ms ago; never heard the witness."""
+    state = boot(RULES, None, False, Millis(50_000)).state
+    heard = replace(state.peer(A), heard_at=Millis(NOW - 200), peer_state=LEADS, version="0.2.0")
+    return replace(
+        with_peer(state, heard),
+        role=Role.PASSIVE,
+        term=Term(64),
+        leader=A,
+        heard_at=Millis(NOW - 200),
+        patience_until=Millis(NOW + 2800),
+    )
+
+
+def test_the_json_of_the_interface() -> None:
+    """Names and nesting as users' scripts expect them."""
+    told = status_dict(status_of(FACTS, {A: "0ther"}, follower(), NOW))
+    assert (told["pool"], told["leader"], told["term"]) == ("pool", A, 64)
+    assert (told["arbitration"], told["paused"], told["answered_by"]) == ("majority", None, B)
+    assert told["faults"] == list(judge_pool(status_of(FACTS, {}, follower(), NOW)).faults) != []
+    leader, own, witness = told["members"]
+    assert leader == {
+        "member": A,
+        "priority": 1,
+        "primary": True,
+        "role": "LEADER",
+        "reachable": True,
+        "fit": True,
+        "unfit_because": "",
+        "drained": False,
+        "drained_because": "",
+        "unready_because": "",
+        "faults": [],
+        "unfit_name": "",
+        "unready_name": "",
+        "fault_names": [],
+        "lacks_votes_of": [],
+        "too_few_voters": False,
+        "mute": False,
+        "term": 64,
+        "leader": A,
+        "last_heard_seconds": 0.2,
+        "hears": [B],
+        "version": "0.2.0",
+        "config_digest": "0ther",
+        "witness": False,
+        "proved_at": None,
+        "controllee": {
+            "name": "NEGOTIATOR",
+            "state": "running",
+            "pid": 4711,
+            "since": "2026-01-01T00:00:00Z",
+            "restarts": 2,
+            "check": None,
+        },
+        "replica": None,
+    }
+    assert (own["role"], own["reachable"], own["controllee"]["state"]) == (
+        "PASSIVE",
+        True,
+        "stopped",
+    )
+    assert (witness["witness"], witness["priority"], witness["role"]) == (True, None, "UNREACHABLE")
+    assert (witness["reachable"], witness["last_heard_seconds"]) == (False, None)
+
+
+def test_nobody_claims_that_a_silent_member_runs_a_controllee() -> None:
+    """What it said last is no news: not that it leads, not that it is fit, not its pid."""
+    (silent, *_) = status_dict(status_of(FACTS, {}, follower(), Millis(NOW + 9000)))["members"]
+    assert (silent["role"], silent["term"]) == ("UNREACHABLE", 64)
+    assert (silent["fit"], silent["hears"], silent["leader"]) == (False, [], None)
+    assert {silent["controllee"][key] for key in ("state", "pid", "since")} == {None}
+
+
+@pytest.mark.parametrize(
+    ("check", "told"),
+    [
+        (Check(), "none"),
+        (Check(due=NOW), "unknown"),
+        (Check(id=7), "unknown"),
+        (Check(due=NOW, passed=True), "passing"),
+        (Check(due=NOW, passed=True, because="cannot run it"), "unknown"),
+        (Check(due=NOW, failures=2, because="exit code 1"), "failing"),
+    ],
+)
+def test_the_probe_of_the_member_that_answers(check: Check, told: str) -> None:
+    """Its state, failures in a row and last word; without a probe: none."""
+    facts = replace(FACTS, rules=replace(RULES, actions=(ActionKind.CHECK,)))
+    state = replace(follower(), check=check)
+    own = status_dict(status_of(facts, {}, state, NOW))["members"][1]["controllee"]["check"]
+    assert own == {"state": told, "failures": check.failures, "because": check.because}
+    own = status_dict(status_of(FACTS, {}, state, NOW))["members"][1]["controllee"]["check"]
+    assert own["state"] == "none"
+
+
+def test_what_differs_is_a_warning() -> None:
+    """Configuration, version, refusals, and those of our own configuration."""
+    state = follower()
+    state = with_peer(state, replace(state.peer(C), refused_because="HAD_POOL is 'x' here"))
+    warnings = status_of(FACTS, {A: "0ther"}, state, NOW).warnings
+    assert list(warnings) == [
+        "a warning of the configuration",
+        (
+            "cm2:1 (c0ffee) has another configuration than cm1:1 (0ther):"
+            " compare what `hadelect check config --format json` says on them"
+        ),
+        "cm1:1 runs version 0.2.0, this member 0.1.0",
+        "refuses cm3:1: HAD_POOL is 'x' here",
+    ]
+
+
+@pytest.mark.parametrize(("ages", "warned"), [((), False), ((9,), False), ((9, 40), True)])
+def test_a_scheduler_that_ends_again_and_again(ages: tuple[int, ...], warned: bool) -> None:
+    """It runs whenever one looks: a warning says that it ended, and where the reason is."""
+    exits = tuple(Millis(NOW - 1000 * age) for age in ages)
+    state = replace(follower(), role=Role.LEADER, leader=B, exits=exits)
+    words = f"NEGOTIATOR ended 2 times within 300 s: `hadelect history --member {B}` says why"
+    assert (words in status_of(FACTS, {}, state, NOW).warnings) is warned
+
+
+def test_a_peer_not_heard_for_a_lease_is_unreachable() -> None:
+    """Whatever it said last; the page says since when."""
+    later = Millis(NOW + 3000)
+    reply = status_of(FACTS, {}, follower(), later)
+    assert reply.members[0].role == "UNREACHABLE"
+    assert reply.leader == ""
+    assert "cm1:1  UNREACHABLE, last heard 3.2 s ago" in page(reply)
+    assert "cm3:1  UNREACHABLE, never heard" in page(reply)
+    assert line_of(reply).startswith("leader (none), term 64; cm1:1 UNREACHABLE, cm2:1 PASSIVE")
+
+
+def test_two_leaders_are_two() -> None:
+    """Nothing is bent to agree: both are named."""
+    state = follower()
+    also = replace(LEADS, leader=C)
+    state = with_peer(state, replace(state.peer(C), heard_at=NOW, peer_state=also))
+    warnings = status_of(FACTS, {}, state, NOW).warnings
+    assert "2 members say that they lead: cm1:1, cm3:1" in warnings
+
+
+def test_nobody_fit_is_said() -> None:
+    """No leader, and none to be expected."""
+    state = boot(RULES, None, False, NOW).state
+    warnings = status_of(FACTS, {}, state, NOW).warnings
+    assert "no leader: no member that is reachable is fit and undrained" in warnings
+    state = with_peer(state, replace(state.peer(A), refused_because="HAD_POOL is 'x' here"))
+    assert not any("no leader" in text for text in status_of(FACTS, {}, state, NOW).warnings)
+
+
+OWN = Replica(Version(Term(64), 5, "ab"), Version(Term(64), 6, "cd"), ready=True, lag_ms=NOW)
+THEIRS = Replica(Version(Term(64), 5, "ef"), None, ready=True)
+
+
+def replicating(own: Replica, theirs: Replica | None) -> State:
+    state = replace(follower(), replica=own, replica_at=NOW, now=NOW)
+    return with_peer(state, replace(state.peer(A), peer_state=replace(LEADS, replica=theirs)))
+
+
+def test_copies_of_the_state() -> None:
+    """Each member's own word of its copy; null where there is none."""
+    state = replicating(OWN, THEIRS)
+    told = status_dict(status_of(FACTS, {}, state, NOW))["members"]
+    assert told[1]["replica"] == {
+        "version": "64.5",
+        "lag_seconds": 100.0,
+        "digest": "ab",
+        "known": "64.6",
+        "ready": True,
+        "problem": "",
+        "unreachable": [],
+        "warnings": [],
+        "problem_name": "",
+        "warning_names": [],
+        "unreachable_because": [],
+        "needs_consent": False,
+        "fetched_percent": None,
+    }
+    later = status_dict(status_of(FACTS, {}, state, Millis(NOW + 500)))["members"]
+    assert later[1]["replica"]["lag_seconds"] == 100.5
+    assert told[0]["replica"]["known"] is None
+    assert told[2]["replica"] is None
+    lines = page(status_of(FACTS, {}, state, NOW))
+    assert "stopped, copy 64.5, 100.0 s behind" in lines
+    assert "no copy yet" in page(status_of(FACTS, {}, replicating(Replica(), None), NOW))
+
+
+def test_copies_that_want_an_operator() -> None:
+    """One that is too old, two of one version that differ, a leader that copies nothing."""
+    facts = replace(FACTS, rules=replace(RULES, max_lag_ms=Millis(99_000)))
+    assert list(status_of(facts, {}, replicating(OWN, THEIRS), NOW).warnings)[-2:] == [
+        (
+            f"{B}'s copy is 100 s behind, which is too much for REPLICATION_MAX_LAG, so it could"
+            " not take over; if no transfer is under way, see"
+            " `journalctl -u hadelect-replication` there"
+        ),
+        f"{A} and {B} hold different states 64.5: `hadelect state list` on both",
+    ]
+    alone = replace(replicating(replace(THEIRS, problem="no answer"), None), role=Role.LEADER)
+    told = status_of(facts, {}, alone, NOW).warnings
+    assert f"the changes of the leader {B} reach no standby: no answer" in told
+    for own in (OWN, None):  # Every other member says so, a witness, too.
+        follows = replicating(OWN, replace(THEIRS, problem="no answer"))
+        view = status_of(facts, {}, replace(follows, replica=own), NOW)
+        said = f"the changes of the leader {A} reach no standby: no answer"
+        assert said in view.warnings
+        assert said in judge_pool(view).faults
+
+
+def test_replication_daemons_that_cannot_talk() -> None:
+    """One warning for each pair, whichever of the two says it, and the pool is not well. A member
+    that is gone altogether is another matter.
+    """
+    lost = {name: replace(OWN, unreachable=((name, "no answer"),)) for name in (A, B, C)}
+    for own, theirs in ((lost[A], THEIRS), (OWN, lost[B]), (lost[A], lost[B])):
+        view = status_of(FACTS, {}, replicating(own, theirs), NOW)
+        told = [warning for warning in view.warnings if "cannot talk" in warning]
+        assert told == [f"the replication daemons of {A} and {B} cannot talk: no answer"]
+        assert judge_pool(view).faults.count(told[0]) == 1
+    view = status_of(FACTS, {}, replicating(lost[C], lost[C]), NOW)
+    assert not [warning for warning in view.warnings if "cannot talk" in warning]
+    assert not [fault for fault in judge_pool(view).faults if "cannot talk" in fault]
+
+
+def test_the_banner_has_kinds_and_causes() -> None:
+    """A warning that gives the cause of a fault stands in the banner, and not below it."""
+    own = replace(OWN, unreachable=((A, "cut"),))
+    view = status_of(FACTS, {}, replicating(own, replace(THEIRS, problem="no answer")), NOW)
+    told = status_dict(view)["page"]
+    last = told["banner"][-3:-1]
+    assert [(line["kind"], line["member"]) for line in last] == [
+        ("unnamed", A),
+        ("replication_cut", A),
+    ]
+    for line in last:
+        assert line["text"] not in told["below"]["warnings"]
+        assert line["text"] in told["below_stale"]["warnings"]
+    assert "no answer" in told["below"]["quoted"]
+
+
+def test_a_drain_hides_no_other_fault() -> None:
+    """`undrain` does not make a head node ready, and does not give it its vote."""
+    view = status_of(FACTS, {}, follower(), NOW)
+    own = view.members[1]
+    own.drained, own.fit, own.mute, own.unready_because = True, True, True, "no address"
+    assert judge_pool(view).faults[:3] == (
+        f"{B} is drained; `hadelect undrain {B}` ends this",
+        f"{B} is not ready yet: no address",
+        f"{B} has just started: its vote does not count yet",
+    )
+
+
+def test_another_configuration_is_said_once() -> None:
+    """The member that differs names itself, as the others do."""
+    state = follower()
+    state = with_peer(state, replace(state.peer(C), heard_at=NOW))
+    warnings = status_of(FACTS, {A: "0ther", C: "0ther"}, state, NOW).warnings
+    (said,) = (text for text in warnings if "another configuration" in text)
+    assert said.startswith(f"{B} (c0ffee) has another configuration than {A}, {C} (0ther)")
+
+
+def test_probes_that_fail_within_the_start_grace() -> None:
+    """They do not count, and a warning shows them until one passes."""
+    member = checked(start_grace_ms=Millis(5000))
+
+    def warned() -> bool:
+        view = status_of(replace(FACTS, rules=member.rules), {}, member.state, member.now)
+        return any("has passed yet" in text for text in view.warnings)
+
+    assert not warned()
+    probe(member, FAILED)
+    assert warned()
+    probe(member, DONE)
+    assert not warned()
+
+
+def test_the_text_page_gives_advice() -> None:
+    """That of `hadelect status`, below all other lines."""
+    lines = page(status_of(FACTS, {}, follower(), Millis(NOW + 9000))).splitlines()
+    advice = next(line for line in lines if line.startswith("what to do: start the members"))
+    assert lines.index(advice) > lines.index(f"warning: {FACTS.notices[0].text} [config_warning]")
+
+
+def test_a_machine_that_is_no_member_does_not_judge_the_pool() -> None:
+    """It hears nobody: that does not mean that nobody leads."""
+    facts = replace(FACTS, rules=replace(RULES, me=Name("cm4:1")))
+    text = page(status_of(facts, {}, boot(facts.rules, None, False, NOW).state, NOW))
+    assert "no leader" not in text.lower()
+
+
+def test_explain_has_the_number_of_status() -> None:
+    """How many more failures the pool survives."""
+    last = explain_reply(RULES, follower(), B, NOW).lines[-1]
+    assert last.text == f"promise: {status_of(FACTS, {}, follower(), NOW).promise}"
+
+
+def test_a_timed_pause_whose_holder_is_silent() -> None:
+    """Both ways out are named: to wait a fifth longer, or to vouch for its death."""
+    hold = Hold(A, is_pause=True, because="upgrade (alice)", since=0, until=3000)
+    facts = replace(FACTS, rules=replace(RULES, hold=hold))
+    (said,) = hold_warning(status_of(facts, {}, follower(), Millis(NOW + 9000)))
+    assert "it ends by itself, not before 1970-01-01T01:00:00Z" in said
+    assert f"`hadelect resume --lost {A}`" in said
+
+
+PAUSE = Hold(A, is_pause=True, because="upgrade (alice)", since=0, until=0)
+PAUSED = replace(FACTS, rules=replace(RULES, hold=PAUSE))
+
+
+def test_the_safe_way_comes_first_for_a_silent_holder() -> None:
+    """And it is the last line: the others are not unfit."""
+    said = status_of(PAUSED, {}, follower(), Millis(NOW + 9000)).warnings[-1]
+    steps = [f"{A} does not answer", "start hadelect there", "switch it off", "--lost"]
+    assert sorted(steps, key=said.index) == steps
+
+
+def test_a_holder_that_answers_is_not_lost() -> None:
+    """It has just started, say."""
+    (said,) = hold_warning(status_of(PAUSED, {}, replace(follower(), leader=None), NOW))
+    assert said.endswith(f"`hadelect explain {A}` says why")
+
+
+def test_the_page_does_not_repeat_a_pause() -> None:
+    """The promise and the warning say it."""
+    reply = status_of(PAUSED, {}, follower(), NOW)
+    assert page(reply, [f"- promise: {reply.promise}"]).count("keeps the scheduler") == 2
+
+
+def test_advice_for_the_last_fit_member_in_a_crash_loop() -> None:
+    """It does not give up, and an operator can shorten the wait."""
+    reply = status_of(FACTS, {}, follower(), NOW)
+    reply.members[0].controllee.state = "stopped"
+    reply.members[1].fit = False
+    fault = judge_pool(reply).faults[0]
+    assert "it is tried again" in fault
+    assert f"`hadelect retry {A}`" in fault
+
+
+def test_a_warning_about_a_copy_degrades_the_pool_while_its_member_lives() -> None:
+    """Our own and a peer's are named with the member. Both members stay fit."""
+    ours, theirs = Replica(warnings=("ours: mend it",)), Replica(warnings=("theirs: mend it",))
+    state = replicating(ours, theirs)
+    reply = status_of(FACTS, {}, state, NOW)
+    assert judge_pool(reply).faults[-2:] == (f"{A}: theirs: mend it", f"{B}: ours: mend it")
+    assert f"degraded: {A}: theirs: mend it" in page(reply)
+    assert status_dict(reply)["members"][0]["replica"]["warnings"] == ["theirs: mend it"]
+    unwarned = status_of(FACTS, {}, replicating(Replica(), Replica()), NOW)
+    assert [row.fit for row in reply.members] == [row.fit for row in unwarned.members]
+    assert "theirs" not in page(status_of(FACTS, {}, state, Millis(NOW + 3000)))
+
+
+def lags(state: State, after_ms: int) -> list[float]:
+    rows = status_of(FACTS, {}, state, Millis(NOW + after_ms)).members
+    return [row.replica.lag_seconds for row in rows[1:]]
+
+
+def test_equal_copies_show_0_while_their_reports_are_fresh() -> None:
+    """A peer that went silent ages, and so does our own copy when its daemon is silent."""
+    equal = replace(LEADS, role=Role.PASSIVE, replica=THEIRS, longest_lease_ms=Millis(3000))
+    state = replicating(THEIRS, THEIRS)
+    state = with_peer(
+        state, replace(state.peer(C), heard_at=NOW, copy_reported_at=NOW, peer_state=equal)
+    )
+    assert lags(state, 1000) == [0, 0]
+    assert lags(state, 2000) == [0, 2]
+    assert lags(replace(state, replica=replace(THEIRS, problem="no answer")), 1000) == [1, 0]
+
+
+@pytest.mark.parametrize(
+    ("version", "said"), [(None, "has no copy of the state"), (OWN.version, "lag unknown")]
+)
+def test_no_copy_is_a_year_behind(version: Version | None, said: str) -> None:
+    """Not on the page, in a warning or in an explanation. JSON keeps the number."""
+    state = replicating(Replica(version, lag_ms=UNKNOWN_MS), THEIRS)
+    reply = status_of(FACTS, {}, state, NOW)
+    text = page(reply, [line.text for line in explain_reply(RULES, state, B, NOW).lines])
+    assert said in text
+    assert "behind" not in text
+    assert status_dict(reply)["members"][1]["replica"]["lag_seconds"] == UNKNOWN_MS / 1000
+
+
+CURRENT = Replica(OWN.version, ready=True)
+
+
+@pytest.mark.parametrize("me", [A, B, C])
+@pytest.mark.parametrize(
+    ("copy", "said"),
+    [
+        (CURRENT, ""),
+        (replace(CURRENT, ready=False, lag_ms=Millis(290_000)), ""),
+        (replace(CURRENT, lag_ms=Millis(299_000), needs_consent=False), "299 s behind"),
+        (replace(CURRENT, lag_ms=Millis(RULES.max_lag_ms + 1000)), "301 s behind"),
+        (replace(CURRENT, lag_ms=UNKNOWN_MS), "is unknown"),
+        (Replica(lag_ms=UNKNOWN_MS, needs_consent=False), ""),
+        (replace(CURRENT, lag_ms=Millis(298_000), needs_consent=True), "298 s behind"),
+        (Replica(lag_ms=UNKNOWN_MS), "has no copy"),
+    ],
+)
+def test_a_standby_that_would_not_start_degrades_the_pool(
+    me: Name, copy: Replica, said: str
+) -> None:
+    """Every member says so, in the status, on the page and in the metrics."""
+    facts, state = pools.pool(me, cm2={"replica": copy})
+    view = status_of(facts, {}, state, NOW)
+    health, shown = judge_pool(view), status_dict(view)["page"]
+    assert health.code == (Verdict.DEGRADED if said else Verdict.OK)
+    assert [said in text for text in health.faults] == [True] * bool(said)
+    assert [line["text"] for line in shown["banner"]] == list(map(str, health.degrading))
+    assert health.of(Severity.WARNING) == shown["below"]["warnings"] == []
+    assert view.failures_left == (0 if said else 1)
+    metrics = Metrics().text(facts.rules, state, NOW).decode()
+    assert f"hadelect_redundancy {view.failures_left}.0" in metrics
