@@ -27,17 +27,13 @@ from hadelect.setup.certificates import Identity
 FORMAT = 3
 OLD_FORMAT = 1  # Release 0.3.0 reads only this format, which has no place for the pool's name.
 BEGIN, END = "hadelect-begin", "hadelect-end"
-LINE = 64  # Each line has so many characters of base64.
+LINE = 64  # The number of base64 characters in a line.
 PEMS = ("cert", "key", "ca")
 CHECKSUM_BYTES = 32
 
 
 class Purpose(Enum):
-    """A Purpose says why a machine gets a file for `hadelect init --from`.
-
-    The machine is a member of a new pool, a member of a running pool, a member yet to be added, or
-    only a client.
-    """
+    """Why a machine gets a carried file."""
 
     FOUNDER = "founder"  # The machine is a head node or a witness of a new pool.
     MEMBER = "member"  # The machine is a member of a pool that runs already.
@@ -47,21 +43,16 @@ class Purpose(Enum):
 
 @dataclass(frozen=True, slots=True)
 class CarriedFile:
-    """A CarriedFile is the content of the file that `hadelect init --from FILE` installs on `host`.
-
-    It has the text of hadelect.conf, that machine's certificate and key, and the pool's authority.
-    """
+    """The content of the file that `hadelect init --from FILE` installs on `host`."""
 
     host: str
     purpose: Purpose
-    conf: str  # `conf` is the text of hadelect.conf.
+    conf: str  # The text of hadelect.conf.
     identity: Identity
     pool_name: str = field(default_factory=chosen)
 
     def packed(self) -> bytes:
-        """Return the bytes of the file in the newest format. Raises SetupError if it is too
-        large.
-        """
+        """Return the file in the newest format. Raises SetupError if it is too large."""
         content = json.dumps(self._body(FORMAT) | {"pool_name": self.pool_name}).encode()
         text = base64.b64encode(hashlib.sha256(content).digest() + content).decode()
         lines = [text[start : start + LINE] for start in range(0, len(text), LINE)]
@@ -69,7 +60,7 @@ class CarriedFile:
         return _as_file({"format": FORMAT, "note": note, "content": [BEGIN, *lines, END]})
 
     def packed_for_old_release(self) -> bytes:
-        """Return the bytes of the file in format 1, which hadelect 0.3.0 can read.
+        """Return the file in OLD_FORMAT, which hadelect 0.3.0 can read.
 
         That release ignores the checksum, and later releases verify it. Raises SetupError if the
         pool has a name from --pool-name, or if the file is too large.
@@ -97,17 +88,11 @@ def _checksum_of(body: dict[str, Any]) -> str:
 
 
 class _Damaged(Exception):
-    """A _Damaged error means that a file for `init --from` cannot be understood. Its text gives the
-    cause.
-    """
+    """A carried file cannot be understood. The text gives the cause."""
 
 
 def read_carried_file(path: Path) -> CarriedFile:
-    """Read and verify the file at `path`, which gives this machine its hadelect.conf and
-    certificates.
-
-    Raises SetupError if the file cannot be read, is damaged, or is from a newer release.
-    """
+    """Raise SetupError if the file cannot be read, is damaged, or is from a newer release."""
     try:
         text = read_file(path)
     except OSError as error:
@@ -144,10 +129,7 @@ def _body_of(text: str) -> dict[str, Any]:
 
 
 def _between_marks(text: str) -> str:
-    """Decode and return the base64 between the marks BEGIN and END of a file for `init --from`.
-
-    The checksum at its start is verified and removed. Raises _Damaged.
-    """
+    """Decode the base64 between the marks, and verify and remove its checksum. Raises _Damaged."""
     if text.count(BEGIN) > 1:
         raise _Damaged("it holds more than one carried file")
     _, begin, rest = text.partition(BEGIN)
@@ -165,7 +147,7 @@ def _between_marks(text: str) -> str:
 
 
 def _object_in(text: str) -> dict[str, Any] | None:
-    """Parse the text as a JSON object that has a format number. Return None if it is not one."""
+    """Return None unless the text is a JSON object that has a format number."""
     try:
         body = json.loads(text)
     except (ValueError, RecursionError):
@@ -174,7 +156,7 @@ def _object_in(text: str) -> dict[str, Any] | None:
 
 
 def _carried_file_of(body: dict[str, Any]) -> CarriedFile:
-    """Check each part of this JSON object, and return it as a CarriedFile. Raises _Damaged."""
+    """Raise _Damaged if a part of `body` is invalid."""
     checksum = body.pop("sha256", None)
     if not all(isinstance(value, str | int) for value in body.values()):
         raise _Damaged("it has a part that is no text")
@@ -192,9 +174,7 @@ def _carried_file_of(body: dict[str, Any]) -> CarriedFile:
 
 
 def _text_of(body: dict[str, Any], name: str, encoding: str) -> str:
-    """Return the text `body[name]`. Raises _Damaged if it is missing, or does not fit
-    `encoding`.
-    """
+    """Return the text `body[name]`. Raises _Damaged if it is missing or does not fit `encoding`."""
     text = body.get(name)
     if not isinstance(text, str):
         raise _Damaged(f'its part "{name}" is missing')

@@ -37,9 +37,7 @@ Key = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """An Identity is one machine's certificate, private key and trusted authorities, each as
-    PEM.
-    """
+    """One machine's certificate, private key and trusted authorities, each as PEM."""
 
     cert: bytes
     key: bytes
@@ -58,8 +56,7 @@ class Identity:
             return False
 
     def require_usable(self, hosts: Sequence[str]) -> None:
-        """Raise SetupError unless a member with these host names could start with this identity
-        now.
+        """Raise SetupError unless a member with these names could start with this identity now.
 
         `hosts` is empty for a client, whose name nobody checks.
         """
@@ -85,12 +82,11 @@ class Identity:
 
 @dataclass(frozen=True, slots=True)
 class Authority:
-    """An Authority is the certificate and the private key with which a pool signs certificates."""
+    """The certificate and the private key with which a pool signs certificates."""
 
     cert: x509.Certificate
     key: Key
-    # `trusted` is the content for HAD_TLS_CA: this certificate, and perhaps other authorities.
-    trusted: bytes
+    trusted: bytes  # The content for HAD_TLS_CA: this certificate, and perhaps other authorities.
 
     @classmethod
     def new(cls, pool: str) -> Self:
@@ -150,7 +146,7 @@ class Authority:
 
 
 def certificates_in(pem: bytes) -> list[x509.Certificate]:
-    """Return the certificates in this PEM text. Raises SetupError if there is none."""
+    """Raise SetupError if the text has no certificate."""
     try:
         return x509.load_pem_x509_certificates(pem)
     except (ValueError, x509.InvalidVersion):
@@ -160,7 +156,7 @@ def certificates_in(pem: bytes) -> list[x509.Certificate]:
 
 
 def certificates_at(path: Path) -> list[x509.Certificate]:
-    """Return the certificates in this file. Raises SetupError if it is missing or has none."""
+    """Raise SetupError if the file is missing or has no certificate."""
     content = content_of(path)
     if content is None:
         raise SetupError(f"{path} does not exist; `{HADELECT} check config` says more")
@@ -171,10 +167,7 @@ def certificates_at(path: Path) -> list[x509.Certificate]:
 
 
 def certificate_if_any(path: Path) -> x509.Certificate | None:
-    """Return the first certificate in this file, or None if the file is missing or damaged.
-
-    No error is raised, because it must be possible to replace a damaged certificate.
-    """
+    """Return None for a missing or damaged file, so that such a file can be replaced."""
     try:
         return certificates_at(path)[0]
     except SetupError:
@@ -197,9 +190,7 @@ def keys_in(pem: bytes) -> bytes:
 
 
 def names_of(cert: x509.Certificate) -> list[str]:
-    """Return the hosts for which the certificate was issued, or its subject if it lists no
-    hosts.
-    """
+    """Return the certificate's hosts, or its subject if it lists no hosts."""
     for extension in cert.extensions:
         if isinstance(extension.value, x509.SubjectAlternativeName):
             return [plain_name(str(name.value)) for name in extension.value]
@@ -213,7 +204,6 @@ def is_of_client(cert: x509.Certificate) -> bool:
 
 
 def is_for(cert: x509.Certificate, host: str) -> bool:
-    """Return whether the certificate is valid for this host name or IP address."""
     return admits(set(names_of(cert)), host)
 
 
@@ -261,9 +251,7 @@ def _alternative_name(host: str) -> x509.GeneralName:
 
 
 def plain_name(host: str) -> str:
-    """Return the host as a certificate spells it: a name in lower case, or a normalised IP
-    address.
-    """
+    """Return the host as a certificate spells it: a lower-case name or a normalised IP address."""
     return str(ipaddress.ip_address(host.partition("%")[0])) if is_literal(host) else host.lower()
 
 

@@ -33,29 +33,22 @@ CHOSEN = re.compile(
 
 @dataclass(frozen=True, slots=True)
 class InitRequest:
-    """An InitRequest has what the administrator has asked of `hadelect init`.
-
-    The main parts are the scheduler, the head nodes, the witnesses, the service address, the paths
-    of the state, and the values of --set.
-    """
+    """What the administrator has asked of `hadelect init`."""
 
     scheduler: Recipe
     members: tuple[Address, ...]
     witnesses: tuple[Address, ...]
     address: ServiceAddress | None
     state: tuple[Path, ...]
-    state_is: str  # `state_is` is "local" or "shared", or "" if the file system shall decide.
+    state_is: str  # "local" or "shared", or "" if the file system shall decide.
     lock_file: Path | None
-    settings: tuple[str, ...]  # `settings` has one NAME=VALUE for each --set.
-    # `http_port` is set only for a pool with a name. Other pools use the default port.
-    http_port: int | None = None
+    settings: tuple[str, ...]  # One NAME=VALUE for each --set.
+    http_port: int | None = None  # Only for a pool with a name. Other pools use the default port.
 
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """A Choice is the mode that `init` has chosen, and whether the state is shared, with the
-    reasons.
-    """
+    """The mode that `init` has chosen, and whether the state is shared, with the reasons."""
 
     mode: str
     mode_because: str
@@ -154,8 +147,7 @@ def text_of(request: InitRequest, choice: Choice) -> str:
 
 
 def require_as_meant(text: str, path: Path) -> None:
-    """Raise SetupError if a new hadelect.conf has a mistake, or would change a value that was
-    typed.
+    """Raise SetupError if a new hadelect.conf has a mistake, or would change a typed value.
 
     A value would change if it ends with a backslash, or if it refers to an undefined $(NAME).
     """
@@ -172,7 +164,7 @@ def require_as_meant(text: str, path: Path) -> None:
         raise SetupError("\n".join([head, *settings.errors]))
     macros = settings_with_config_d(text, path).macros
     for one in settings.macros.definitions():
-        # If a variable used a line that is refused here, the check above would have failed.
+        # A line that cannot be expanded is unused. Otherwise the check above would have failed.
         with contextlib.suppress(Refused):
             for name in macros.undefined_in(one.text):
                 raise SetupError(

@@ -27,79 +27,55 @@ LEADING = (Stage.ACTIVE, Stage.CUTTING_OVER)  # A head node in one of these stag
 
 @dataclass(frozen=True, slots=True)
 class Voter:
-    """A Voter is what one head node or witness reports about itself to `activate` or `deactivate`.
-
-    For example, it says whether the member is active, waits for the cut-over or is deactivated,
-    whether the scheduler runs there, and which version its copy has.
-    """
+    """What one head node or witness reports about itself."""
 
     name: str
     is_witness: bool = False
-    # `stage` is None if the member's HAD does not answer. `why_silent` then gives the reason.
-    stage: Stage | None = None
+    stage: Stage | None = None  # None if the member's HAD does not answer. See `why_silent`.
     why_silent: str = ""
-    # If the member is deactivated, `home` is the only head node that may start the scheduler's own
-    # unit. Otherwise `home` is "".
+    # The only head node that may start the scheduler's own unit, or "" unless the member is
+    # deactivated.
     home: str = ""
-    # `runs_own_scheduler` means that the scheduler runs there, and hadelect did not start it.
-    runs_own_scheduler: bool = False
-    # `state_changed` is when the member's state last changed, in seconds since 1970, or 0 if the
-    # member has no state. Another member reports this time only while it waits for the cut-over.
+    runs_own_scheduler: bool = False  # The scheduler runs there, and hadelect did not start it.
+    # When the member's state last changed, in seconds since 1970, or 0 if the member has no state.
+    # Another member reports this time only while it waits for the cut-over.
     state_changed: int = 0
     leads: bool = False
     runs_our_scheduler: bool = False
-    # `version` is the version of the member's copy, or () if it has none.
-    version: tuple[int, ...] = ()
+    version: tuple[int, ...] = ()  # The version of the member's copy, or () if it has none.
     copy_problem: str = ""
-    is_held: bool = False  # `is_held` means that the member reports a paused or disabled pool.
+    is_held: bool = False  # The member reports a paused or disabled pool.
 
 
 @dataclass(frozen=True, slots=True)
 class Survey:
-    """A Survey has what `activate` or `deactivate` has learned about the members before it acts.
-
-    For each member, it says whether HAD answers, whether the member is active, and whether the
-    scheduler runs there. It also lists the members that the option --lost declares to be off.
-    """
+    """What `activate` or `deactivate` has learned about the members before it acts."""
 
     me: Voter
     others: tuple[Voter, ...]
-    # `stored` is the stage on this machine's disk, or None if hadelect has never run here.
-    stored: Stage | None
+    stored: Stage | None  # The stage on this machine's disk. None if hadelect has never run here.
     replicates: bool
     needs_majority: bool
-    # `lost` has the members that the administrator has declared to be off, with --lost.
-    lost: frozenset[str] = frozenset()
+    lost: frozenset[str] = frozenset()  # The members that --lost declares to be off.
 
     @property
     def heads(self) -> list[Voter]:
-        """Return what the head nodes other than this machine have reported."""
+        """Return the head nodes other than this machine."""
         return [one for one in self.others if not one.is_witness]
 
     @property
     def sent_elsewhere(self) -> list[Voter]:
-        """Return the other members at which `deactivate` has given the scheduler to another head
-        node than this one.
-
-        Each deactivated member stores the name of the one head node that may run the scheduler
-        without hadelect.
-        """
+        """Return the other members at which `deactivate` gave the scheduler to another machine."""
         return [one for one in self.others if one.home not in {"", self.me.name}]
 
     @property
     def missing(self) -> list[Voter]:
-        """Return the other members that do not answer, except those that the option --lost
-        names.
-        """
+        """Return the other members that do not answer, except those that --lost names."""
         return [one for one in self.others if one.stage is None and one.name not in self.lost]
 
 
 class Act(Enum):
-    """An Act is what `hadelect activate` does on this machine.
-
-    It does nothing, starts hadelect to wait for the cut-over, joins an active pool, or does the
-    cut-over.
-    """
+    """What `hadelect activate` does on this machine."""
 
     NOTHING = "nothing"  # This member is active already.
     WAIT = "wait"  # Start hadelect, but do not let this head node lead before the cut-over.
@@ -109,17 +85,11 @@ class Act(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """A Plan is the decision of `hadelect activate` for this machine, such as to wait or to cut
-    over.
-
-    It may have a note on what to do next, or a reason why the administrator must confirm the
-    cut-over.
-    """
+    """The decision of `hadelect activate` for this machine."""
 
     act: Act
-    note: str = ""  # If the act is WAIT, `note` may say what the administrator must do next.
-    # If `doubt` is set, it says why the cut-over needs the administrator's consent.
-    doubt: str = ""
+    note: str = ""  # With WAIT, what the administrator must do next, or "".
+    doubt: str = ""  # Why the cut-over needs the administrator's consent, or "" if it needs none.
 
 
 def plan_activation(survey: Survey, *, as_standby: bool, begins_here: bool) -> Plan:
@@ -171,11 +141,7 @@ def _require_prepared(survey: Survey) -> None:
 
 
 def _where_it_runs(survey: Survey) -> Plan:
-    """Plan the cut-over on the machine where the scheduler runs without hadelect.
-
-    Raises SetupError if this machine is a witness, if a head node is active already, or if the
-    other members are not prepared.
-    """
+    """Plan the cut-over where the scheduler runs without hadelect. Raises SetupError to refuse."""
     me = survey.me
     if me.is_witness:
         raise SetupError(
@@ -195,17 +161,15 @@ def _where_it_runs(survey: Survey) -> Plan:
 
 
 def _where_it_does_not_run(survey: Survey, *, as_standby: bool, begins_here: bool) -> Plan:
-    """Decide whether `activate` does the cut-over on this head node, or only starts hadelect to
-    wait for it.
+    """Decide whether this head node does the cut-over, or only waits for it.
 
-    The scheduler does not run here, or the administrator has typed --standby (`as_standby`). With
-    --standby, the head node always waits. Otherwise it does the cut-over if both of these
+    With --standby, the head node always waits. Otherwise it does the cut-over if both of these
     conditions hold:
 
     - All other members answer and are prepared, and none of them runs the scheduler.
     - This head node has a state, or no head node has one.
 
-    With --here (`begins_here`), an unmet condition raises SetupError.
+    With --here, an unmet condition raises SetupError.
     """
     me = survey.me
     holders = [one for one in (me, *survey.heads) if one.state_changed]
@@ -233,12 +197,7 @@ def _where_it_does_not_run(survey: Survey, *, as_standby: bool, begins_here: boo
 
 
 def _not_prepared(survey: Survey) -> Iterator[str]:
-    """Yield a message for each reason why the other members are not prepared for a cut-over here.
-
-    A member is not prepared if it does not answer, is deactivated, is in a cut-over of its own, or
-    runs the scheduler without hadelect. A pool that has no majority without the members in --lost
-    is not prepared either.
-    """
+    """Yield each reason why the other members are not prepared for a cut-over here."""
     for one in survey.others:
         if one in survey.missing:
             yield (
@@ -278,12 +237,7 @@ def _require_lost_to_be_silent(survey: Survey) -> None:
 
 
 class WayBack(Enum):
-    """A WayBack is what `hadelect deactivate` does on this machine.
-
-    LEAVE only stops hadelect here. STOP_POOL deactivates all members, and then starts the
-    scheduler's own service here. FINISH only does that second part, because all members are
-    deactivated already.
-    """
+    """What `hadelect deactivate` does on this machine."""
 
     LEAVE = "leave"  # Only stop hadelect on this machine.
     STOP_POOL = "stop_pool"  # Deactivate all members, then start the scheduler's own unit here.

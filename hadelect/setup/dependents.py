@@ -26,7 +26,7 @@ ANSWER_SECONDS = 30
 @dataclass(frozen=True, slots=True)
 class Advice:
     step: Step
-    is_required: bool  # Without the step, going on would break something that works today.
+    is_required: bool  # True if going on without the step would break something that works today.
 
 
 def of_scheduler(unit: str, files: UnitFiles) -> Iterator[Advice]:

@@ -38,7 +38,7 @@ OLD, NEW, LINK = "old", "new", "link"  # The files beside a place have these suf
 
 
 class Change(Enum):
-    """A Change says whether writing a file creates it, replaces it, or leaves it as it is."""
+    """What writing a file would do to it."""
 
     NEW = "new"
     REPLACED = "replaced"
@@ -47,22 +47,16 @@ class Change(Enum):
 
 @dataclass(frozen=True, slots=True)
 class File:
-    """A File is a path, with the content that `write_all` shall put there."""
+    """A file for `write_all` to write."""
 
     path: Path
     content: bytes
-    # `mode` is for a new file. A file that is replaced keeps its mode and its owner.
-    mode: int = PUBLIC
-    # `is_disposable` means that nobody edits the file, so it is replaced without --force.
-    is_disposable: bool = False
+    mode: int = PUBLIC  # Only for a new file. A file that is replaced keeps its mode and its owner.
+    is_disposable: bool = False  # Nobody edits the file, so it is replaced without --force.
 
     @property
     def change(self) -> Change:
-        """Return NEW, REPLACED or UNCHANGED, by comparing `content` with the file that is at
-        `path`.
-
-        Raises SetupError if that file cannot be read.
-        """
+        """Compare `content` with the file at `path`. Raises SetupError if it cannot be read."""
         found = content_of(self.path)
         if found is None:
             return Change.NEW
@@ -70,10 +64,7 @@ class File:
 
 
 def content_of(path: Path) -> bytes | None:
-    """Return the content of the file, or None if it does not exist.
-
-    Raises SetupError if the file cannot be read or is too large.
-    """
+    """Return None for a missing file. Raises SetupError for an unreadable or too large file."""
     try:
         with path.open("rb") as file:
             content = file.read(LARGEST_FILE + 1)
@@ -89,8 +80,8 @@ def content_of(path: Path) -> bytes | None:
 def write_all(files: Sequence[File], home: Path) -> list[str]:
     """Write all these files or none of them, and return warnings for the administrator.
 
-    The temporary directory `.writing` is made in `home`. If this raises SetupError, readers still
-    get the old content of all files.
+    The temporary directory SWITCH is made in `home`. If this raises SetupError, readers still get
+    the old content of all files.
     """
     finish_writing(home)
     _require_different_places(files)
@@ -123,22 +114,16 @@ def write_all(files: Sequence[File], home: Path) -> list[str]:
 
 
 def finish_writing(home: Path) -> None:
-    """Clean up after a `write_all` that was killed, if the directory `home` has traces of one.
-
-    `write_all` replaces each file by a symbolic link for a moment. Such links become plain files
-    again, with either all the old or all the new contents. Raises SetupError.
-    """
+    """Do step 4 if `home` has traces of a `write_all` that was killed. Raises SetupError."""
     if os.path.lexists(home / SWITCH) or os.path.lexists(home / LOCK):
         with _locked(home) as switch, _writing(switch.directory):
             switch.settle()
 
 
 class _Switch:
-    """A _Switch replaces several files at once, by renaming one symbolic link.
+    """The temporary directory with the common link.
 
-    For a moment, each file is a link that leads through this common link, first to the old content
-    and then to the new. The common link is in a temporary directory. That directory also lists the
-    files, so that a later command can clean up after a kill.
+    The directory also lists the files, so that a later command can clean up after a kill.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -146,11 +131,7 @@ class _Switch:
         self._now, self._next = directory / "now", directory / "next"
 
     def prepare(self, files: Sequence[File]) -> None:
-        """Write each new file under a hidden name, and replace its final path by a symbolic link.
-
-        All these links lead through one common link to the old content, until `turn` changes that
-        link. Raises SetupError.
-        """
+        """Write the new files, and turn each place into a link (steps 1, 2). Raises SetupError."""
         places = [file.path.resolve() for file in files]
         with _writing(self.directory):
             self._list(places)
@@ -166,12 +147,10 @@ class _Switch:
             _sync(place.parent for place in places)
 
     def _list(self, places: Sequence[Path]) -> None:
-        """Make the temporary directory `.writing`, which lists `places`, the files that are about
-        to be replaced.
+        """Make the temporary directory, with links to the old and the new file of each place.
 
-        For each file, the directory has two links, to the hidden files that will have its old and
-        its new content. Call this before any file is written. After a kill, the next command then
-        finds every leftover file, which may contain a private key.
+        Call this before any file is written. After a kill, the next command then finds every
+        leftover file, which may contain a private key.
         """
         self.directory.mkdir()
         for side in (NEW, OLD):
@@ -183,20 +162,14 @@ class _Switch:
         _sync([self.directory / OLD, self.directory / NEW, self.directory, self.directory.parent])
 
     def turn(self) -> None:
-        """Give all files that `prepare` has written their new content at once. Raises SetupError.
-
-        Each of these files is a symbolic link that leads through one common link. This points the
-        common link to the new contents, with a single rename.
-        """
+        """Give all places their new content with a single rename (step 3). Raises SetupError."""
         with _writing(self.directory):
             self._next.replace(self._now)
 
     def settle(self) -> None:
-        """Turn each path that `prepare` made a symbolic link into a plain file with the same
-        content.
+        """Turn each place into a plain file again, and remove all temporary files (step 4).
 
-        Then remove the hidden files and the temporary directory. If this is interrupted, it may be
-        called again. Raises OSError.
+        If this is interrupted, it may be called again. Raises OSError.
         """
         if not _exists(self.directory):
             return
@@ -226,11 +199,10 @@ class _Switch:
 
 @contextlib.contextmanager
 def _locked(home: Path) -> Iterator[_Switch]:
-    """Lock the directory `home`, and yield the _Switch that replaces several files at once there.
+    """Lock the directory `home`, and yield its switch. Raises SetupError if it is locked already.
 
-    Raises SetupError if `home` is locked already. The lock keeps a second command from cleaning up
-    temporary files that are still in use. It is a file of its own, because every user could lock
-    the directory itself.
+    The lock keeps a second command from cleaning up temporary files that are still in use. It is a
+    file of its own, because every user could lock the directory itself.
     """
     lock = home / LOCK
     with contextlib.ExitStack() as stack:
@@ -267,10 +239,7 @@ def _require_different_places(files: Sequence[File]) -> None:
 
 
 def _make_directory(path: Path, stack: contextlib.ExitStack) -> None:
-    """Make the directory `path` and its missing parents.
-
-    When `stack` is closed, each directory that was made is removed again if it is empty.
-    """
+    """Make `path` and its missing parents. Closing `stack` removes those that are still empty."""
     for directory in reversed([one for one in (path, *path.parents) if not one.exists()]):
         directory.mkdir(mode=0o755)
         stack.callback(_remove_if_empty, directory)
@@ -309,10 +278,7 @@ def _beside(place: Path, suffix: str) -> Path:
 
 
 def _place_of(entry: Path) -> Path:
-    """Return the final path of a file, given the link `entry` to its hidden temporary copy.
-
-    For example, a link to tls/.key.pem.new gives tls/key.pem.
-    """
+    """Return the place of a link's hidden target: a link to tls/.key.pem.new gives tls/key.pem."""
     beside = entry.readlink()
     return beside.with_name(beside.stem.removeprefix("."))
 
@@ -324,7 +290,7 @@ def _remove_those_beside(place: Path) -> None:
 
 
 def _stage(file: File, place: Path, way: Path) -> None:
-    """Make the three hidden files that are needed to replace the file at the path `place`.
+    """Make the three hidden files that are needed to replace the file at `place`.
 
     .NAME.new has the content of `file`. .NAME.old is a hard link to the present file, if there is
     one. .NAME.link is a symbolic link that later takes the file's name. It points to `way`, a path
@@ -345,8 +311,8 @@ def _stage(file: File, place: Path, way: Path) -> None:
 def _set_rights(fd: int, path: Path, mode: int) -> None:
     """Give the open file `fd` the owner and mode of the file at `path`, or `mode` if there is none.
 
-    If `mode` is SECRET (0600), as for a private key, users other than the owner and the group get
-    no rights, whatever the old file allowed.
+    If `mode` is SECRET, users other than the owner and the group get no rights, whatever the old
+    file allowed.
     """
     if _exists(path):
         old = path.stat()

@@ -22,10 +22,7 @@ SECONDS = 3.0  # A machine that is off delays the command by this time.
 
 
 def certificates_in_use(daemons: Iterable[Address]) -> dict[Address, Certificate | None]:
-    """Return the certificate that each daemon shows, or None for a daemon that shows none.
-
-    All daemons are asked at the same time.
-    """
+    """Ask all daemons at the same time. None stands for a daemon that shows no certificate."""
     asked = list(dict.fromkeys(daemons))
     addresses = own_entry.resolve_within_limit({daemon.host for daemon in asked})
 

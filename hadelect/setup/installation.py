@@ -42,34 +42,23 @@ from hadelect.supervisor import netlink
 
 @dataclass(slots=True)
 class Installation:
-    """An Installation is the plan of `hadelect init` for one machine: its files and the next
-    steps.
-    """
+    """The plan of `hadelect init` for one machine."""
 
-    files: list[File]  # The first of `files` is always hadelect.conf.
+    files: list[File]  # The first file is always hadelect.conf.
     next_steps: list[Step] = field(default_factory=list)
-    # `member` is this machine's entry. It is None on a client, which is no member, and only asks.
-    member: Address | None = None
-    tls: TlsSpec | None = None  # `tls` says where a member's certificate files are written.
+    member: Address | None = None  # This machine's entry, or None on a client.
+    tls: TlsSpec | None = None  # Where a member's certificate files are written.
     running: Running = field(default_factory=Running)
     warnings: list[str] = field(default_factory=list)
     backup: Step | None = None  # Only the machine with the authority's key has this step.
 
     @property
     def steps(self) -> list[Step]:
-        """Return all steps for the administrator, in order.
-
-        If running members cannot work with the new files, the first step stops them.
-        """
         return [*steps.stop(self.running), *self.next_steps, *filter(None, [self.backup])]
 
     @property
     def precautions(self) -> list[Step]:
-        """Return the steps that the administrator must do even if the new files have a mistake.
-
-        They stop the running members that cannot work with the new files, and back up the key of
-        the certificate authority. They start nothing.
-        """
+        """Return the steps that are needed even if the new files have a mistake."""
         return [*steps.stop(self.running), *filter(None, [self.backup])]
 
     @property
@@ -80,9 +69,8 @@ class Installation:
 def first_machine(conf: str, layout: Layout, units: Path) -> Installation:
     """Plan the files for the head node on which `init` sets up the pool. Raises SetupError.
 
-    `conf` is the text of hadelect.conf, and `units` is the directory for systemd units. Besides its
-    own files, this machine gets the certificate authority, and for each other member a file for
-    `init --from`.
+    `conf` is the text of hadelect.conf. Besides its own files, this machine gets the certificate
+    authority, and a carried file for each other member.
     """
     settings = settings_in(conf, layout.conf)
     pool, issuer = Pool.of(settings), Issuer(layout, settings.text("HAD_POOL"))
@@ -114,9 +102,8 @@ def first_machine(conf: str, layout: Layout, units: Path) -> Installation:
 def _require_no_other_pool(running: Running) -> None:
     """Raise SetupError if `init` would make a new pool on machines where another pool runs already.
 
-    `running` has the HADs that answer at the new pool's members. A HAD is of another pool if it has
-    another certificate authority, or no TLS. A pool without TLS is accepted if this machine's HAD
-    runs, too, because `init` then only adds TLS to that pool.
+    A HAD is of another pool if it has another certificate authority, or no TLS. A pool without TLS
+    is accepted if this machine's HAD runs, too, because `init` then only adds TLS to that pool.
     """
     for daemon in running.conflicting:
         if daemon.found is Found.OTHER_AUTHORITY:
@@ -137,7 +124,7 @@ def _require_no_other_pool(running: Running) -> None:
 
 
 class Issuer:
-    """An Issuer signs certificates for `init`, with this machine's authority or with a new one.
+    """Signs certificates for `init`, with this machine's authority or with a new one.
 
     An existing authority is never replaced, because the other members would refuse this member.
     """
@@ -155,9 +142,7 @@ class Issuer:
         return self._authority is not None
 
     def has_missed(self, host: str) -> bool:
-        """Return whether this machine has the authority's key, but has issued nothing for `host`
-        yet.
-        """
+        """Return whether this machine has the authority's key, but no record for `host`."""
         return self.has_key and not self._layout.record_of(host).exists()
 
     def key_file(self) -> File:
@@ -165,11 +150,7 @@ class Issuer:
         return File(self._layout.authority_key, self._authority.key_pem, SECRET)
 
     def issue(self, host: str) -> Identity:
-        """Return a new key and certificate for `host`.
-
-        Raises SetupError if the authority's key is not on this machine, or if the authority has
-        expired.
-        """
+        """Raise SetupError if the authority's key is not here, or if the authority has expired."""
         if self._authority is None:
             raise SetupError(
                 "these options differ from this machine's pool, and the key of its authority"
@@ -180,11 +161,7 @@ class Issuer:
 
 
 def _existing_identity(layout: Layout, host: str) -> Identity | None:
-    """Return the certificate and key that an earlier `init` wrote on this machine.
-
-    Return None unless the certificate is for `host`, matches the key, and is signed by the stored
-    authority.
-    """
+    """Return the certificate and key that an earlier `init` wrote, if they still fit this host."""
     paths = (layout.tls.cert, layout.tls.key, layout.tls.ca)
     identity = Identity(*(content_of(path) or b"" for path in paths))
     return identity if identity.is_whole_for(host) else None
@@ -202,11 +179,7 @@ def own_entry_among(entries: tuple[Address, ...]) -> Address:
 
 
 def other_machine(carried: CarriedFile, layout: Layout, units: Path) -> Installation:
-    """Plan the files and steps of `init --from FILE`, where `carried` is the content of FILE.
-
-    The machine may be a head node, a witness, or a client that only sends commands. `units` is the
-    directory for systemd units. `first_machine` uses this for itself, too. Raises SetupError.
-    """
+    """Plan `init --from FILE` for a head node, a witness or a client. Raises SetupError."""
     settings = settings_in(carried.conf, layout.conf)
     cert, key, ca = (settings.path(f"HAD_TLS_{name}") for name in ("CERT", "KEY", "CA"))
     tls = TlsSpec(*map(layout.below_root, (cert, key, ca))) if cert and key and ca else layout.tls
@@ -259,11 +232,9 @@ def _voters(settings: Settings) -> tuple[Address, ...]:
 
 
 def _hosts_of_own_certificate(tls: TlsSpec, new: Settings, layout: Layout) -> list[str]:
-    """Return the hosts of the members for which this machine's present certificate is valid.
+    """Return the members of the `new` settings for which this machine's certificate is valid.
 
-    `new` is the hadelect.conf that is being installed, and names the members. The certificate is
-    read from `tls.cert`, or else from the usual path in `layout`. The list is empty if there is no
-    certificate, if it is only a client's, or if this machine is not a member in `new`.
+    The list is empty if there is no certificate yet, or if it is only a client's.
     """
     cert = certificate_if_any(tls.cert) or certificate_if_any(layout.tls.cert)
     if cert is None or is_of_client(cert):
@@ -292,10 +263,7 @@ def _require_free_address(settings: Settings, me: Address) -> None:
 
 
 def _fixed_addresses_in_subnet(address: ServiceAddress) -> Sequence[bytes]:
-    """Return this machine's permanent IP addresses in the subnet of the service address.
-
-    Each address is in packed form. The list is empty if the addresses cannot be read.
-    """
+    """Return this machine's fixed addresses in the subnet, packed, or [] if they cannot be read."""
     try:
         fixed = [one.ip for one in netlink.addresses() if one.ip and one.is_fixed]
     except OSError:

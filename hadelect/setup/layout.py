@@ -20,12 +20,7 @@ HOMES = ("/root", "/home")
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """A Layout gives the paths that `init` and `certs` write, which are beside the pool's
-    hadelect.conf.
-
-    These are the certificates, the keys, and the files that are carried to other machines for `init
-    --from`.
-    """
+    """The paths of the certificates, the keys and the carried files, beside hadelect.conf."""
 
     conf: Path
     root: Path = Path("/")  # In a trial with `init --root`, nothing is written outside `root`.
@@ -41,9 +36,6 @@ class Layout:
 
     @property
     def tls(self) -> TlsSpec:
-        """Return the paths at which `hadelect init` puts the certificate, the key and the
-        authority.
-        """
         directory = self.conf.parent / "tls"
         return TlsSpec(directory / "cert.pem", directory / "key.pem", directory / "ca.pem")
 
@@ -57,28 +49,21 @@ class Layout:
         return self.conf.parent / "tls/issued"
 
     def records(self) -> list[Path]:
-        """Return the paths of the certificates that this machine has issued, one for each host."""
         return sorted(self.issued.glob("[!.]*.pem"))
 
     def record_of(self, host: str) -> Path:
-        """Return the path of the last certificate that this machine has issued for `host`."""
         return self.issued / f"{_file_name(host)}.pem"
 
     def carried_file_of(self, host: str) -> Path:
         return self.conf.parent / "carry" / f"{_file_name(host)}.json"
 
     def record(self, host: str, identity: Identity) -> File:
-        """Return the file in which this machine stores the certificate that it has issued for
-        `host`.
-        """
         return File(self.record_of(host), identity.cert, is_disposable=True)
 
     def to_carry(self, carried: CarriedFile, *, old_format: bool = False) -> list[File]:
-        """Return two files to write: the one for `init --from` on another machine, and a copy of
-        its certificate.
+        """Return the carried file, and a copy of its certificate that stays here as a record.
 
-        The copy stays here as a record of what was issued. With `old_format`, hadelect 0.3.0 can
-        read the first file. Raises SetupError.
+        Raises SetupError.
         """
         content = carried.packed_for_old_release() if old_format else carried.packed()
         packed = File(self.carried_file_of(carried.host), content, SECRET, is_disposable=True)
@@ -86,9 +71,7 @@ class Layout:
 
 
 def _file_name(host: str) -> str:
-    """Return the host in lower case and without colons, because scp takes a colon for a
-    separator.
-    """
+    """Return the host in lower case and without colons, which scp would take for separators."""
     return host.lower().replace(":", "_")
 
 

@@ -40,7 +40,7 @@ OPTIONS = {
 
 @dataclass(frozen=True, slots=True)
 class UsedResource:
-    """A UsedResource is a port, a path or an address that a pool is configured to use here."""
+    """A port, a path or an address that a pool is configured to use here."""
 
     pool: str
     variable: str
@@ -58,9 +58,7 @@ class UsedResource:
 
 
 def require_apart(settings: Settings, root: Path) -> None:
-    """Raise SetupError if these settings use a port, path or address of another pool on this
-    machine.
-    """
+    """Raise SetupError if these settings use a port, path or address of another pool here."""
     others = _resources_of_others(root)
     resources = list(_resources_in(pool_name.chosen(), settings)) if others else []
     met: dict[str, str] = {}
@@ -79,7 +77,7 @@ def require_apart(settings: Settings, root: Path) -> None:
 
 
 def _resources_of_others(root: Path) -> list[UsedResource]:
-    """Return the ports, paths and addresses of this machine's other pools. Raises SetupError."""
+    """Raise SetupError if the configuration of another pool cannot be read."""
     names = [name for name in ("", *places.pool_names(root)) if name != pool_name.chosen()]
     return [resource for name in names for resource in _resources_of(name, root)]
 
@@ -152,15 +150,14 @@ def _local_entries(settings: Settings, entries: Sequence[Address]) -> list[Addre
 
 @dataclass(frozen=True, slots=True)
 class Ports:
-    """Ports are the port of HAD and the HTTP port that `init --pool-name` has chosen for a pool."""
+    """The ports that `init --pool-name` has chosen for a pool."""
 
-    had: int  # The port of the replication daemon is derived from `had`.
+    had: int  # The port of the replication daemon is derived from this one.
     http: int
 
 
 def ports_for(root: Path, asked: int | None) -> Ports:
-    """Choose HAD's port and the HTTP port for `init --pool-name`, avoiding this machine's other
-    pools.
+    """Choose ports for `init --pool-name` that this machine's other pools do not use.
 
     `root` is the directory of `init --root`. `asked` is HAD's port, if the administrator has typed
     one. Raises SetupError if no port is free.

@@ -1,7 +1,6 @@
 """Stops and starts the scheduler's own service and hadelect's units on this machine.
 
-`hadelect activate` and `deactivate` act through this file. The "own" scheduler is the one that its
-own service runs, without hadelect.
+The "own" scheduler is the one that its own service runs, without hadelect.
 """
 
 import contextlib
@@ -25,20 +24,18 @@ POLL_SECONDS = 0.2
 ANSWER_SECONDS = 10.0
 END_SECONDS = 180.0  # A scheduler with a long queue needs minutes to save it.
 START_SECONDS = 150.0  # condor_had takes up to two minutes to start its negotiator.
-# This command makes sure that a disabled unit is still disabled after a power cut.
+# Makes sure that a disabled unit is still disabled after a power cut.
 FLUSH = "sync -f /etc"
 
 
 class OwnScheduler:
-    """An OwnScheduler switches this machine between the scheduler's own service and hadelect's
-    units.
+    """Switches this machine between the scheduler's own service and hadelect's units.
 
     A method that returns shell commands does not run them. `run` runs them.
     """
 
     def __init__(self, config: Config, unit: str, say: Callable[[str], None]) -> None:
-        """Find out with which commands the configured scheduler is stopped and started without
-        hadelect.
+        """Find the commands that stop and start the scheduler's own service.
 
         `unit` replaces the usual name of the scheduler's own unit, unless it is "". `say` gets each
         command just before the command runs. Raises SetupError.
@@ -84,16 +81,11 @@ class OwnScheduler:
         return find_foreign(self._spec, self.pool.state, supervisor=0)[1]
 
     def state_changed(self) -> int:
-        """Return when a file of the state last changed, in seconds since 1970, or 0 for no
-        state.
-        """
+        """Return when the state last changed, in seconds since 1970, or 0 if there is no state."""
         return state_changed(self.pool)
 
     def require_means_to_stop(self) -> None:
-        """Raise SetupError if hadelect cannot stop the scheduler that runs here without hadelect.
-
-        That is so if no stop command is known, or if the scheduler's own unit is not active.
-        """
+        """Raise SetupError if no stop command is known, or if the scheduler's unit is inactive."""
         unit = self.recipe.unit
         if not self.recipe.stop(self.pool) or (unit and not _systemctl("is-active", unit)):
             owner = f"the unit {unit} does not run it" if unit else "its unit is not known"
@@ -121,7 +113,7 @@ class OwnScheduler:
         return [str(HAD_UNIT), *[str(REPLICATION_UNIT)] * self.pool.replicates]
 
     def stop(self) -> list[str]:
-        """Return the commands that stop the scheduler which its own service runs."""
+        """Return the commands that stop the scheduler's own service."""
         return self.recipe.stop(self.pool)
 
     def takeover(self) -> list[str]:
@@ -135,16 +127,12 @@ class OwnScheduler:
         return [f"systemctl disable {shlex.quote(unit)}", FLUSH] if is_enabled else []
 
     def handback(self) -> list[str]:
-        """Return the commands that start the scheduler's own service again, or [] if none are
-        known.
-        """
+        """Return the commands that start the scheduler's own service, or [] if none are known."""
         commands = self.recipe.handback(self.pool)
         return [*commands, FLUSH] if commands else []
 
     def start_hadelect(self) -> list[str]:
-        """Return the commands that enable and start hadelect's units, or [] if that is done
-        already.
-        """
+        """Return the commands that enable and start hadelect's units, or [] if none are needed."""
         units = self.units
         if all(_systemctl(verb, one) for one in units for verb in ("is-active", "is-enabled")):
             return []
@@ -155,8 +143,7 @@ class OwnScheduler:
         return [f"systemctl stop {unit}"] if _systemctl("is-active", unit) else []
 
     def stop_hadelect(self) -> list[str]:
-        """Return the commands that stop and disable hadelect's units, or [] if that is done
-        already.
+        """Return the commands that stop and disable hadelect's units, or [] if none are needed.
 
         HAD stops first, because a leader needs its replication daemon to copy the last changes.
         """
@@ -198,15 +185,12 @@ class OwnScheduler:
                 raise SetupError(failed + said)
 
     def wait_for_end(self) -> None:
-        """Wait until the scheduler that ran without hadelect has exited. Raises SetupError after
-        180 s.
-        """
+        """Wait until the own scheduler has exited. Raises SetupError after END_SECONDS."""
         if not _within(END_SECONDS, lambda: not self.pid()):
             raise SetupError(f"the scheduler still runs with pid {self.pid()}; see its log")
 
     def wait_for_ports(self) -> None:
-        """Wait up to 180 s until the scheduler's own failover daemons have released hadelect's
-        ports.
+        """Wait until the scheduler's own failover daemons have released hadelect's ports.
 
         No error is raised if the ports stay in use, because HAD reports that when it starts.
         """
@@ -218,7 +202,7 @@ class OwnScheduler:
         )
 
     def wait_for_start(self) -> None:
-        """Wait until the scheduler's own service has started it. Raises SetupError after 150 s."""
+        """Wait until the own scheduler runs. Raises SetupError after START_SECONDS."""
         if not _within(START_SECONDS, lambda: bool(self.pid())):
             raise SetupError("the scheduler's own service has not started it; see its log")
 
@@ -270,9 +254,7 @@ def _within(seconds: float, is_done: Callable[[], bool]) -> bool:
 
 
 def _times_in(roots: Iterable[Path]) -> Iterator[float]:
-    """Yield the modification time of each file at or below these paths. Empty files are left
-    out.
-    """
+    """Yield the modification time of each non-empty file at or below these paths."""
     for root in roots:
         below = (Path(place, name) for place, _, names in os.walk(root) for name in names)
         for path in below if root.is_dir() else [root]:

@@ -22,10 +22,7 @@ def settings_in(text: str, path: Path) -> Settings:
 
 
 def settings_with_config_d(text: str, path: Path) -> Settings:
-    """Return the settings in `text`, together with those in the directory config.d beside `path`.
-
-    A daemon would read these settings if `text` were the content of `path`.
-    """
+    """Like `settings_in`, but also read the directory config.d beside `path`, as a daemon would."""
     language = _language_of(text, path)
     for file in sorted(path.parent.glob("config.d/[!.]*.conf")):
         with contextlib.suppress(OSError, ValueError):  # `check config` reports such a file.
@@ -55,7 +52,7 @@ def _language_of(text: str, path: Path) -> Language:
 
 
 def entry_of(text: str, port: int = HAD_PORT) -> Address:
-    """Parse HOST or HOST:PORT into a member's entry, with `port` as default. Raises SetupError."""
+    """Parse HOST or HOST:PORT, with `port` as the default. Raises SetupError."""
     if values.is_literal(text) and ":" in text:
         text = f"[{text}]"
     try:

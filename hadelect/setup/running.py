@@ -33,46 +33,31 @@ ANSWER_SECONDS = 5.0
 
 @dataclass(frozen=True, slots=True)
 class Daemon:
-    """A Daemon describes a running HAD that `init` has found on one member.
-
-    It has the member's name, and says whether that HAD replicates. `conflict` says why it cannot
-    work with a member that has the new hadelect.conf and certificates, or is "".
-    """
+    """A running HAD that `init` has found on one member."""
 
     name: str
-    # `found` says who answers at the member's port. It is NOBODY if only the control socket does.
-    found: Found
-    # `conflict` says why this HAD cannot run beside a member with the new files, or is "".
-    conflict: str
-    # `replicates` is None if this HAD has not said whether it replicates, or is on a witness.
-    replicates: bool | None = None
+    found: Found  # Who answers at the member's port. NOBODY if only the control socket answers.
+    conflict: str  # Why this HAD cannot run beside a member with the new files, or "".
+    replicates: bool | None = None  # None if this HAD has not told us, or is on a witness.
 
 
 @dataclass(frozen=True, slots=True)
 class Running:
-    """Running lists the HADs that `init` has found on the members of a pool."""
+    """The HADs that `init` has found on the members of a pool."""
 
     daemons: tuple[Daemon, ...] = ()
-    # `here` is the one of `daemons` that runs on this machine, if any does.
-    here: Daemon | None = None
+    here: Daemon | None = None  # The HAD on this machine, if one runs. It is in `daemons`, too.
     has_run_here: bool = False
 
     @property
     def conflicting(self) -> list[Daemon]:
-        """Return the running HADs that cannot work with a member that has the files which `init`
-        writes.
-
-        For example, such a HAD has another mode or another certificate authority.
-        """
         return [daemon for daemon in self.daemons if daemon.conflict]
 
 
 def find_running_daemons(conf: str, path: Path, me: Address, identity: Identity) -> Running:
-    """Return the HADs that run on the members, and whether each fits the files that `init` writes.
+    """Ask all members at once, with the certificate in `identity`. Raises SetupError.
 
-    `conf` is the text of the hadelect.conf that `init` will write to `path`, and names the members.
-    `me` is this machine's entry, and `identity` has the certificate to connect with. All members
-    are asked at once. Raises SetupError.
+    `conf` is the text of the hadelect.conf that `init` will write to `path`.
     """
     new = settings_with_config_d(conf, path)
     old = settings_with_config_d((content_of(path) or b"").decode(errors="replace"), path)
@@ -92,8 +77,7 @@ def find_running_daemons(conf: str, path: Path, me: Address, identity: Identity)
 
 
 def _new_lock(old: Settings, new: Settings) -> Path | None:
-    """Return the HAD_LOCK_FILE of the settings `new`, if this machine's running HAD surely does not
-    use it.
+    """Return the new HAD_LOCK_FILE, if this machine's running HAD surely does not use it.
 
     That is so if the lock does not exist yet, or if `old`, the installed hadelect.conf, names
     another lock. Return None otherwise, and also if `new` has no lock or its disk is not mounted.
@@ -113,21 +97,10 @@ def _listens(path: str) -> bool:
 
 
 class DaemonFinder:
-    """A DaemonFinder asks the running HADs for their settings, with the certificate that `init`
-    will write.
-
-    For each HAD, it finds out whether that HAD could work with a member that has the new
-    hadelect.conf.
-    """
+    """Asks running HADs for their settings, and compares them with the new hadelect.conf."""
 
     def __init__(self, settings: Settings, identity: Identity, new_lock: Path | None) -> None:
-        """Prepare to compare running HADs with `settings`, the hadelect.conf that `init` will
-        write.
-
-        `identity` has the certificate to connect with. `new_lock` is the new HAD_LOCK_FILE if that
-        path differs from the one in this machine's present hadelect.conf. Every HAD in mode lock
-        then counts as one that cannot work with the new file.
-        """
+        """If `new_lock` is given, every HAD in mode lock conflicts with the new files."""
         # The values are copied out of `settings`, because several threads will share this object.
         has_tls = bool(settings.text("HAD_TLS_CA"))
         self._pair = KeyPair(identity.cert, identity.key, identity.ca) if has_tls else None
@@ -152,7 +125,7 @@ class DaemonFinder:
         return None
 
     def at_socket(self, me: Address, path: str) -> Daemon:
-        """Find and describe this machine's HAD through its control socket at `path`.
+        """Find this machine's HAD through its control socket at `path`.
 
         This is for a HAD that does not answer at `me`, its entry in the new hadelect.conf. Such a
         HAD hangs, or still listens at its old entry.
@@ -180,11 +153,9 @@ class DaemonFinder:
         )
 
     def _differences(self, says: InForce) -> Iterator[str]:
-        """Yield a phrase for each setting in which a running HAD differs from the hadelect.conf
-        that `init` will write.
+        """Yield a phrase for each setting in which a running HAD differs from the new files.
 
-        `says` has the settings that the HAD reports. Only HAD_POOL, the mode, HAD_CONTROLLEE and
-        the lock file are compared, because they must change on all members at the same time.
+        Only the settings that must change on all members at the same time are compared.
         """
         for name, old, new in (
             ("HAD_POOL", says.pool, self._pool),

@@ -34,7 +34,8 @@ from hadelect.setup.files import File
 
 NEEDING = (*(name for name in REQUIRING if name != "PartOf"), *WANTING)
 LIMITS = ("LimitNOFILE", "LimitMEMLOCK", "LimitSTACK", "LimitNPROC")
-# hadelect starts, watches and stops the scheduler in its own way.
+# These settings are ignored, because hadelect starts, watches and stops the scheduler in its own
+# way.
 REPLACED = re.compile(
     r"Description|Documentation|Type|PIDFile|GuessMainPID|NotifyAccess|ExecReload|KillMode"
     r"|Restart\w*|StartLimit\w*"
@@ -62,7 +63,7 @@ CONF = "hadelect.conf"
 class Lack:
     """A setting of the scheduler's unit that hadelect does not have yet."""
 
-    name: str  # As it stands after LEFT_OUT, such as `Nice` or `Environment=TZ`.
+    name: str  # The name for a LEFT_OUT comment, such as `Nice` or `Environment=TZ`.
     place: str = ""  # A section of hadelect's unit, CONF, or "" if the setting is left out.
     line: str = ""
     is_required: bool = False
@@ -96,7 +97,7 @@ class SiteSettings:
         self._left_out = set(re.findall(rf"^{LEFT_OUT}(\S+)", "\n".join(texts), re.MULTILINE))
 
     def advice(self, conf: Path) -> Iterator[Advice]:
-        """Yield the step that gives hadelect all that it lacks. `conf` is hadelect.conf."""
+        """Yield the step that adds the missing settings. `conf` is the path of hadelect.conf."""
         found = (*self._units(), *self._variables(), *self._variable_files(), *self._others())
         lacks = [one for one in dict.fromkeys(found) if one.name not in self._left_out]
         if not lacks:
@@ -123,7 +124,8 @@ class SiteSettings:
             ("Wants", needed, _words(self._ours, NEEDING)),
             ("After", _words(self._added, ["After"]), _words(self._ours, ["After"])),
         ):
-            # A unit that stays still starts what it needs, and HAD's unit comes after it.
+            # If the scheduler's unit stays in use, it still starts the units that it needs, and
+            # HAD's unit starts after it.
             for name in names if self._recipe.unit else ():
                 line = f"{kind}={name}"
                 if "%" in name:
@@ -199,7 +201,7 @@ class SiteSettings:
 
     @property
     def _file_name(self) -> str:
-        """A name that is read after those of the drop-ins which `init` writes."""
+        """Return a name that systemd reads after the drop-ins which `init` writes."""
         return f"unit-{self._unit.rpartition('.')[0]}.conf"
 
     def _for_conf(self, lacks: Sequence[Lack], conf: Path) -> Iterator[str]:

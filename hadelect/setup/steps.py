@@ -1,6 +1,4 @@
-"""These are the next steps that `init`, `activate`, `deactivate` and `certs` print for the
-administrator.
-"""
+"""The next steps that `init`, `activate`, `deactivate` and `certs` print for the administrator."""
 
 import shlex
 
@@ -24,7 +22,6 @@ SWITCH_REPLICATION = Step(
 
 
 def ask() -> Step:
-    """Return the step that tells the administrator to run `hadelect status`."""
     return Step("Ask the pool:", (f"{HADELECT} status",))
 
 
@@ -40,10 +37,7 @@ def drill(sessions: Sessions) -> Step:
 
 
 def _restart() -> Step:
-    """Return the step that restarts the daemons of a running member.
-
-    HAD stops first, because a leader needs its replication daemon to copy the last changes.
-    """
+    """HAD stops first, because a leader needs its replication daemon to copy the last changes."""
     return Step(
         "This member runs. Restart on one machine at a time, the leader last:",
         (
@@ -63,11 +57,7 @@ def _end_replication() -> Step:
 
 
 def carry(layout: Layout, hosts: list[str], command: str) -> Step:
-    """Return the instruction that brings each of these hosts its file with hadelect.conf and
-    certificates.
-
-    The commands copy the file with scp, install it with `command`, and delete it on both machines.
-    """
+    """Return the step that copies each host's carried file there and installs it with `command`."""
     lines = [shlex.join(("cd", str(layout.carried_file_of("").parent)))]
     for host in hosts:
         name = shlex.quote(layout.carried_file_of(host).name)
@@ -89,11 +79,7 @@ def back_up(layout: Layout) -> Step:
 
 
 def stop(running: Running) -> list[Step]:
-    """Return the instruction to stop the running members that cannot work with the files that
-    `init` writes.
-
-    The list is empty if there are none. Members that already run with the new files need not stop.
-    """
+    """Return the step that stops the members which cannot work with the new files, if any run."""
     conflicting = running.conflicting
     if not conflicting:
         return []
@@ -109,10 +95,9 @@ def stop(running: Running) -> list[Step]:
 
 
 def of_running(me: Address, pool: Pool, running: Running, *, is_changed: bool) -> list[Step]:
-    """Return what the administrator must do after `init` on a machine where HAD already runs.
+    """Return the steps that make a running HAD use the new files, usually by a restart.
 
-    The steps make the daemons use the new files, usually by a restart. `running` has the HADs that
-    were found on the members. `is_changed` says whether `init` changes any file.
+    `is_changed` says whether `init` changes any file.
     """
     is_switched = any(daemon.replicates == (not pool.replicates) for daemon in running.daemons)
     if not running.conflicting:
@@ -152,11 +137,7 @@ def of_witness(me: Address, purpose: Purpose, pool: Pool, scheduler: Recipe | No
 def of_member(
     me: Address, purpose: Purpose, pool: Pool, scheduler: Recipe, sessions: Sessions
 ) -> list[Step]:
-    """Return what the administrator must do after `init` on a head node.
-
-    The steps prepare the scheduler, activate hadelect, add a new head node to a running pool,
-    change the cluster's other machines, and end with a drill.
-    """
+    """Return the steps after `init` on a head node."""
     return [
         *_mounts(pool),
         *scheduler.preparations(pool),
@@ -202,31 +183,23 @@ def _activation_without_known_unit(me: Address, pool: Pool, scheduler: Recipe) -
 
 
 def for_lost(names: list[str], danger: str) -> list[Step]:
-    """Return a warning step for each of the members `names`, which `activate` or `deactivate` has
-    not reached.
+    """Return a warning for each member that `activate` or `deactivate` has not reached.
 
-    The step says how to keep that member from starting a second scheduler when it boots. `danger`
-    is a phrase for the message, such as "its own scheduler may start".
+    `danger` is a phrase for the message, such as "its own scheduler may start".
     """
     text = f"When it boots, {danger}. Boot it without a network, and disable that service first."
     return [Step(f"{name} was not reached. {text}") for name in names]
 
 
 def _mounts(pool: Pool) -> list[Step]:
-    """Return one step for each path of a shared state that is on a local disk here, and may need to
-    be mounted.
-    """
+    """Return a step for each path of a shared state that is on a local disk here."""
     local = [path for path in pool.state if file_system_of(path) in LOCAL_FILE_SYSTEMS]
     text = "is shared, but here it is on a local disk. Mount it, unless this machine exports it."
     return [] if pool.replicates else [Step(f"{path} {text}") for path in local]
 
 
 def _adoption(me: Address, pool: Pool) -> Step:
-    """Return the instruction to run `hadelect state adopt` on the head node where the scheduler ran
-    last.
-
-    Its files then become the state of a pool that begins to replicate.
-    """
+    """Return the step that gives a pool its first state when the pool begins to replicate."""
     where = "On the head node where the scheduler ran last, if it ever ran,"
     if find_foreign(pool.controllee, pool.state, supervisor=0)[1]:
         where = f"On {me.host}, where the scheduler runs now,"
@@ -235,11 +208,6 @@ def _adoption(me: Address, pool: Pool) -> Step:
 
 
 def _joining(purpose: Purpose, arguments: str) -> list[Step]:
-    """Return the instruction `hadelect member add ARGUMENTS` if this machine is new to a running
-    pool.
-
-    Otherwise return [].
-    """
     text = "On a member of the pool (if this machine replaces another, use `member replace`):"
     add = Step(text, (f"{HADELECT} member add {arguments}",))
     return [add] if purpose is Purpose.NEWCOMER else []

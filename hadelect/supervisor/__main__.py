@@ -1,6 +1,4 @@
-"""The entry point of the supervisor. `hadelect had ARGS` execs `python -m hadelect.supervisor --
-ARGS`.
-"""
+"""The supervisor's entry point. `hadelect had ARGS` execs this module with `-- ARGS`."""
 
 import gc
 import sys

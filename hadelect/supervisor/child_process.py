@@ -1,6 +1,4 @@
-"""Starts the programs that an administrator has configured, kills them at their time limit, and
-collects their exit statuses.
-"""
+"""Starts configured programs, kills them at their time limit, and collects their exit statuses."""
 
 from __future__ import annotations
 
@@ -31,7 +29,7 @@ if TYPE_CHECKING:
     Starter = Callable[[list[str], Environment, int], int]
 
     class Reaper(Protocol):
-        """A Reaper collects the wait statuses of this process's children."""
+        """Collects the wait statuses of this process's children."""
 
         def expect(self, pid: int) -> None: ...
         def status(self, pid: int) -> int | None: ...
@@ -53,11 +51,7 @@ SIGNALS_TO_IGNORE = (
 
 
 def detach(out: int, err: int, *kept: int) -> None:
-    """Prepare a forked child for its exec.
-
-    The child gets a new session, no blocked signals, /dev/null as stdin, `out` as stdout and `err`
-    as stderr. All other descriptors are closed, except those in `kept`.
-    """
+    """Prepare a forked child for its exec. The descriptors in `kept` stay open."""
     os.setsid()
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
     null = os.open(os.devnull, os.O_RDONLY)
@@ -94,7 +88,7 @@ def reset_signals(numbers: Iterable[int]) -> None:
 
 
 def change_user(user: User) -> None:
-    """Switch this process to the uid, gid and groups of `user`. Raises OSError."""
+    """Switch to the uid, gid and groups of `user`. Raises OSError."""
     if (user.uid, user.gid) == (os.getuid(), os.getgid()) and os.getuid() != 0:
         return
     os.setgroups(user.groups)
@@ -126,10 +120,9 @@ _PYTHON_IGNORES = (signal.SIGPIPE, signal.SIGXFSZ)
 
 
 class Command:
-    """A Command is one child process with a time limit.
+    """One child process with a time limit.
 
-    The constructor starts the process. The owner must call `has_ended` regularly, and `close` at
-    the end.
+    The owner must call `has_ended` regularly, and `close` at the end.
     """
 
     __slots__ = ("_code", "_due", "_limit_ms", "_output", "_reaper", "is_late", "pid", "pidfd")
@@ -144,7 +137,7 @@ class Command:
     ) -> None:
         """Start the program `argv` with the function `start`, which is `start_by_fork` by default.
 
-        If the start fails, no error is raised: the command ends at once with exit code 127.
+        If the start fails, no error is raised: the command ends at once with the code NOT_RUN.
         """
         self._limit_ms = limit_ms
         self._due = boottime_ms() + limit_ms
@@ -171,9 +164,7 @@ class Command:
         return self._code
 
     def has_ended(self) -> bool:
-        """Return whether the command has ended. If its time limit has passed, kill the command and
-        return True.
-        """
+        """Return whether the command has ended. After its time limit, kill it and return True."""
         if self.is_late or self._code is not None:
             return True
         if has_ended(self.pidfd):
@@ -196,7 +187,7 @@ class Command:
                 kill_each((self.pid,))
 
     def close(self) -> None:
-        """Close the descriptors that belong to this command. This does not kill any process."""
+        """Close the command's descriptors. This does not kill any process."""
         if self.pid and self._code is None:
             self._reaper.forget(self.pid)  # The killed child must not remain as a zombie.
         for fd in (self.pidfd, self._output):
@@ -205,7 +196,7 @@ class Command:
         self.pidfd = self._output = -1
 
     def describe_end(self) -> str:
-        """Return a text that says how the command has ended, with the last line of its output."""
+        """Say how the command has ended, with the last line of its output."""
         if self.is_late:
             how = f"did not end within {self._limit_ms / 1000:g} s"
         elif self._code is not None and self._code > 128:
@@ -225,21 +216,16 @@ class Command:
 
 
 class SimpleReaper:
-    """A SimpleReaper collects the exit status only of the child processes that it is asked about.
+    """Reaps only the children that it is asked about.
 
     The daemon uses it, because a ChildReaper would also reap the daemon's other children.
     """
 
-    # `_left` contains the children that were killed, but were not dead yet when we tried to reap
-    # them.
+    # The children that were killed, but were not dead yet when we tried to reap them.
     _left: ClassVar[set[int]] = set()
 
     def expect(self, pid: int) -> None:
-        """Reap the earlier children that were still running when their status was last asked for.
-
-        This is called for each new child. `pid` is ignored, because this reaper need not know its
-        children in advance.
-        """
+        """Try again to reap the children in `_left`. The new child `pid` needs no registration."""
         for left in tuple(self._left):
             self.status(left)
 
@@ -261,10 +247,7 @@ class SimpleReaper:
 
 
 def start_by_spawn(argv: list[str], environment: Environment, output: int) -> int:
-    """Start a program with posix_spawn, so without a fork of this process, and return its pid.
-
-    Its stdout and stderr go to the descriptor `output`. This waits for the exec. Raises OSError.
-    """
+    """Start a program without a fork of this process, and wait for the exec. Raises OSError."""
     null = (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)
     outs = [(os.POSIX_SPAWN_DUP2, output, number) for number in (1, 2)]
     with original_fd_limit():
@@ -280,10 +263,7 @@ def start_by_spawn(argv: list[str], environment: Environment, output: int) -> in
 
 
 def start_by_fork(argv: list[str], environment: Environment, output: int) -> int:
-    """Start a program with fork and exec, and return its pid.
-
-    This does not wait for the exec, because an exec may hang on a file server.
-    """
+    """Start a program without waiting for the exec, which may hang on a file server."""
     pid = os.fork()
     if pid == 0:
         _exec(argv, environment, output)
@@ -291,12 +271,7 @@ def start_by_fork(argv: list[str], environment: Environment, output: int) -> int
 
 
 def start_tied(argv: list[str], environment: Environment, output: int) -> int:
-    """Start the program `argv` as a child that the kernel kills when this process ends, and return
-    its pid.
-
-    Its stdout and stderr go to the descriptor `output`. This returns right after the fork, without
-    waiting for the exec.
-    """
+    """Like `start_by_fork`, but the kernel kills the child when this process ends."""
     pid = os.fork()
     if pid == 0:
         die_with_parent()
@@ -319,31 +294,29 @@ def _exec(argv: list[str], environment: Environment, output: int) -> NoReturn:
 
 
 class ChildReaper:
-    """A ChildReaper reaps every child of this process, including adopted orphans.
+    """Reaps every child of this process, including adopted orphans.
 
     It stores a wait status only for the children that were registered with `expect`.
     """
 
     def __init__(self) -> None:
-        # `expected` contains the living children that are not processes of the scheduler. The
-        # subreaper fence spares them.
+        # The living children that are not processes of the scheduler. The subreaper fence spares
+        # them.
         self.expected: set[int] = set()
         self._statuses: dict[int, int] = {}
 
     def exclude_existing(self) -> None:
-        """Mark the present children of this process as not being part of the scheduler's process
-        tree.
+        """Record that the present children of this process do not belong to the scheduler.
 
         Such children exist if a container's start script has started them and then execs hadelect.
         """
         self.expected.update(children_of(os.getpid())[os.getpid()])
 
     def exclude_foreign_orphans(self, init: int) -> None:
-        """Record that the present children of this process do not belong to the scheduler, so that
-        killing the scheduler spares them.
+        """Record that the present children do not belong to the scheduler, if the init is alive.
 
-        `init` is a pidfd of the init process. Nothing is recorded if the init has ended, because
-        the scheduler's orphans may then be among our children.
+        `init` is a pidfd. After the init has ended, the scheduler's orphans may be among our
+        children.
         """
         # While the init lives, it adopts all orphans of the scheduler. So an orphan that we have
         # adopted has another origin, for example `docker exec` if we are PID 1.
@@ -371,16 +344,12 @@ class ChildReaper:
                 self._statuses[pid] = status
 
     def status(self, pid: int) -> int | None:
-        """Return the wait status of a child that was registered with `expect`, and forget that
-        status.
-
-        Return None if the child still runs or is unknown.
-        """
+        """Return and forget a child's wait status. None means that it still runs or is unknown."""
         self.reap()
         return self._statuses.pop(pid, None)
 
     def forget(self, pid: int) -> None:
-        """Stop tracking the child `pid`, because nobody will ask for its wait status."""
+        """Stop tracking a child whose wait status nobody will ask for."""
         self.reap()
         self.expected.discard(pid)
         self._statuses.pop(pid, None)
@@ -395,13 +364,11 @@ class ChildReaper:
 # Some hard limits are a billion. Closing so many descriptors one by one would take minutes.
 MAX_OPEN_FILES = 65_536
 
-_given: list[int] = []  # This is the soft limit from before it was raised.
+_given: list[int] = []  # The soft limit from before it was raised.
 
 
 def raise_fd_limit() -> None:
-    """Raise this process's soft limit of open files to the hard limit, but at most to
-    MAX_OPEN_FILES. The limit is never lowered.
-    """
+    """Raise the soft limit of open files to the hard limit, but at most to MAX_OPEN_FILES."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = MAX_OPEN_FILES if hard == resource.RLIM_INFINITY else min(hard, MAX_OPEN_FILES)
     if soft != resource.RLIM_INFINITY and soft < wanted:
@@ -411,9 +378,7 @@ def raise_fd_limit() -> None:
 
 @contextmanager
 def original_fd_limit() -> Iterator[None]:
-    """Restore the original soft limit of open files for the length of a `with` block, so that
-    programs started in the block inherit the original limit.
-    """
+    """Let the programs that a `with` block starts inherit the original limit of open files."""
     if not _given:
         yield
         return

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     SendToDaemon = Callable[[Body, tuple[int, ...]], None]
 
 MAX_RUNNING = 8
-# If MAX_STUCK commands of one name cannot be killed, no further command of that name is started.
+# If this many commands of one name cannot be killed, no further command of that name is started.
 # Such commands are not included in MAX_RUNNING.
 MAX_STUCK = 4
 REMEDY = "repair what they wait for, most often a file server"
@@ -50,27 +50,23 @@ _SLACK_MS = 1000
 
 
 class _RunningCommand:
-    """A _RunningCommand is the supervisor's handle on one running hook, probe or fence command.
-
-    It has the pid of the command's monitor, which is the parent process that enforces the time
-    limit, and the socket on which the monitor reports the result.
-    """
+    """The supervisor's handle on the monitor of one running command."""
 
     __slots__ = ("channel", "id", "is_orphan", "is_reported", "kill_loop", "name", "pid", "pidfd")
 
     def __init__(self, number: int, name: str, pid: int, channel: socket.socket) -> None:
         self.id = number
         self.name = name
-        self.pid = pid  # This is the pid of the monitor process.
+        self.pid = pid  # The pid of the monitor.
         self.pidfd = pidfd_open(pid)
         self.channel = channel
-        self.is_reported = False  # True once the command's result has been reported.
+        self.is_reported = False
         self.is_orphan = False  # True once the daemon that asked for the command is gone.
         self.kill_loop: KillLoop | None = None
 
     @property
     def is_stuck(self) -> bool:
-        """Return whether the command has survived SIGKILL for a second or more.
+        """Return whether the command has survived SIGKILL for STUCK_MS or more.
 
         Such a command is stuck in the kernel, for example because a file server does not answer.
         """
@@ -78,9 +74,7 @@ class _RunningCommand:
 
 
 class CommandRunner:
-    """A CommandRunner starts hooks, probes and fence commands for the daemon, and tells the daemon
-    how each one has ended. It lives in the supervisor.
-    """
+    """Starts commands for the daemon, and tells the daemon how each one has ended."""
 
     def __init__(self, loop: EventLoop, notices: NoticeSender, children: ChildReaper) -> None:
         self._loop = loop
@@ -91,11 +85,7 @@ class CommandRunner:
 
     @property
     def is_idle(self) -> bool:
-        """Return whether all hooks, probes and fence commands that a daemon has left behind at its
-        death have ended.
-
-        Those of the present daemon may still run.
-        """
+        """Return whether no command of a dead daemon is left. Other commands may still run."""
         return not any(running.is_orphan for running in self._running)
 
     def on_daemon_started(self, send: SendToDaemon) -> None:
@@ -116,11 +106,7 @@ class CommandRunner:
         return True
 
     def on_daemon_gone(self) -> None:
-        """Kill all commands of the dead daemon.
-
-        The death notice, which lets another head node take over, is delayed until they are all
-        dead.
-        """
+        """Kill all commands of the dead daemon, and delay the death notice until they are dead."""
         self._send = None
         for running in self._running:
             running.is_orphan = True
@@ -183,13 +169,7 @@ class CommandRunner:
             self._loop.unwatch(running.channel.fileno())
 
     def _on_ended(self, running: _RunningCommand) -> None:
-        """Clean up after a hook, probe or fence command, once its monitor (the parent process that
-        watches the command) has exited.
-
-        If the monitor has sent no result, tell the daemon that the monitor was killed. A death
-        notice is delayed while commands of a crashed daemon still run, so it is sent now if this
-        was the last of them.
-        """
+        """Clean up after a monitor has exited, and send a death notice that has waited for this."""
         if running not in self._running or not has_ended(running.pidfd):
             return
         self._on_packet(running, 0)
@@ -219,7 +199,6 @@ class CommandRunner:
         running.kill_loop.check()
 
     def _on_stuck(self, running: _RunningCommand) -> None:
-        """Tell the waiting daemon that this command is still not dead one second after SIGKILL."""
         if not running.is_reported and not running.is_orphan:
             running.is_reported = True
             because = "not dead 1 s after SIGKILL"
@@ -258,15 +237,13 @@ _ASLEEP_MS = 500
 
 
 class CommandSpec:
-    """A CommandSpec describes how to run one hook, probe or fence command: its arguments,
-    environment, user and time limit.
-    """
+    """The arguments, environment, user and time limit of one command."""
 
     __slots__ = ("_environment", "argv", "limit_ms", "name", "user")
 
     def __init__(self, body: packets.Body) -> None:
-        """Read the fields of the daemon's `run` packet. Raises JunkError if a field is invalid."""
-        self.name = packets.text(body, "name")  # This is the name of the configuration variable.
+        """Read the daemon's `run` packet. Raises JunkError if a field is invalid."""
+        self.name = packets.text(body, "name")  # The name of the configuration variable.
         self.argv = packets.texts(body, "argv")
         self.limit_ms = packets.number(body, "limit_ms")
         self.user = optional_user(body)
@@ -283,21 +260,17 @@ class CommandSpec:
 
 
 class CommandMonitor:
-    """A CommandMonitor is a forked process that runs one hook, probe or fence command.
-
-    It enforces the command's time limit, and reports the result to the supervisor.
-    """
+    """The forked process that runs one command, enforces its time limit and reports the result."""
 
     def __init__(self, command: CommandSpec, channel: socket.socket) -> None:
         self._command = command
-        self._channel = channel  # This socket leads to the supervisor.
+        self._channel = channel  # The socket to the supervisor.
         self._main = 0
         self._status: int | None = None
         self._output = -1
         self._tail = b""
         self._exec_pipe = -1
-        # `_killed_as` is empty until the monitor kills the command. It is then the `end` that the
-        # monitor reports when all processes are dead.
+        # The `end` to report when all processes are dead, or "" until we kill the command.
         self._killed_as = ""
         self._killed_at = 0
         self._loop: EventLoop
@@ -377,11 +350,7 @@ class CommandMonitor:
             self._report_end(self._status)
 
     def _report_end(self, status: int) -> None:
-        """Tell the supervisor the exit code or signal of a command that has ended by itself, and
-        exit this monitor process.
-
-        `status` is the command's wait status.
-        """
+        """Report the wait status of a command that has ended by itself, and exit the monitor."""
         self._on_exec()
         code = os.waitstatus_to_exitcode(status)
         if code >= 0:
@@ -423,11 +392,7 @@ class CommandMonitor:
 
 
 def _run_child(command: CommandSpec, out: int, error_pipe: int) -> NoReturn:
-    """In a forked child, exec the hook, probe or fence command `command`, with stdout and stderr
-    going to the descriptor `out`.
-
-    If that fails, write the errno to `error_pipe` and exit.
-    """
+    """Exec the command in a forked child. On failure, write the errno to `error_pipe` and exit."""
     try:
         # SIGPIPE stays ignored, as under systemd, because background processes may still write to
         # the pipe after the monitor has exited.

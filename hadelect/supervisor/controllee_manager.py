@@ -1,5 +1,6 @@
-"""The part of the supervisor that starts, stops and kills the scheduler when the daemon asks for
-it. It is this host's share in making sure that two schedulers never run at once.
+"""Starts, stops and kills the scheduler when the daemon asks for it.
+
+These rules are this host's share in making sure that two schedulers never run at once:
 
 1. There is at most one process tree of the scheduler. The daemon gives each start a term and a
    deadline, at which the scheduler is killed unless the daemon extends it. A start after the
@@ -59,9 +60,7 @@ _RETRY_MS = 1000  # After this time, `leftover` is reported again and a fork is 
 
 
 class ControlleeManager:
-    """A ControlleeManager starts and stops the scheduler when the daemon asks for it, and reports
-    to the daemon what happens to the scheduler.
-    """
+    """Carries out the daemon's commands about the scheduler, and reports what happens to it."""
 
     def __init__(
         self,
@@ -70,36 +69,29 @@ class ControlleeManager:
         children: ChildReaper,
         fence_factory: FenceFactory | None = None,
     ) -> None:
-        """Create a manager that runs nothing until the daemon sends `configure`.
-
-        With `fence_factory`, a test can replace the object that kills the scheduler's processes. By
-        default, the classes of fence.py are used.
-        """
+        """Run nothing until the daemon sends `configure`. Only tests pass a `fence_factory`."""
         self._loop = loop
         self._notices = notices
         self._children = children
         self._fence_factory = fence_factory
         self._terms = Terms()
-        self.spec: Spec | None = None  # `spec` is None until the first `configure`.
+        self.spec: Spec | None = None  # None until the first `configure`.
         self._lock = -1
-        # `_leftover` kills the processes that an earlier supervisor has left behind.
+        # Kills the processes that an earlier supervisor has left behind.
         self._leftover: KillLoop | None = None
         self._tree: Tree | None = None
-        self._send: SendToDaemon | None = None  # `_send` is None while there is no daemon.
-        # `_announced_init` is the pid of the init that the daemon was last told about, or 0 on a
-        # witness. It is -1 while the daemon still needs a `ready`.
+        self._send: SendToDaemon | None = None  # None while there is no daemon.
+        # The pid of the init that the daemon was last told about, or 0 on a witness. It is -1 while
+        # the daemon still needs a `ready`.
         self._announced_init = -1
         self._retry_is_due = False
         self._leftover_is_known = False  # True once the record of the previous run was read.
-        # `was_ready` is True once any daemon was sent `ready`. This shows that the configuration
-        # can work.
+        # True once any daemon was sent `ready`, which shows that the configuration can work.
         self.was_ready = False
 
     @property
     def is_idle(self) -> bool:
-        """Return whether no scheduler and no init process is left, including those of an earlier
-        supervisor.
-        """
+        """Return whether no scheduler and no init is left, not even of an earlier supervisor."""
         return self._tree is None and self._leftover is None
 
     # --- The daemon ---
@@ -109,10 +101,7 @@ class ControlleeManager:
         self._announced_init = -1
 
     def on_daemon_gone(self) -> None:
-        """Begin to kill the scheduler's process tree, because the daemon has died.
-
-        The other members get the death notice as soon as the process tree is verified to be dead.
-        """
+        """Kill the process tree, and send the death notice once its death is verified."""
         self._send = None
         if self._tree is None:
             self._send_death_notice()
@@ -179,9 +168,7 @@ class ControlleeManager:
         self._get_ready()
 
     def _adjust(self, body: Body) -> None:
-        """Apply reloaded settings in the supervisor, and pass them on to the init process if there
-        is one. Raises JunkError if they are invalid.
-        """
+        """Apply reloaded settings here and in the init. Raises JunkError if they are invalid."""
         if self.spec is None:
             raise JunkError("adjust comes after configure")
         self.spec.adjust(body)
@@ -198,11 +185,9 @@ class ControlleeManager:
         self._get_ready()
 
     def _get_ready(self) -> None:
-        """Start an init process that waits for the next start of the scheduler, and announce it to
-        the daemon.
+        """Fork an init that waits for the next start, and announce it to the daemon.
 
-        Try again later if an earlier process tree is still being killed, or if the init cannot be
-        started.
+        Try again later if an earlier process tree is still being killed, or if the fork fails.
         """
         spec = self.spec
         if spec is None or self._send is None:
@@ -245,12 +230,6 @@ class ControlleeManager:
             self._loop.after(_RETRY_MS, self._on_retry)
 
     def _on_retry(self) -> None:
-        """Try again to fork the init process for the next start of the scheduler, after an earlier
-        attempt was not possible.
-
-        If the cause is that processes of an earlier scheduler have not died yet, also report this
-        to the daemon. A timer calls this every second until an init is ready.
-        """
         self._retry_is_due = False
         if self._announced_init < 0 and (obstacle := self._pending_kill()):
             because = f"what runs here already cannot be killed{why_not_gone(obstacle.fence)}"
@@ -304,12 +283,7 @@ class ControlleeManager:
         self._loop.at(tree.deadline + _GUARD_MS, check)
 
     def _extend(self, term: int, deadline: int) -> None:
-        """Set the time at which the scheduler of `term` is killed to `deadline` (milliseconds of
-        CLOCK_BOOTTIME).
-
-        The daemon gets the answer `extended`. It gets a refusal instead if `term` is not this
-        host's present term, or if the scheduler is being killed already.
-        """
+        """Move the deadline of `term`. The daemon gets the answer `extended`, or a refusal."""
         tree = self._tree
         if term != self._terms.term:
             self._refuse("extend", term, f"the term in force here is {self._terms.term or 'none'}")
@@ -326,11 +300,9 @@ class ControlleeManager:
             tree.send(do="extend", term=term, deadline=deadline)
 
     def _end_leadership(self, term: int, because: str, *, kill: bool) -> None:
-        """Stop or kill the scheduler of `term`, and make sure that this term never starts here
-        again.
+        """Stop or kill the scheduler of `term`, and never let that term start here again.
 
-        When the scheduler is dead, the daemon gets the secret that proves this to the other
-        members.
+        When the scheduler is dead, the daemon gets the secret.
         """
         tree = self._tree
         running = tree.term if tree else 0
@@ -354,8 +326,7 @@ class ControlleeManager:
     def _end_run(self, term: int) -> None:
         """Stop the scheduler gracefully, without ending the leadership.
 
-        The secret of the leadership is not revealed, so the scheduler may start again in the same
-        term.
+        The secret is not revealed, so the scheduler may start again in the same term.
         """
         if self._tree is None or self._tree.term != term:
             self._refuse("end", term, "it does not run here")
@@ -418,9 +389,7 @@ class ControlleeManager:
         self._kill(tree)
 
     def _kill(self, tree: Tree) -> None:
-        """Begin to kill this process tree. If that has begun already, check now whether the process
-        tree is dead.
-        """
+        """Begin to kill the process tree. If that has begun already, check now for its death."""
         if tree is not self._tree:
             return
         if tree.kill_loop is None:
@@ -441,9 +410,7 @@ class ControlleeManager:
             self.report("stop_failed", term=tree.term, because=because)
 
     def _on_gone(self) -> None:
-        """Report the end of the scheduler's process tree, which is verified to be dead, and prepare
-        for the next start.
-        """
+        """Report that the process tree is verified to be dead, and prepare for the next start."""
         tree = self._tree
         assert tree is not None
         self._receive(tree)
@@ -469,15 +436,14 @@ class ControlleeManager:
             self._get_ready()
 
     def _report_released(self, term: int, because: str, killed: str = "") -> None:
-        """Report the end of a leadership, with its reason and, apart from that, how it has gone."""
+        """Send the secret to the daemon. `killed` says why a kill was needed, or is ""."""
         hashes = {"secret": self._terms.revealed, "next_secret_hash": self._terms.secret_hash}
         self.report("stopped", (), term=term, because=because, asked=True, killed=killed, **hashes)
 
     def _send_death_notice(self) -> None:
         """Remove the service address, and tell all peers that the dead daemon's leadership is over.
 
-        The notice contains the secret of that leadership as proof. No notice is sent if the daemon
-        had not started a scheduler in its leadership.
+        No notice is sent if the daemon had not started a scheduler in its leadership.
         """
         term, spec = self._terms.term, self.spec
         if spec and spec.address:
@@ -505,31 +471,23 @@ def _remove_address(ip: bytes) -> None:
 
 
 class Terms:
-    """A Terms object records in which terms the scheduler may still start on this host.
-
-    It also stores the random secret that later proves to the other members that the scheduler of a
-    term is dead.
-    """
+    """Records in which terms the scheduler may still start here, and stores the secret."""
 
     __slots__ = ("released", "revealed", "secret", "term")
 
     def __init__(self) -> None:
-        # `term` is the term to which `secret` belongs. It is 0 while no scheduler has started with
-        # this secret.
+        # The term to which `secret` belongs, or 0 while no scheduler has started with this secret.
         self.term = 0
-        self.released = 0  # No term up to and including `released` ever starts here again.
-        # `revealed` is the secret of the term `released`. It is empty if no secret was revealed for
-        # that term.
-        self.revealed = ""
+        self.released = 0  # No term up to and including this one ever starts here again.
+        self.revealed = ""  # The secret of the term `released`, or "" if none was revealed.
         self.secret = os.urandom(32).hex()
 
     @property
     def secret_hash(self) -> str:
-        """Return the SHA-256 of the secret that will prove the end of the present or next
-        leadership.
+        """Return the SHA-256 of the secret's hexadecimal text.
 
-        The hash is taken over the secret's hexadecimal text. The leader sends the hash in every
-        heartbeat, so that the other members can recognise the secret in a death notice.
+        The leader sends the hash in every heartbeat, so that the other members can recognise the
+        secret in a death notice.
         """
         return hashlib.sha256(self.secret.encode()).hexdigest()
 
@@ -545,8 +503,7 @@ class Terms:
         return ""
 
     def bind(self, term: int) -> None:
-        """Record that the scheduler starts in `term` on this host. The present secret, once
-        revealed, then proves the death of the scheduler of `term`.
+        """Record that the scheduler starts in `term`, and tie the present secret to that term.
 
         If another term was recorded before, no scheduler may start in that term again.
         """
@@ -556,11 +513,9 @@ class Terms:
         self.term = term
 
     def change_term(self, term: int, to: int) -> str:
-        """Record that this host's leadership goes on in the higher term `to` instead of `term`. The
-        scheduler keeps running, and the secret for the death notice stays the same.
+        """Let the leadership go on in the higher term `to`. Return an error message, or "".
 
-        Return "" on success. Return an error message if `term` is not the present term, or if `to`
-        is not higher.
+        The scheduler keeps running, and the secret stays the same.
         """
         if not self.term or term != self.term:
             return f"term {term} is not the one in force here ({self.term or 'none'})"
@@ -570,8 +525,7 @@ class Terms:
         return ""
 
     def release(self, term: int) -> str:
-        """Forbid any further start of the scheduler in `term`, and return the secret that proves to
-        the other members that its scheduler is dead.
+        """Forbid any further start of the scheduler in `term`, and return the secret.
 
         The next leadership gets a new secret. The caller must have verified that the scheduler's
         process tree is dead.

@@ -5,7 +5,7 @@ its scheduler is dead, so they need not wait for the end of the lease. The kind 
 silent leader whether it is alive, and "probe_reply" is the answer. These two have nothing to do
 with the probe that checks the scheduler.
 
-1. A datagram is one JSON object of at most 1024 bytes. Anything else is refused with the reason.
+1. A datagram is one JSON object of at most MAX_BYTES. Anything else is refused with the reason.
    The sender's address proves nothing. A death notice is proved by its secret, whose hash the
    leader has sent in every heartbeat.
 2. The supervisor sends death notices. The daemon receives them. The daemon also sends and answers
@@ -44,24 +44,19 @@ _NUMBERS = {
 
 
 class Datagram:
-    """A Datagram is a decoded UDP message from another member.
-
-    It is a death notice, a question whether a silent leader is still alive (kind "probe"), or the
-    reply to that question. The fields that its kind does not have are "" or 0.
-    """
+    """A decoded message from another member. The fields that its kind lacks are "" or 0."""
 
     __slots__ = ("kind", "leader", "leads", "pool", "secret", "sender", "sent_at", "term")
 
     def __init__(self, kind: str, pool: str, sender: str) -> None:
-        self.kind = kind  # The kind is "released", "probe" or "probe_reply".
+        self.kind = kind  # "released", "probe" or "probe_reply".
         self.pool = pool
-        # `sender` is the member's entry in the lists. Its key on the wire is "from".
-        self.sender = sender
+        self.sender = sender  # The member's entry in the lists. Its key on the wire is "from".
         self.term = 0
         self.leader = ""
-        self.secret = ""  # The secret has 64 hexadecimal digits.
-        # `sent_at` is the time of a probe in milliseconds, on the clock of the member that asks.
-        # The reply repeats this value.
+        self.secret = ""
+        # The time of a probe in milliseconds, on the clock of the member that asks. The reply
+        # repeats this value.
         self.sent_at = 0
         self.leads = 0
 
@@ -70,29 +65,21 @@ class Datagram:
 
 
 def released(pool: str, sender: str, term: int, secret: str) -> bytes:
-    """Encode a death notice, which says that the scheduler that `sender` ran in `term` is verified
-    to be dead.
-    """
+    """Encode a death notice: the scheduler that `sender` ran in `term` is verified to be dead."""
     return _encode("released", pool, sender, {"term": term, "leader": sender, "secret": secret})
 
 
 def probe(pool: str, sender: str, term: int, sent_at: int) -> bytes:
-    """Encode a datagram that asks the silent leader of `term` whether it is still alive."""
     return _encode("probe", pool, sender, {"term": term, "sent_at": sent_at})
 
 
 def probe_reply(pool: str, sender: str, sent_at: int, leads: int) -> bytes:
-    """Encode the UDP datagram with which the member `sender` answers another member that has asked
-    whether it is still alive.
-
-    `sent_at` is the time stamp of that question, and is sent back unchanged. `leads` is the term in
-    which `sender` is the leader, or 0 if it is not the leader.
-    """
+    """Encode the answer to a probe. `leads` is the term in which `sender` leads, or 0 for none."""
     return _encode("probe_reply", pool, sender, {"sent_at": sent_at, "leads": leads})
 
 
 def decode(datagram: bytes) -> Datagram:
-    """Parse a received datagram. Raises ValueError with the reason if the datagram is invalid."""
+    """Raise ValueError with the reason if the datagram is invalid."""
     if len(datagram) > MAX_BYTES:
         raise ValueError(f"{len(datagram)} bytes, at most {MAX_BYTES} are allowed")
     try:
@@ -142,17 +129,14 @@ def _check_secret(secret: str) -> None:
 
 # --- Sending the death notice ---
 #
-# Each notice is sent three times, because datagrams can get lost. A lost notice delays the
+# Each notice is sent several times, because datagrams can get lost. A lost notice delays the
 # failover, but never makes it unsafe. Nothing here blocks, and errors are ignored.
 
 SEND_AFTER_MS = (0, 5, 20)
 
 
 class NoticeSender:
-    """A NoticeSender sends death notices to all other members by UDP.
-
-    A death notice says that this leader's daemon has died and that its scheduler is dead.
-    """
+    """Sends death notices to all other members."""
 
     def __init__(self, loop: EventLoop) -> None:
         self._loop = loop
@@ -163,8 +147,7 @@ class NoticeSender:
         self._held: list[bytes] = []
 
     def set_peers(self, peers: list[object]) -> int:
-        """Store the addresses to which death notices are sent, and return how many of them are
-        usable.
+        """Store the addresses for death notices, and return how many of them are usable.
 
         `peers` is a list of [ip, port] pairs. Raises JunkError if it has another form.
         """
@@ -184,8 +167,7 @@ class NoticeSender:
         return len(found)
 
     def hold(self, *, held: bool) -> None:
-        """Queue death notices instead of sending them if `held` is true. Otherwise, send the queued
-        ones.
+        """Queue death notices while `held` is true, and send them when it becomes false.
 
         Notices must wait while a hook or probe of the dead daemon is still being killed.
         """
@@ -205,10 +187,7 @@ class NoticeSender:
             self._loop.after(after, lambda: self._send(notice))
 
     def finish(self) -> None:
-        """Wait until all repetitions of the death notices have been sent, which takes up to 20 ms.
-
-        The supervisor calls this before it exits.
-        """
+        """Wait until all repetitions of the notices have been sent. Call this before an exit."""
         while self._due > 0:
             self._loop.run_once()
 

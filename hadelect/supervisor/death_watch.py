@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 MORTAL = "mortal"  # The daemon sends the shared page in a packet with this command.
 _SIZE = mmap.PAGESIZE
 _FUTEX_WAIT, _FUTEX_WAKE = 0, 1
-# These are the bits of the futex word, see futex(2).
+# The bits of the futex word, see futex(2).
 _WAITERS, _OWNER_DIED, _OWNER = 1 << 31, 1 << 30, (1 << 30) - 1
 _SHARED = _ROBUST = 1
 _ATTRIBUTES = 64  # This many bytes are enough for a pthread_mutexattr_t.
@@ -46,19 +46,16 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 def _futex_number() -> int:
-    """Return the number of the futex system call on this architecture, or 0 if we do not know
-    it.
-    """
+    """Return the number of the futex system call, or 0 on an architecture that we do not know."""
     if ctypes.sizeof(ctypes.c_void_p) != 8:
         return 0  # A 32-bit process on a 64-bit kernel has other numbers.
     return {"x86_64": 202, "aarch64": 98}.get(os.uname().machine, 0)
 
 
 class LifeMutex:
-    """A LifeMutex is a robust mutex that stays locked for the daemon's whole life.
+    """The robust mutex that stays locked for the daemon's whole life.
 
-    The daemon's main thread must create it. When the daemon dies, the kernel marks the mutex, and
-    the supervisor sees this mark at once.
+    The daemon's main thread must create it.
     """
 
     def __init__(self, supervisor_fd: int) -> None:
@@ -72,12 +69,7 @@ class LifeMutex:
         os.close(fd)
 
     def _hold(self) -> bool:
-        """Initialise and lock the robust mutex in shared memory through which the supervisor
-        notices the daemon's death.
-
-        Return False if this libc lays out a mutex in a way that the supervisor cannot watch, and
-        otherwise True.
-        """
+        """Lock the mutex. Return False if the supervisor cannot watch a mutex of this libc."""
         attributes = ctypes.create_string_buffer(_ATTRIBUTES)
         mutex = ctypes.byref(self._word)
         _libc.pthread_mutexattr_init(attributes)
@@ -93,18 +85,12 @@ class LifeMutex:
 
 
 class DeathWatch:
-    """A DeathWatch calls `on_dying` once, from the event loop, as soon as the daemon begins to die.
-
-    It watches a mutex that the daemon has locked in a page of shared memory.
-    """
+    """Calls `on_dying` once, from the event loop, as soon as the daemon begins to die."""
 
     def __init__(self, loop: EventLoop, packet: Packet, on_dying: Callable[[], None]) -> None:
-        """Start a thread that waits for the daemon's death, and then makes the event loop call
-        `on_dying`.
+        """Start a thread that waits on the mutex in the page that `packet` carries.
 
-        `packet` comes from the daemon, and carries a descriptor of shared memory. The daemon has
-        locked a robust mutex there, so the kernel wakes the thread when the daemon dies. Raises
-        JunkError if that descriptor is missing or unusable, or if no thread can be started.
+        Raises JunkError if the page is missing or unusable, or if no thread can be started.
         """
         self._number = _futex_number()
         self._page = _page(packet)
@@ -124,7 +110,7 @@ class DeathWatch:
         loop.watch(self._read_end, self._on_wait_ended)
 
     def end(self) -> None:
-        """Wake the thread that waits for the daemon's death, so that the thread exits.
+        """Wake the waiting thread, so that the thread exits.
 
         Call this after the daemon's process has ended, because the kernel does not always wake the
         thread.
@@ -134,8 +120,7 @@ class DeathWatch:
         _libc.syscall(self._number, ctypes.byref(self._word), _FUTEX_WAKE, 1)
 
     def _wait(self) -> None:
-        """Block until the daemon's mutex is marked as having a dead owner, and then wake the event
-        loop.
+        """Block until the mutex is marked as having a dead owner, and then wake the event loop.
 
         This runs in a thread of its own, because the event loop cannot wait for a futex.
         """

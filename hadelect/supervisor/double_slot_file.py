@@ -40,7 +40,7 @@ class Slot:
 
 
 class Read:
-    """A Read is the result of reading a file whose two halves, called slots, are written in turn.
+    """The result of reading both slots.
 
     `newest` is the valid slot that was written last, or None if neither is valid. `torn` says
     whether a slot is damaged, for example by an interrupted write.
@@ -54,18 +54,15 @@ class Read:
 
 
 class NewerError(Exception):
-    """A NewerError says that a newer release wrote the file, in a format that this release cannot
-    read.
-    """
+    """A newer release wrote the file, in a format that this release cannot read."""
 
 
 def format_of(body: dict[str, object], known: int) -> int:
-    """Return the format number in which this release should read `body`, the JSON object from a
-    file that any release of hadelect may have written.
+    """Return the format in which to read `body`, which any release may have written.
 
-    The result is `body["format"]` (by default 1), but at most `known`, the newest format that this
-    release knows. A newer format is accepted only if `body["readable_by"]` is at most `known`.
-    Otherwise NewerError is raised. Raises ValueError if either key has an invalid value.
+    `known` is the newest format that this release knows. A newer format is read as `known` if
+    `body["readable_by"]` is at most `known`. Otherwise NewerError is raised. Raises ValueError if
+    `format` or `readable_by` has an invalid value.
     """
     found = body.get("format", 1)
     oldest = body.get("readable_by", found)
@@ -79,17 +76,13 @@ def format_of(body: dict[str, object], known: int) -> int:
 
 
 def pack(slot: Slot) -> bytes:
-    """Encode a slot with its header and checksum, padded to SLOT_BYTES. The content must have at
-    most ROOM bytes.
-    """
+    """Encode a slot, padded to SLOT_BYTES. The content must have at most ROOM bytes."""
     head = _HEADER.pack(_MAGIC, slot.sequence, len(slot.content), checksum(slot))
     return (head + slot.content).ljust(SLOT_BYTES, b"\0")
 
 
 def read(fd: int) -> Read:
-    """Read both slots of the open file, and return the newest valid one. The result also says
-    whether a slot is damaged. Raises OSError.
-    """
+    """Read both slots. Raises OSError."""
     raw = [os.pread(fd, SLOT_BYTES, index * SLOT_BYTES) for index in range(SLOTS)]
     whole = [slot for slot in map(_unpack, raw) if slot is not None]
     unused = sum(len(block) == SLOT_BYTES and not any(block) for block in raw)
@@ -107,14 +100,12 @@ def create(path: str, content: bytes) -> None:
 
 
 def in_place(path: str, fd: int) -> tuple[int, str]:
-    """Make sure that overwriting the file `path`, which is open as `fd`, needs no new disk space.
-    Return the descriptor to use from now on, and an error message or "".
+    """Make sure that overwriting the file, which is open as `fd`, needs no new disk space.
 
-    A file that uses copy-on-write, as on btrfs, is replaced by a copy that does not. The copy has
-    the same owner and is locked with flock, and the caller must close `fd`. If no copy is needed or
-    none can be made, the descriptor is `fd` itself.
-
-    Raises OSError if the directory cannot be flushed.
+    Return the descriptor to use from now on, and an error message or "". A file that uses
+    copy-on-write is replaced by a copy that does not. The copy has the same owner and is locked
+    with flock, and the caller must close `fd`. If no copy is needed or none can be made, the
+    descriptor is `fd` itself. Raises OSError if the directory cannot be flushed.
     """
     if not _is_copy_on_write(fd):
         return fd, ""
@@ -127,8 +118,7 @@ def in_place(path: str, fd: int) -> tuple[int, str]:
 
 
 def _make(path: str, content: bytes, like: os.stat_result | None = None) -> int:
-    """Write `content` to a new file without copy-on-write, rename that file to `path`, and return
-    its descriptor.
+    """Write a new file without copy-on-write, rename it to `path`, and return its descriptor.
 
     `like` is the status of the file that is replaced. If it is given, the new file gets the same
     owner and is locked. After an OSError, the file at `path` is unchanged.
@@ -162,9 +152,7 @@ def _sync_directory(path: str) -> None:
 
 
 def _flags(fd: int) -> int:
-    """Return the inode flags of the open file, as lsattr shows them. Raises OSError if the file
-    system has no such flags.
-    """
+    """Return the flags that lsattr shows. Raises OSError if the file system has no such flags."""
     flags = array.array("i", [0, 0])
     fcntl.ioctl(fd, _GET_FLAGS, flags)
     return flags[0]
@@ -183,9 +171,7 @@ def _disable_copy_on_write(fd: int) -> None:
 
 
 def _is_copy_on_write(fd: int) -> bool:
-    """Return whether the open file uses copy-on-write, on a file system that could switch this off
-    for a new file.
-    """
+    """Return whether the file uses copy-on-write, on a file system that can switch this off."""
     try:
         if _flags(fd) & _NO_COPY:
             return False
@@ -198,19 +184,13 @@ def _is_copy_on_write(fd: int) -> bool:
 
 
 def write(fd: int, slot: Slot) -> None:
-    """Write `slot` into the half of the file that its sequence number selects, and return only when
-    it is safely on disk. Raises OSError.
-    """
+    """Write the slot, and return only when it is safely on disk. Raises OSError."""
     put(fd, slot)
     os.fdatasync(fd)
 
 
 def put(fd: int, slot: Slot) -> None:
-    """Write `slot` into the half of the file that its sequence number selects, without flushing it
-    to disk.
-
-    Readers see it at once, but a power cut may lose it. Raises OSError.
-    """
+    """Write the slot without a flush, so that a power cut may lose it. Raises OSError."""
     data = pack(slot)
     written = os.pwrite(fd, data, slot.sequence % SLOTS * SLOT_BYTES)
     if written != len(data):

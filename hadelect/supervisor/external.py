@@ -63,37 +63,26 @@ _MIN_STATUS_MS = 100  # STATUS gets at least this time, however long KILL took.
 
 
 class ExternalFence:
-    """An ExternalFence kills a scheduler that another manager, such as systemd, runs, and verifies
-    that the scheduler is dead.
+    """Kills the scheduler of another manager, and verifies its death by the rules above.
 
-    The scheduler is taken as dead when the cgroup in which it has run is empty, or when the command
-    <X>_STATUS says "stopped" after the kill. The methods `kill` and `is_gone` never block, so the
-    caller repeats them until `is_gone` returns True.
+    `kill` and `is_gone` never block, so the caller repeats them until `is_gone` returns True.
     """
 
     def __init__(
         self, external: External, inner: Fence | None, reaper: Reaper, start: Starter | None = None
     ) -> None:
-        """Prepare to kill a scheduler that another manager, such as systemd, runs. Nothing happens
-        until `kill` or `is_gone` is called.
-
-        `external` has the commands <X>_KILL, <X>_STOP and <X>_STATUS. They are started with the
-        function `start` (by default with a fork), and `reaper` collects their exit statuses.
-        `inner` is an object that kills hadelect's init process, too, or None if there is no init to
-        kill.
-        """
+        """`inner` is the fence of hadelect's init, or None if there is no init to kill."""
         self._external = external
         self._inner = inner
         self._reaper = reaper
         self._start = start
         self._cgroup_fence = CgroupFence(external.cgroup) if external.cgroup else None
-        self._kill_command: Command | None = None  # This is KILL or STOP while it runs.
-        # `_kill_is_final` is True if no START of ours could still start the scheduler when the last
-        # KILL or STOP began.
+        self._kill_command: Command | None = None  # KILL or STOP while it runs.
+        # True if no START of ours could still start the scheduler when the last KILL or STOP began.
         self._kill_is_final = False
-        self._kill_code: int | None = None  # This is the exit code of the last KILL or STOP.
-        # `_was_killed` is True when a KILL or STOP has ended that no START of ours can undo. The
-        # next answer of STATUS is then a proof.
+        self._kill_code: int | None = None  # The exit code of the last KILL or STOP.
+        # True when a KILL or STOP has ended that no START of ours can undo. The next answer of
+        # STATUS is then a proof.
         self._was_killed = False
         self._status_command: Command | None = None
         self._status_due = 0  # The time limit of KILL ends at this instant.
@@ -101,19 +90,16 @@ class ExternalFence:
         self._retry_at = 0  # KILL or STOP is not repeated before this instant.
         self.term = 0
         self.was_running = False  # The scheduler is known to have run in the cgroup.
-        # `was_found` is True if a process was seen in the cgroup, or if STATUS has said that the
-        # scheduler runs.
+        # True if a process was seen in the cgroup, or if STATUS has said that the scheduler runs.
         self.was_found = False
         self.asks_status_first = False
-        self.because = ""  # This says why the last check could not confirm the scheduler's death.
+        self.because = ""  # Why the last check could not confirm the scheduler's death.
 
     def kill(self) -> None:
-        """Make one attempt, without blocking, to kill a scheduler that another manager, such as
-        systemd, runs.
+        """Kill the unit's cgroup, start KILL (or else STOP), and kill hadelect's init.
 
-        This kills the cgroup of the scheduler's unit, starts <X>_KILL (or else <X>_STOP), and kills
-        hadelect's init process. The command is not started if the scheduler is known to have run in
-        that cgroup, or if an earlier command is still running or has only just failed.
+        The command is not started if the scheduler is known to have run in that cgroup, or if an
+        earlier command is still running or has only just failed.
         """
         # The cgroup comes first, because a command may hang.
         try:
@@ -144,7 +130,7 @@ class ExternalFence:
         return self._awaits_status and self._is_stopped_by_status()
 
     def close(self) -> None:
-        """Kill the <X>_STATUS command if it is still running."""
+        """Kill STATUS if it is still running."""
         if self._status_command:
             self._status_command.kill()
             self._status_command.close()
@@ -214,20 +200,12 @@ class ExternalFence:
 
 
 def was_found(fence: Fence) -> bool:
-    """Return whether `fence`, an object that makes sure that no scheduler is left on this host, has
-    found one running under another manager, such as systemd.
-
-    The result is always False if hadelect runs the scheduler itself.
-    """
+    """Return whether `fence` has found a scheduler running under another manager."""
     return isinstance(fence, ExternalFence) and fence.was_found
 
 
 def why_not_gone(fence: Fence) -> str:
-    """Return why `fence`, the object that is killing the scheduler, cannot confirm that the
-    scheduler is dead. The result has the form ": REASON", for the end of a message.
-
-    Return "" if no reason is known, which is always so if hadelect runs the scheduler itself.
-    """
+    """Return ": REASON" if `fence` knows why it cannot confirm the death, and otherwise ""."""
     known = isinstance(fence, ExternalFence) and fence.because
     return f": {known}" if known else ""
 
@@ -236,12 +214,9 @@ def why_not_gone(fence: Fence) -> str:
 
 
 def add_external_fence(external: External | None, fence: Fence) -> Fence:
-    """Return an object that kills a scheduler under another manager, such as systemd, and also
-    hadelect's own process tree.
+    """If another manager runs the scheduler, extend `fence` so that it kills that scheduler, too.
 
-    `external` has the commands that control that scheduler, and `fence` kills the process tree. If
-    `external` is None, return `fence` itself. The result starts its commands without a fork, so the
-    daemon can use it.
+    The result starts its commands without a fork, so the daemon can use it.
     """
     if external is None:
         return fence
@@ -249,11 +224,9 @@ def add_external_fence(external: External | None, fence: Fence) -> Fence:
 
 
 def note_running(fence: Fence | None, term: int) -> None:
-    """Tell `fence`, the object that will later kill the scheduler, that another manager, such as
-    systemd, has started the scheduler in `term`.
+    """Tell an ExternalFence that the scheduler has started in `term`.
 
-    From then on, `fence` accepts an empty cgroup of the scheduler's unit as proof of its death. Do
-    nothing if hadelect runs the scheduler itself.
+    From then on, the fence accepts an empty cgroup of the unit as proof of the scheduler's death.
     """
     if isinstance(fence, ExternalFence):
         fence.was_running, fence.term = True, term
@@ -273,19 +246,14 @@ def note_running(fence: Fence | None, term: int) -> None:
 # 4. If STATUS contradicts the cgroup, the init trusts the cgroup. It warns once for each change.
 
 WARM, STARTING, RUNNING, STOPPING, ENDING = "warm", "starting", "running", "stopping", "ending"
-# This is the time between two checks of the cgroup. The kernel reports changes, too.
+# The time between two checks of the cgroup. The kernel reports changes, too.
 _CGROUP_GAP_MS = 250
 _SHORT_GAP_MS = 20  # While the scheduler starts or stops, the checks have this shorter interval.
 _CONFIRM_GAP_MS = 100  # After a first answer "stopped", STATUS runs again after this time.
 
 
 class ExternalInit(Init):
-    """An ExternalInit is the init process for a scheduler that another manager, such as systemd,
-    runs.
-
-    It does not exec the scheduler. It runs the commands <X>_START, <X>_STOP, <X>_KILL and
-    <X>_STATUS instead.
-    """
+    """An init that runs START, STOP, KILL and STATUS, instead of the scheduler itself."""
 
     def __init__(
         self, spec: Spec, channel: socket.socket, pipes: tuple[int, int], lock: int
@@ -295,10 +263,9 @@ class ExternalInit(Init):
         self._external = spec.external
         self._children = ChildReaper()
         self._phase = WARM
-        self._action: Command | None = None  # This is START or STOP while it runs.
+        self._action: Command | None = None  # START or STOP while it runs.
         self._status_command: Command | None = None
-        # `_last_status` is the exit code of the last STATUS, or None if that STATUS has exceeded
-        # its time limit.
+        # The exit code of the last STATUS, or None if that STATUS has exceeded its time limit.
         self._last_status: int | None = RUNS
         self._stopped_answers = 0  # STATUS has said "stopped" this many times in a row.
         self._last_warning = ""
@@ -333,9 +300,7 @@ class ExternalInit(Init):
         )
 
     def _stop(self) -> None:
-        """Run <X>_STOP now, and kill the scheduler if it has not stopped within the stop
-        timeout.
-        """
+        """Run STOP now, and kill the scheduler after the stop timeout."""
         if self._phase == WARM:
             self._end("stopped before it was started")
         if self._phase == STOPPING:
@@ -359,11 +324,9 @@ class ExternalInit(Init):
         self._wait_for(self._action, on_end)
 
     def _wait_for(self, command: Command, on_end: Callable[[Command], None]) -> None:
-        """Make the event loop call `on_end` when `command`, such as <X>_START or <X>_STATUS, has
-        exited or was killed at its time limit.
+        """Call `on_end` when `command` has exited or was killed at its time limit.
 
-        `on_end` is not called if the command has been cancelled or replaced by another one in the
-        meantime.
+        `on_end` is not called if the command has been cancelled or replaced in the meantime.
         """
         if command not in (self._action, self._status_command):
             return
@@ -411,9 +374,7 @@ class ExternalInit(Init):
         self._ask_status()
 
     def _check_cgroup(self) -> None:
-        """Check whether the scheduler's cgroup contains a process, and schedule the next such
-        check.
-        """
+        """Check whether the unit's cgroup contains a process, and schedule the next check."""
         if self._next_check:
             self._next_check.cancel()
         self._on_seen(runs=self._external.has_processes())
@@ -421,12 +382,7 @@ class ExternalInit(Init):
         self._next_check = self._loop.after(gap, self._check_cgroup)
 
     def _ask_status(self) -> None:
-        """Start the command <X>_STATUS, which says whether the scheduler runs. The event loop
-        handles the answer later.
-
-        Do nothing if that command is still running. Also do nothing if no start of the scheduler
-        was ordered yet and its unit has a cgroup, because the cgroup is then watched instead.
-        """
+        """Start STATUS, unless it still runs. In the phase WARM, a cgroup makes STATUS needless."""
         if self._next_status:
             self._next_status.cancel()
         external = self._external
@@ -453,13 +409,7 @@ class ExternalInit(Init):
         self._next_status = self._loop.after(gap, self._ask_status)
 
     def _on_status_answer(self, *, runs: bool) -> None:
-        """React to the answer of the command <X>_STATUS. `runs` is true if it has said that the
-        scheduler runs.
-
-        After <X>_START, the answer "runs" is reported to the supervisor as a successful start. This
-        init process exits if the scheduler has stopped, or runs although we have not started it. A
-        scheduler that was running is taken as stopped only after two such answers in a row.
-        """
+        """A running scheduler is taken as stopped only after two answers "stopped" in a row."""
         self._stopped_answers = 0 if runs else self._stopped_answers + 1
         if self._phase != RUNNING or runs or self._stopped_answers > 1:
             self._on_seen(runs=runs)
@@ -507,11 +457,7 @@ class ExternalInit(Init):
     # --- Warnings ---
 
     def _compare_status(self) -> None:
-        """Warn if the command <X>_STATUS has last said "stopped", although the scheduler should be
-        running and the cgroup of its unit contains a process.
-
-        The scheduler is then still taken as running.
-        """
+        """Warn if STATUS says "stopped", although the running scheduler's cgroup has a process."""
         if (
             self._phase == RUNNING
             and self._last_status == STOPPED
@@ -540,12 +486,10 @@ class ExternalInit(Init):
         self._children.reap()
 
     def _end_stopped(self, because: str, *, manager_knows: bool) -> NoReturn:
-        """Tell the supervisor that the scheduler seems to have stopped for the reason `because`,
-        and exit this init process. The supervisor then verifies the stop.
+        """Report that the scheduler seems to have stopped, and exit. The supervisor verifies this.
 
-        `manager_knows` is true if the scheduler's manager, such as systemd, also regards the
-        scheduler as stopped. If it is false, the manager might restart the scheduler, so the
-        supervisor first runs <X>_KILL.
+        `manager_knows` is true if the manager also regards the scheduler as stopped. If it is
+        false, the manager might restart the scheduler, so the supervisor first runs KILL.
         """
         body: packets.Body = {"do": "ended", "because": because, **packets.NO_FAULTS}
         packets.send(self._channel, {**body, "stopped": manager_knows, "is_orderly": True})
@@ -582,9 +526,7 @@ class ExternalInit(Init):
         self._phase = ENDING
 
     def _on_gone(self) -> NoReturn:
-        """Kill all processes that our own commands have left behind, and exit. This is called when
-        the scheduler is verified to be dead.
-        """
+        """After the scheduler's death, kill what our own commands have left behind, and exit."""
         if self._cgroup:
             CgroupFence(self._cgroup).kill()
         kill_below()

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from typing import Protocol
 
     class Fence(Protocol):
-        """A Fence kills a process tree, and verifies that all its processes are dead."""
+        """Kills a process tree, and verifies that all its processes are dead."""
 
         def kill(self) -> None: ...
         def is_gone(self) -> bool: ...
@@ -48,7 +48,7 @@ KINDS = ("namespace", "cgroup", "subreaper")
 
 
 class NamespaceFence:
-    """A NamespaceFence kills all processes of a PID namespace by killing its PID 1.
+    """Kills all processes of a PID namespace by killing its PID 1.
 
     The kernel kills the other processes only after PID 1 has released its own memory. To save that
     time, the fence also sends SIGKILL directly to the scheduler's first process.
@@ -58,8 +58,7 @@ class NamespaceFence:
 
     def __init__(self, pidfd: int) -> None:
         self._pidfd = pidfd
-        # `first` is a pidfd of the scheduler's first process, or -1 if that process is unknown.
-        self.first = -1
+        self.first = -1  # A pidfd of the scheduler's first process, or -1 if it is unknown.
 
     def kill(self) -> None:
         kill(self._pidfd)
@@ -71,7 +70,7 @@ class NamespaceFence:
 
 
 class CgroupFence:
-    """A CgroupFence kills all processes of a cgroup v2, and verifies that the cgroup is empty."""
+    """Kills all processes of a cgroup v2."""
 
     __slots__ = ("_path",)
 
@@ -96,8 +95,7 @@ class CgroupFence:
 
 
 class SubreaperFence:
-    """A SubreaperFence kills a process tree without a PID namespace or a cgroup: it finds the
-    descendants of the init process `pid` in /proc, and sends SIGKILL to each.
+    """Finds the descendants of the init process `pid` in /proc, and sends SIGKILL to each.
 
     The init is killed last. It is a subreaper, so orphans remain its descendants as long as it
     lives.
@@ -171,12 +169,9 @@ def kill_below() -> bool:
 
 
 def make_fence(kind: str, pid: int, pidfd: int, cgroup: str) -> Fence:
-    """Return an object that can kill the process tree below the init process `pid` (with the pidfd
-    `pidfd`), and verify its death.
+    """Return a fence for the process tree below the init `pid`.
 
-    If `cgroup` is not empty, the object kills the cgroup at that path. Otherwise `kind` decides:
-    "subreaper" kills each descendant of the init, and anything else kills the init's PID namespace.
-    Orphans that the caller has adopted are not killed.
+    The fence does not kill orphans that the caller has adopted.
     """
     if cgroup:
         return CgroupFence(cgroup)
@@ -195,11 +190,7 @@ def cgroup_path(name: str) -> str:
 
 
 def make_cgroup(path: str) -> None:
-    """Create the cgroup at `path`.
-
-    Raises OSError with the reason if that fails, or if the kernel is too old to provide
-    cgroup.kill.
-    """
+    """Create the cgroup. Raises OSError if that fails, or if the kernel lacks cgroup.kill."""
     os.mkdir(path)
     if not os.path.exists(f"{path}/cgroup.kill"):
         remove_cgroup(path)
@@ -207,9 +198,7 @@ def make_cgroup(path: str) -> None:
 
 
 def try_make_cgroup(name: str) -> str:
-    """Create a cgroup below this process's own cgroup, and return its path. Return "" if that is
-    not possible.
-    """
+    """Create a cgroup below this process's own cgroup. Return its path, or "" on failure."""
     try:
         path = cgroup_path(name)
         make_cgroup(path)
@@ -250,18 +239,16 @@ _MIN_GAP_MS, _MAX_GAP_MS = 2, 1000
 
 
 def retry_gap_ms(since: int) -> int:
-    """Return how long to wait before the next check of processes that we have been killing since
-    the instant `since`.
+    """Return the pause before the next check of processes whose killing began at `since`.
 
-    The wait grows from 2 ms to 1 s. A dead disk may block a process in the kernel for days, and
-    each search of /proc costs milliseconds.
+    The pause grows, because a dead disk may block a process in the kernel for days, and each search
+    of /proc costs milliseconds.
     """
     return min(max(_MIN_GAP_MS, (boottime_ms() - since) // 10), _MAX_GAP_MS)
 
 
 class KillLoop:
-    """A KillLoop repeats SIGKILL until a process tree is verified to be dead, and then calls
-    `on_gone`.
+    """Repeats SIGKILL until a process tree is verified to be dead, and then calls `on_gone`.
 
     It calls `on_stuck` once if that takes longer than STUCK_MS. The first call of `check` starts
     the loop.
@@ -284,15 +271,11 @@ class KillLoop:
         self.is_stuck = False
 
     def cancel(self) -> None:
-        """Stop the loop without calling any callback. Use this when the death of the processes was
-        verified in another way.
-        """
+        """Stop without any callback. Use this when the death was verified in another way."""
         self._over = True
 
     def check(self) -> None:
-        """Call `on_gone` if all processes are dead. Otherwise, kill them again and schedule the
-        next check.
-        """
+        """Call `on_gone` if all processes are dead. Otherwise, kill them and check again later."""
         if self._over:
             return
         if self._timer:

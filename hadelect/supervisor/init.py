@@ -56,7 +56,7 @@ _EXEC_LIMIT_MS = 10_000
 
 
 class Init:
-    """An Init is the process that starts the scheduler once, and kills all its processes when the
+    """Starts the scheduler once, and kills all its processes when the deadline passes.
     deadline passes.
 
     The supervisor constructs the object and forks. The new process then calls `run`.
@@ -66,38 +66,35 @@ class Init:
         self, spec: Spec, kind: str, channel: socket.socket, pipes: tuple[int, int], lock: int
     ) -> None:
         self._spec = spec
-        self._kind = kind  # This is the kind of the fence, such as "namespace".
-        self._channel = channel  # This socket leads to the supervisor.
+        self._kind = kind  # The kind of the fence, such as "namespace".
+        self._channel = channel  # The socket to the supervisor.
         self._pipes = pipes
         self._lock = lock  # The init has state.lock open until it exits (see state_lock.py).
         self._program = PreforkedProgram(spec, *pipes)
         self._cgroup = ""
         self._term = 0
-        # `_main_pid` is the scheduler's first process, or the daemonised process that it has left.
-        # It is 0 before the start.
+        # The scheduler's first process, or the daemonised process that it left. 0 before the start.
         self._main_pid = 0
         self._prelude: list[str] = []
         self._prelude_pid = 0
         self._started_at = 0
         self._daemonised = False
         self._asked: set[int] = set()  # These children of a script have had the stop signal.
-        # `_main_is_root` is True while all other processes of the scheduler descend from the main
-        # one.
+        # True while all other processes of the scheduler descend from the main one.
         self._main_is_root = True
-        # `_is_clean` is True if the main process was the last one to exit, and its exit code was 0.
+        # True if the main process was the last one to exit, and its exit code was 0.
         self._is_clean = False
         # True if the scheduler has ended by itself or by its stop signal, and so was not killed.
         self._is_orderly = False
-        self._exec_pipe = -1  # This pipe is open until the exec has succeeded or failed.
+        self._exec_pipe = -1  # Open until the exec has succeeded or failed.
         self._stopping = False
         self._deadline: Timer | None = None
         self._loop: EventLoop
 
     def run(self) -> NoReturn:
-        """Run the init's event loop, which obeys the supervisor's commands until the init exits.
+        """Run the init's event loop. Call this in the forked process.
 
-        This must be called in the forked process. Any exception makes the init exit, which also
-        ends the scheduler.
+        Any exception makes the init exit, which also ends the scheduler.
         """
         try:
             name_process("hadelect-init")
@@ -138,12 +135,9 @@ class Init:
                 self._adjust(packet.body)
 
     def _prepare(self, cgroup: str) -> None:
-        """Get ready for a quick start: set up this init process so that the scheduler's processes
-        stay below it, and fork the process that will later exec the scheduler.
+        """Make sure that all descendants stay below the init, and fork the scheduler's process.
 
-        `cgroup` is the path of the cgroup into which the supervisor has moved the init, or "". On
-        success, send the packet `prepared` to the supervisor. Otherwise send `unable` with the
-        reason, and exit.
+        `cgroup` is the path of the cgroup into which the supervisor has moved the init, or "".
         """
         self._cgroup = cgroup
         try:
@@ -160,12 +154,7 @@ class Init:
         packets.send(self._channel, {"do": "prepared"})
 
     def _adjust(self, body: packets.Body) -> None:
-        """Apply the settings that the packet `body` brings after a reload, such as the scheduler's
-        stop signal or command line.
-
-        A new command line or environment is used only if this init has not started the scheduler
-        yet.
-        """
+        """Apply reloaded settings. A new command line or environment is ignored after the start."""
         self._spec.adjust(body)
         if "argv" in body and not self._term:
             self._program.renew()
@@ -205,11 +194,9 @@ class Init:
             _signal(self._prelude_pid, signal.SIGKILL)
 
     def _launch(self) -> None:
-        """Make the process that was forked in advance exec the scheduler, and watch whether the
-        exec succeeds.
+        """Exec the scheduler, and watch whether the exec succeeds.
 
-        The caller must have locked state.lock, which keeps the replication daemon from replacing
-        the scheduler's files.
+        The caller must have locked state.lock.
         """
         assert self._deadline
         self._main_pid, self._exec_pipe = self._program.start(self._term, self._deadline.due)
@@ -229,9 +216,7 @@ class Init:
         self._end("its deadline passed: nobody extended it")
 
     def _stop(self) -> None:
-        """Send the stop signal to the scheduler now, and SIGKILL if it still runs after the stop
-        timeout.
-        """
+        """Send the stop signal now, and SIGKILL after the stop timeout."""
         if not self._main_pid:
             self._end("stopped before it was started")
         if self._stopping:
@@ -250,7 +235,10 @@ class Init:
                 _signal(pid, number)
 
     def _pass_on_stop_signal(self) -> None:
-        """Stop the children of a script that has died of the signal, but not their helpers."""
+        """Stop the children of a script that has died of the stop signal.
+
+        The grandchildren do not get the signal.
+        """
         orphans = set(children_of(os.getpid())[os.getpid()]) - self._asked
         self._asked |= orphans
         self._ask_to_stop(sorted(orphans))
@@ -281,9 +269,7 @@ class Init:
             packets.send(self._channel, body)
 
     def _on_child(self) -> None:
-        """Reap all children that have exited. If the scheduler has ended with them, the init exits,
-        too.
-        """
+        """Reap all children that have exited. If the scheduler has ended, the init exits, too."""
         while True:
             try:
                 pid, status = os.waitpid(-1, os.WNOHANG)
@@ -334,9 +320,7 @@ class Init:
         self._main_is_root = len(children_of(os.getpid())[os.getpid()]) == 1
 
     def _tree_pids(self) -> list[int]:
-        """Return the pids of all living processes below the init. The init's own children come
-        first.
-        """
+        """Return all living processes below the init. The init's own children come first."""
         if self._kind != "namespace":
             return descendants(os.getpid())
         children = children_of(1)
@@ -350,9 +334,8 @@ class Init:
     ) -> NoReturn:
         """Kill all processes below the init, send the reason `because` to the supervisor, and exit.
 
-        `exec_failed` tells the supervisor that the scheduler's program could not be executed.
-        `lacks_state` tells it that the scheduler was not started because files of its state are
-        gone.
+        `exec_failed` means that the scheduler's program could not be executed. `lacks_state` means
+        that the scheduler was not started because files of its state are gone.
         """
         faults = {"exec_failed": exec_failed, "lacks_state": lacks_state}
         body: packets.Body = {
@@ -455,21 +438,20 @@ REMEDIES = {
 
 
 class PreforkedProgram:
-    """A PreforkedProgram is a process that is forked in advance, and later execs the scheduler.
+    """A process that is forked in advance to make a failover faster, and later execs the scheduler.
 
-    This makes a failover faster. Call `prepare` to fork the process, and `start` once to let it
-    exec.
+    Call `prepare` to fork the process, and `start` once to let it exec.
     """
 
     __slots__ = ("_err", "_error_pipe", "_ignored_signals", "_out", "_pid", "_spec", "_start_pipe")
 
     def __init__(self, spec: Spec, out: int, err: int) -> None:
         self._spec = spec
-        # `out` and `err` are the write ends of the output pipes. `start` closes them.
+        # The write ends of the output pipes. `start` closes them.
         self._out = out
         self._err = err
         self._ignored_signals: list[int] = []
-        self._pid = 0  # This is the process that waits for the start.
+        self._pid = 0
         self._start_pipe = self._error_pipe = -1
 
     def prepare(self) -> None:
@@ -477,11 +459,7 @@ class PreforkedProgram:
         self._fork()
 
     def renew(self) -> None:
-        """Discard the process that was forked in advance to exec the scheduler, and fork a new one
-        with the present settings.
-
-        Call this after a reload has changed the scheduler's program, environment or user.
-        """
+        """Replace the waiting process, after a reload changed the program, environment or user."""
         self._discard_process()
         if self._spec.user and os.geteuid() == 0:
             for fd in (self._out, self._err):  # The user must own the pipes to open /dev/stdout.
@@ -489,12 +467,9 @@ class PreforkedProgram:
         self._fork()
 
     def start(self, term: int, deadline: int) -> tuple[int, int]:
-        """Tell the process that was forked in advance to exec the scheduler in `term`. Return that
-        process's pid, and the read end of a pipe.
+        """Let the waiting process exec the scheduler. Return its pid and the read end of a pipe.
 
         If the exec succeeds, the pipe closes without data. Otherwise the pipe contains the errno.
-        `deadline` is the time at which the scheduler is due to be killed, in milliseconds of
-        CLOCK_BOOTTIME.
         """
         message = f"{term} {deadline}".encode()
         try:
@@ -508,9 +483,7 @@ class PreforkedProgram:
         return self._pid, self._error_pipe
 
     def _discard_process(self) -> None:
-        """Close the pipes to the process that waits to exec the scheduler, which makes that process
-        exit.
-        """
+        """Close the pipes to the waiting process, which makes that process exit."""
         os.close(self._start_pipe)
         os.close(self._error_pipe)
 
@@ -556,11 +529,7 @@ def wait_for_start(start_end: int) -> tuple[int, int]:
 
 
 def explain_exec_error(spec: Spec, data: bytes) -> str:
-    """Return a message that says why the scheduler's program could not be run, and what to do about
-    it.
-
-    `data` is the errno of the failed exec, as decimal text.
-    """
+    """Return the reason and the remedy for a failed exec. `data` is the errno as decimal text."""
     number = int(data or b"0")
     remedy = REMEDIES.get(number, "correct {name}").format(name=spec.controllee)
     return f"cannot run {spec.argv[0]}: {os.strerror(number)}; {remedy}"

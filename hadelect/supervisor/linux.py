@@ -47,9 +47,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 class _TimerSpec(ctypes.Structure):
-    """A _TimerSpec is the C `struct itimerspec`: a timer's interval and its expiry time, each in
-    seconds and nanoseconds.
-    """
+    """The C `struct itimerspec`."""
 
     _fields_ = (
         ("interval_s", ctypes.c_long),
@@ -80,9 +78,7 @@ def send_to(fd: int, data: bytes, address: bytes) -> None:
 
 
 def lacks() -> str:
-    """Return a message if the kernel or the C library lacks a feature that hadelect needs, or "" if
-    nothing is missing.
-    """
+    """Return a message about a feature that the kernel or the C library lacks, or ""."""
     try:
         os.close(memory_file("hadelect-trial"))
         pidfd = pidfd_open(os.getpid())
@@ -134,9 +130,7 @@ def alarm_fd() -> int:
 
 
 def set_alarm(fd: int, at_ms: int) -> None:
-    """Make the timer descriptor `fd` readable at the time `at_ms` (milliseconds of CLOCK_BOOTTIME),
-    or at once if that time has passed.
-    """
+    """Make the timer `fd` readable at the instant `at_ms`, or at once if that has passed."""
     at_ms = max(at_ms, 1)  # 0 would switch the alarm off.
     spec = _TimerSpec(0, 0, at_ms // 1000, at_ms % 1000 * 1_000_000)
     _call("timerfd_settime", fd, _TFD_TIMER_ABSTIME, ctypes.byref(spec), None)
@@ -181,15 +175,12 @@ def die_with_parent() -> None:
 
 
 def name_process(name: str) -> None:
-    """Set the name that ps and /proc/PID/comm show for this process. It has at most 15
-    characters.
-    """
+    """Set the name that ps shows for this process. The name has at most 15 characters."""
     _call("prctl", _PR_SET_NAME, name.encode(), 0, 0, 0)
 
 
 def set_timer_slack(most_ms: int) -> None:
-    """Allow the kernel to delay this thread's timers by up to `most_ms`, so that it can serve
-    several timers at once.
+    """Let the kernel delay this thread's timers, so that it can serve several timers at once.
 
     Threads that this thread starts later inherit the setting. The value 0 restores the default.
     Events other than timers are not delayed.
@@ -198,11 +189,10 @@ def set_timer_slack(most_ms: int) -> None:
 
 
 def raise_priority() -> None:
-    """Give this thread the real-time policy SCHED_RR, if that is permitted. Forked processes do not
-    inherit the policy.
+    """Give this thread the real-time policy SCHED_RR, if that is permitted.
 
-    Do nothing if the administrator has set another policy or a nice value, because our children
-    would then lose that setting.
+    Forked processes do not inherit the policy. Do nothing if the administrator has set another
+    policy or a nice value, because our children would then lose that setting.
     """
     if os.sched_getscheduler(0) != os.SCHED_OTHER or os.getpriority(os.PRIO_PROCESS, 0):
         return
@@ -254,16 +244,13 @@ def _is_alive(fields: list[str]) -> bool:
 
 
 def start_time(pid: int) -> int:
-    """Return when the process started, in clock ticks since the boot. Return 0 if it has ended or
-    is a zombie.
-    """
+    """Return the start time in clock ticks since the boot, or 0 for a dead process or a zombie."""
     fields = _stat(pid)
     return int(fields[19]) if _is_alive(fields) else 0
 
 
 def children_of(root: int) -> dict[int, list[int]]:
-    """Return a map from the pid of each parent process on this machine to the pids of its living
-    children.
+    """Map the pid of each parent process on this machine to the pids of its living children.
 
     The pid `root` is always a key, and its list is complete. The other lists may lack processes
     that the mount option hidepid of /proc hides.
@@ -344,7 +331,7 @@ def has_ended(pidfd: int) -> bool:
 
 
 def kill(pidfd: int, number: int = signal.SIGKILL) -> None:
-    """Send a signal to the process with this pidfd. Do nothing if the process has ended."""
+    """Send a signal. Do nothing if the process has ended."""
     try:
         _system_call("pidfd_send_signal", pidfd, number, 0, 0)
     except ProcessLookupError:
@@ -352,7 +339,7 @@ def kill(pidfd: int, number: int = signal.SIGKILL) -> None:
 
 
 def describe_exit(status: int) -> str:
-    """Return a wait status as text for people, such as "exit code 1" or "signal 9 (Killed)"."""
+    """Describe a wait status, for example as "exit code 1" or "signal 9 (Killed)"."""
     code = os.waitstatus_to_exitcode(status)
     if code >= 0:
         return f"exit code {code}"
@@ -406,7 +393,7 @@ class EventLoop:
         self._epoll.register(fd, READABLE | select.EPOLLRDHUP)
 
     def unwatch(self, fd: int) -> None:
-        """Stop watching the descriptor. This must be called before the descriptor is closed."""
+        """Stop watching the descriptor. Call this before the descriptor is closed."""
         if self._handlers.pop(fd, None):
             self._epoll.unregister(fd)
 
@@ -425,9 +412,7 @@ class EventLoop:
         signal.signal(number, _do_nothing)
 
     def run_once(self) -> None:
-        """Wait until a descriptor, timer or signal is ready, and call the handlers of all that are
-        ready.
-        """
+        """Wait for events on descriptors, timers or signals, and call their handlers."""
         events = [(fd, mask, self._handlers.get(fd)) for fd, mask in self._epoll.poll()]
         for fd, mask, act in events:
             # An earlier handler may have closed this descriptor, and its number may have been
@@ -463,10 +448,9 @@ class EventLoop:
 
 
 def _do_nothing(_number: int, _frame: object) -> None:
-    """Serve as a Python signal handler that does nothing.
+    """Exist only because Python needs a handler to write a signal to the wake-up descriptor.
 
-    Python needs a handler in order to write the signal to the wake-up descriptor. The event loop
-    reads that descriptor, and calls the real handler between two events.
+    The event loop reads that descriptor, and calls the real handler between two events.
     """
 
 
@@ -477,14 +461,12 @@ def _do_nothing(_number: int, _frame: object) -> None:
 # daemon.
 
 
-# This is longer than the longest pause between two runs of the daemon (10 s).
+# Longer than the longest pause between two runs of the daemon (_BACKOFF_MAX_MS in supervisor.py).
 PATIENCE_US = 30_000_000
 
 
 class Notifier:
-    """A Notifier tells systemd the state of this service, as sd_notify(3) does. It does nothing if
-    NOTIFY_SOCKET is not set.
-    """
+    """Tells systemd the state of this service. It does nothing if NOTIFY_SOCKET is not set."""
 
     def __init__(self, environ: Mapping[str, str]) -> None:
         address = environ.get("NOTIFY_SOCKET", "")
@@ -512,15 +494,11 @@ class Notifier:
         self._say(f"STATUS={text}")
 
     def watchdog(self) -> None:
-        """Tell systemd's watchdog that this service is alive.
-
-        This must be called every `watchdog_seconds`, which is half of the time that systemd allows.
-        """
+        """Call this every `watchdog_seconds`, which is half of the time that systemd allows."""
         self._say("WATCHDOG=1")
 
     def still_busy(self) -> None:
-        """Ask systemd for more time to start or stop than TimeoutStartSec= or TimeoutStopSec=
-        allow.
+        """Ask systemd for more time than TimeoutStartSec= or TimeoutStopSec= allow.
 
         systemd kills the service unless this call is repeated within PATIENCE_US.
         """

@@ -36,7 +36,7 @@ class Device:
         _, kind, index, flags, _ = _LINK.unpack_from(message)
         found = _attributes(message[_LINK.size :])
         self.index: int = index
-        self.kind: int = kind  # This is ARP's hardware type: 1 for Ethernet, 32 for InfiniBand.
+        self.kind: int = kind  # ARP's hardware type: 1 for Ethernet, 32 for InfiniBand.
         self.name = os.fsdecode(found[_IFLA_NAME].rstrip(b"\0"))
         self.is_up: bool = flags & _UP_WITH_CARRIER == _UP_WITH_CARRIER
         self.hardware = found.get(_IFLA_ADDRESS, b"")
@@ -46,14 +46,14 @@ class Device:
 
 
 class Assigned:
-    """An Assigned is an IP address that is configured on a network device of this machine."""
+    """An IP address that is configured on a network device of this machine."""
 
     __slots__ = ("device", "ip", "is_fixed", "prefix")
 
     def __init__(self, message: bytes) -> None:
         _, prefix, _, _, device = _ADDRESS.unpack_from(message)
         found = _attributes(message[_ADDRESS.size :])
-        self.ip = found.get(_IFA_LOCAL) or found.get(_IFA_ADDRESS, b"")  # `ip` has 4 or 16 bytes.
+        self.ip = found.get(_IFA_LOCAL) or found.get(_IFA_ADDRESS, b"")  # 4 or 16 bytes.
         self.prefix: int = prefix
         self.device: int = device
         # The attribute begins with the preferred and the valid lifetime. All bits set means that
@@ -84,11 +84,7 @@ def add(ip: bytes, prefix: int, device: int, seconds: int) -> None:
 
 
 def remove(ip: bytes) -> None:
-    """Remove the IP address from every device on which it has a short lifetime, as hadelect gives
-    it.
-
-    An address with a longer or unlimited lifetime stays, because somebody else has added it.
-    """
+    """Remove the IP address from every device on which the address is not fixed."""
     for one in [one for one in addresses() if one.ip == ip and not one.is_fixed]:
         try:
             _request(_DELETE_ADDRESS, _ACK, _address_message(ip, one.prefix, one.device))
@@ -105,9 +101,7 @@ def _address_message(ip: bytes, prefix: int, device: int) -> bytes:
 
 
 def _attribute(kind: int, value: bytes) -> bytes:
-    """Encode one netlink attribute. No padding is added, so the length of `value` must be a
-    multiple of four.
-    """
+    """Encode without padding, so the length of `value` must be a multiple of four."""
     return struct.pack("HH", 4 + len(value), kind) + value
 
 

@@ -1,5 +1,6 @@
-"""Sends and receives the messages between the daemon, the supervisor and the init. Each message is
-one JSON object in one packet of a Unix socket (SOCK_SEQPACKET).
+"""Sends and receives the messages between the daemon, the supervisor and the init.
+
+Each message is one JSON object in one packet of a Unix socket (SOCK_SEQPACKET).
 
 1. Every object has the key `do`, which names the command or event, such as "start". The daemon's
    commands about a run of the scheduler also have the key `term`.
@@ -25,17 +26,16 @@ _CUT = int(socket.MSG_TRUNC | socket.MSG_CTRUNC)
 # Only one thread receives packets, so all calls can share this buffer. That is nine times as fast
 # as a new buffer for each call.
 _BUFFER = bytearray(MAX_BYTES)
-_decode = (  # This is faster than json.loads, which first checks for other encodings.
-    json.JSONDecoder().decode
-)
+# Faster than json.loads, which first checks for other encodings.
+_decode = json.JSONDecoder().decode
 
 Body = dict[str, object]
 
-NO_FAULTS = {"exec_failed": False, "lacks_state": False}  # These flags say why a start has failed.
+NO_FAULTS = {"exec_failed": False, "lacks_state": False}  # The flags that say why a start failed.
 
 
 class JunkError(ValueError):
-    """A JunkError says that another process has sent an invalid packet."""
+    """Another process has sent an invalid packet."""
 
 
 class Packet:
@@ -45,8 +45,7 @@ class Packet:
         self.body = body
         self.do = str(body["do"])
         self.fds = fds
-        # `pid` is the process that the packet is about, in the receiver's PID namespace. It is 0 if
-        # the packet has no pid.
+        # The process that the packet is about, in the receiver's PID namespace, or 0 for none.
         self.pid = pid
 
 
@@ -58,10 +57,7 @@ def pair() -> tuple[socket.socket, socket.socket]:
 
 
 def send(sock: socket.socket, body: Body, fds: tuple[int, ...] = ()) -> bool:
-    """Send `body` as one packet, together with the file descriptors `fds`.
-
-    Return False if the other end is closed, or if its buffer is full.
-    """
+    """Send one packet. Return False if the other end is closed, or if its buffer is full."""
     if not fds:
         return _send(sock, body, [])
     rights = (socket.SOL_SOCKET, socket.SCM_RIGHTS, array.array("i", fds).tobytes())
@@ -69,11 +65,9 @@ def send(sock: socket.socket, body: Body, fds: tuple[int, ...] = ()) -> bool:
 
 
 def send_about(sock: socket.socket, body: Body, pid: int) -> bool:
-    """Send `body` as one packet, together with a pid that the kernel translates into the receiver's
-    PID namespace.
+    """Like `send`, but add a pid that the kernel translates into the receiver's PID namespace.
 
     The sender must be root in its own namespace. The pid is left out if its process has just ended.
-    Return False if the other end is closed, or if its buffer is full.
     """
     about = _CREDENTIALS.pack(pid, os.geteuid(), os.getegid())
     try:
@@ -120,9 +114,7 @@ def receive(sock: socket.socket) -> Packet | None:
 
 
 def _ancillary_data(ancillary: list[tuple[int, int, bytes]]) -> tuple[list[int], int]:
-    """Return the file descriptors and the pid that came with a packet. The pid is 0 if none
-    came.
-    """
+    """Return the file descriptors and the pid that came with a packet. The pid 0 means none."""
     if not ancillary:
         return [], 0
     fds = array.array("i")
@@ -151,9 +143,7 @@ def _parse(read: bytearray, *, is_cut: bool) -> Body:
 
 
 def is_text(value: object) -> bool:
-    """Return whether `value` is a string that the kernel accepts as a path, an argument or an
-    environment variable.
-    """
+    """Return whether the kernel accepts `value` as a path, an argument or in an environment."""
     try:
         return isinstance(value, str) and b"\0" not in os.fsencode(value)
     except UnicodeEncodeError:  # The string contains a surrogate.
@@ -168,11 +158,9 @@ def text(body: Body, name: str) -> str:
 
 
 def prose(body: Body, name: str) -> str:
-    """Return the string under the key `name` in `body`, a packet's JSON object. NUL and characters
-    that UTF-8 cannot encode are replaced instead of refused.
+    """Like `text`, but replace NUL and characters that UTF-8 cannot encode.
 
-    Use this for texts that only people read, such as the output of a hook. Raises JunkError if the
-    value is missing or is not a string.
+    Use this for texts that only people read, such as the output of a hook.
     """
     value = body.get(name)
     if not isinstance(value, str):

@@ -81,9 +81,7 @@ def lock_state_dir(state_dir: str) -> int:
 
 
 def _write_pid(fd: int) -> None:
-    """Write this process's pid into the lock file, as information for people. On a full disk, the
-    file stays empty.
-    """
+    """Write our pid into the lock file, for people to read. A full disk leaves the file empty."""
     try:
         os.ftruncate(fd, 0)
         os.pwrite(fd, f"{os.getpid()}\n".encode(), 0)
@@ -92,13 +90,7 @@ def _write_pid(fd: int) -> None:
 
 
 def record(state_dir: str, kind: str, pid: int, cgroup: str, external: External | None) -> None:
-    """Write the identity of the init process `pid` to the file tree.json in `state_dir`, so that a
-    later supervisor can find and kill its process tree. Raises OSError.
-
-    `kind` says how that process tree is killed, such as "namespace" or "cgroup". `cgroup` is the
-    path of its cgroup, or "". `external` has the commands for a scheduler that another manager,
-    such as systemd, runs.
-    """
+    """Write the identity and the fence of the init `pid` to tree.json. Raises OSError."""
     body = {
         "format": FORMAT,
         "boot_id": boot_id(),
@@ -120,11 +112,9 @@ def record(state_dir: str, kind: str, pid: int, cgroup: str, external: External 
 
 
 def _overwrite(path: str, content: bytes) -> bool:
-    """Make `content` the newest entry of the existing file tree.json at `path`, without needing new
-    disk space, and return True.
+    """Make `content` the newest entry of the existing file, without needing new disk space.
 
-    The file has room for two entries, and the older one is overwritten. Return False and store
-    nothing if the file does not exist or has no valid entry.
+    Return False and store nothing if the file does not exist or has no valid entry.
     """
     try:
         fd = os.open(path, os.O_RDWR | os.O_CLOEXEC)
@@ -145,8 +135,7 @@ def _overwrite(path: str, content: bytes) -> bool:
 
 
 def read(path: str) -> packets.Body:
-    """Return the newest entry of the file tree.json at `path`: the pid, start time, boot id and
-    cgroup of the last init process that a supervisor has started.
+    """Return the newest entry of tree.json, which identifies the last init that was started.
 
     Raises OSError if the file cannot be read, ValueError if it is damaged, and NewerError if a
     newer release has written it in another format.
@@ -169,12 +158,10 @@ def read(path: str) -> packets.Body:
 
 
 def find_leftover(spec: Spec, reaper: Reaper) -> Fence | None:
-    """Look for a scheduler that an earlier supervisor has left running on this host. Return an
-    object that kills its processes, or None if there are none.
+    """Return a fence for a scheduler that an earlier supervisor has left, or None if there is none.
 
-    If another manager, such as systemd, runs the scheduler, the result is never None. The object
-    then first asks that manager whether the scheduler runs, and `reaper` collects the exit statuses
-    of these commands.
+    If another manager runs the scheduler, the result is never None. The fence then first asks that
+    manager whether the scheduler runs.
     """
     left = recorded_leftover(spec.state_dir, reaper)
     if spec.external is None:
@@ -185,11 +172,9 @@ def find_leftover(spec: Spec, reaper: Reaper) -> Fence | None:
 
 
 def recorded_leftover(state_dir: str, reaper: Reaper) -> Fence | None:
-    """Return an object that kills the scheduler of an earlier supervisor, as the file tree.json in
-    `state_dir` identifies it. Return None if there is no such file, or if that scheduler is known
-    to be dead.
+    """Return a fence for the scheduler that tree.json identifies.
 
-    `reaper` collects the exit status of any command that the object runs, such as <X>_KILL. Raises
+    Return None if there is no such file, or if that scheduler is known to be dead. Raises
     ConfigurationError if the file is damaged or unreadable, and OSError for a temporary shortage,
     such as too many open files.
     """
@@ -224,9 +209,7 @@ def recorded_leftover(state_dir: str, reaper: Reaper) -> Fence | None:
 
 
 def clean_up(state_dir: str, reaper: Reaper) -> None:
-    """Remove the empty cgroup that an earlier supervisor has left behind. Errors are ignored,
-    because an empty cgroup does no harm.
-    """
+    """Remove the empty cgroup of an earlier supervisor. A failure does no harm, and is ignored."""
     with contextlib.suppress(OSError, ConfigurationError):
         recorded_leftover(state_dir, reaper)
 
@@ -243,10 +226,7 @@ def _recorded_tree(kind: str, cgroup: str, pid: int, started: int) -> Fence | No
 
 
 def _same_process(pid: int, started: int) -> int | None:
-    """Return a pidfd of the process that has this pid and this start time.
-
-    Return None if that process has ended, even if another process has its pid by now.
-    """
+    """Return a pidfd of the process with this pid and start time, or None if it has ended."""
     pidfd = pidfd_of(pid)
     if pidfd is None:
         return None

@@ -1,5 +1,4 @@
-"""The supervisor's handle on an init process and all processes below it, and the code that forks an
-init.
+"""Forks an init process, and gives the supervisor a handle on it and on all processes below it.
 
 1. A process tree is dead only when its fence (fence.py) has verified this. A report of the init is
    not enough.
@@ -40,11 +39,7 @@ if TYPE_CHECKING:
 
 
 class Tree:
-    """A Tree is the supervisor's handle on one init process and the scheduler's processes below it.
-
-    Through it, the supervisor tells the init to start or stop the scheduler. Its attribute `fence`
-    is an object that kills all these processes, and verifies that they are dead.
-    """
+    """The supervisor's handle on one init process and the scheduler's processes below it."""
 
     __slots__ = (
         *("cgroup", "channel", "deadline", "end_reason", "faults", "fence", "is_orphan"),
@@ -53,47 +48,38 @@ class Tree:
     )
 
     def __init__(self, kind: str, pid: int, channel: socket.socket, outputs: list[int]) -> None:
-        self.kind = kind  # The kind is "namespace", "cgroup", "subreaper" or "external".
-        self.pid = pid  # This is the init's pid in the supervisor's namespace.
+        self.kind = kind  # One of fence.KINDS, or EXTERNAL.
+        self.pid = pid  # The init's pid in the supervisor's namespace.
         self.pidfd = pidfd_open(pid)
         self.channel = channel
-        self.outputs = outputs  # These are the read ends of the scheduler's stdout and stderr.
+        self.outputs = outputs  # The read ends of the scheduler's stdout and stderr.
         self.cgroup = ""
         # The supervisor and the init share this open file, so the lock survives the death of
         # either.
         self.state_lock = state_lock.NONE
-        # `mounts` is a descriptor of the init's mount namespace, or -1 if the init has none of its
-        # own.
-        self.mounts = -1
+        self.mounts = -1  # A descriptor of the init's own mount namespace, or -1 if it has none.
         self.fence: Fence = fence.NamespaceFence(self.pidfd)
-        self.term = 0  # `term` is 0 until the init is told to start the scheduler.
+        self.term = 0  # 0 until the init is told to start the scheduler.
         self.deadline = 0
-        # `stop_reason` says why the daemon has ended the leadership. It is empty until then.
-        self.stop_reason = ""
+        self.stop_reason = ""  # Why the daemon has ended the leadership, or "" until then.
         self.is_orphan = False  # True once the daemon has died.
-        self.kill_loop: KillLoop | None = None  # This is set once the killing has begun.
-        # `end_reason` says why the process tree has ended, in the words of the init or of
-        # ControlleeManager.
+        self.kill_loop: KillLoop | None = None  # Set once the killing has begun.
+        # Why the process tree has ended, in the words of the init or of ControlleeManager.
         self.end_reason = ""
-        self.faults = packets.NO_FAULTS  # These flags say why the start has failed.
+        self.faults = packets.NO_FAULTS  # The flags that say why the start has failed.
         self.is_clean = False  # True if the scheduler has exited with code 0.
         # True from the scheduler's start until the init reports that it has ended without a kill.
         self.needs_kill = False
 
     def facts(self) -> packets.Body:
-        """Return what the daemon needs, besides the init's pidfd, to kill this process tree by
-        itself.
-
-        The result has fields for a packet: the way of killing (such as "namespace"), the init's
-        pid, and the cgroup.
-        """
+        """Return what the daemon needs, besides the pidfd, to kill this process tree by itself."""
         return {"fence": self.kind, "pid": self.pid, "cgroup": self.cgroup}
 
     def full_fence(self, children: ChildReaper) -> Fence:
-        """Return the object that kills this process tree and verifies its death.
+        """Return the fence of this process tree.
 
-        Without a PID namespace or a cgroup, that object also kills the orphans that the supervisor
-        has adopted. `children` tracks the supervisor's other child processes, which are spared.
+        A subreaper fence also kills the orphans that the supervisor has adopted. It spares the
+        supervisor's other children, which `children` tracks.
         """
         if isinstance(self.fence, fence.SubreaperFence):
             children.exclude_foreign_orphans(self.pidfd)
@@ -103,17 +89,12 @@ class Tree:
     # --- A scheduler that another manager runs ---
 
     def add_external_fence(self, spec: Spec, reaper: Reaper) -> None:
-        """If `spec` says that another manager, such as systemd, runs the scheduler, make every
-        later kill of this process tree also kill that scheduler, for example with <X>_KILL.
-
-        `reaper` collects the exit statuses of such commands.
-        """
+        """If another manager runs the scheduler, make the fence kill that scheduler, too."""
         if spec.external:
             self.fence = ExternalFence(spec.external, self.fence, reaper)
 
     def start(self, term: int, deadline: int, prelude: list[str]) -> bool:
-        """Tell the init process to start the scheduler in `term`, and to kill it at the time
-        `deadline` (milliseconds of CLOCK_BOOTTIME). Return whether that message was sent.
+        """Tell the init to start the scheduler. Return whether that message was sent.
 
         `prelude` is a command line that the init runs before the scheduler, or is empty.
         """
@@ -142,9 +123,7 @@ class Tree:
         return packets.send(self.channel, body)
 
     def receive(self) -> tuple[list[packets.Packet], bool]:
-        """Return all waiting packets from the init process, and whether the connection to the init
-        is still usable.
-        """
+        """Return the init's waiting packets, and whether the connection is still usable."""
         heard: list[packets.Packet] = []
         while True:
             try:
@@ -160,8 +139,7 @@ class Tree:
             heard.append(packet)
 
     def _pidfd_inside(self, pid: int) -> int:
-        """Return a pidfd of the process `pid`, or -1 if no such process is in the init's PID
-        namespace.
+        """Return a pidfd of `pid`, or -1 if no such process is in the init's PID namespace.
 
         The check is needed because an unrelated process may have got the same pid by now.
         """
@@ -175,12 +153,7 @@ class Tree:
         return -1
 
     def why_ended(self, status: int | None) -> str:
-        """Return why the scheduler's process tree has ended, for a message to the administrator.
-
-        This is the reason that the init process or the supervisor has stored in `end_reason`. If
-        there is none, the text says how the init has ended. `status` is the init's wait status, or
-        None if that is unknown.
-        """
+        """Return why the process tree has ended. `status` is the init's wait status, if known."""
         ended = (
             f"the supervisor's child process was ended by {describe_exit(status)}"
             if status
@@ -194,9 +167,7 @@ class Tree:
         self.outputs = []
 
     def close(self) -> None:
-        """Close all descriptors of this process tree, and remove its cgroup. Its processes must be
-        dead.
-        """
+        """Close all descriptors, and remove the cgroup. The processes must be dead."""
         self.close_outputs()
         self.channel.close()
         first = self.fence.first if isinstance(self.fence, fence.NamespaceFence) else -1
@@ -208,9 +179,7 @@ class Tree:
 
 
 def _namespace(pid: int) -> str:
-    """Return the id of the process's PID namespace, or "" if the process has ended or we may not
-    inspect it.
-    """
+    """Return the id of the PID namespace, or "" if the process has ended or is hidden from us."""
     try:
         return os.readlink(f"/proc/{pid}/ns/pid")
     except OSError:
@@ -227,53 +196,37 @@ def _namespace(pid: int) -> str:
 #    short of processes, memory or descriptors, or is too busy, no init is started. The supervisor
 #    then tries again later.
 
-EXTERNAL = "external"  # This is the kind of the fence if another manager runs the scheduler.
-_PREPARE_LIMIT_S = 2.0  # An init must be prepared within this time.
+EXTERNAL = "external"  # The kind of the fence if another manager runs the scheduler.
+_PREPARE_LIMIT_S = 2.0
 
 
 class NoFenceError(Exception):
-    """A NoFenceError says that the scheduler cannot be started, because the supervisor cannot set
-    up a way to kill all its processes later, such as a PID namespace or a cgroup.
-
-    Its text gives the reason.
-    """
+    """The scheduler cannot be started, because no fence can be set up to kill it later."""
 
 
 class UnrecordedError(NoFenceError):
-    """An UnrecordedError says that the scheduler may not start, because the supervisor cannot write
-    one of two files in HAD_STATE_DIR.
+    """The scheduler may not start, because tree.json or state.lock cannot be written.
 
-    tree.json lets a later supervisor find the scheduler's processes. state.lock keeps the
-    replication daemon from replacing the state while the scheduler runs. Trying another way to kill
-    the processes, such as a cgroup instead of a namespace, would not help.
+    Trying another kind of fence would not help.
     """
 
 
 class ShortageError(NoFenceError):
-    """A ShortageError says that the machine is short of processes, memory, descriptors or CPU time
-    at the moment.
+    """The machine is short of processes, memory, descriptors or CPU time at the moment.
 
     A later attempt may succeed, but trying another kind of fence would not help.
     """
 
 
 def _error_of(number: int, because: str) -> NoFenceError:
-    """Return the exception for a failed attempt to set up an init process, with the message
-    `because`.
-
-    It is a ShortageError if the errno `number` means a temporary lack of resources such as memory,
-    and otherwise a NoFenceError.
-    """
     return ShortageError(because) if number in SHORTAGE_ERRNOS else NoFenceError(because)
 
 
 def spawn_tree(spec: Spec, fence_factory: FenceFactory | None) -> Tree:
-    """Fork an init process that waits for the order to start the scheduler, and return the handle
-    on it.
+    """Fork an init that waits for the order to start the scheduler.
 
-    The init is set up with the safest way of killing all its processes (PID namespace, cgroup or
-    subreaper) that works here and that the configuration allows. Raises NoFenceError if there is
-    none. Only tests pass a `fence_factory`.
+    The init gets the best fence that works here and that the configuration allows. Raises
+    NoFenceError if there is none. Only tests pass a `fence_factory`.
     """
     if spec.external:
         return _spawn_one(spec, EXTERNAL, fence_factory)
@@ -423,8 +376,7 @@ def _fork_plain(init: Init) -> int:
 
 
 def _fork_namespace(init: Init) -> int:
-    """Fork a process that runs `init` as PID 1 of a new PID namespace, and return its pid as the
-    supervisor sees it.
+    """Fork `init` as PID 1 of a new PID namespace, and return its pid as the supervisor sees it.
 
     Raises NoFenceError if the namespace cannot be created, and OSError if the first fork fails.
     """

@@ -1,6 +1,4 @@
-"""Parses and checks the configuration that the daemon sends to the supervisor in the packet
-`configure`.
-"""
+"""Parses and checks the configuration that the daemon sends in the packet `configure`."""
 
 from __future__ import annotations
 
@@ -40,15 +38,11 @@ NOT_FOR_CONTROLLEES = (
 
 
 class ConfigurationError(Exception):
-    """A ConfigurationError says that the administrator must repair something. Its text gives the
-    remedy.
-    """
+    """A problem that the administrator must repair. The text gives the remedy."""
 
 
 class Spec:
-    """A Spec is the supervisor's configuration: which scheduler runs on this member, and how it is
-    started, stopped and killed.
-    """
+    """The supervisor's configuration: which scheduler runs here, and how to start and stop it."""
 
     __slots__ = (
         *("state_dir", "pool", "member", "controllee", "argv", "environment", "user"),
@@ -57,20 +51,17 @@ class Spec:
     )
 
     def __init__(self, body: Body) -> None:
-        """Read the fields of the daemon's `configure` packet. Raises JunkError if a field is
-        invalid.
-        """
+        """Read the daemon's `configure` packet. Raises JunkError if a field is invalid."""
         self.state_dir = text(body, "state_dir")
         self.pool = text(body, "pool")
         self.member = text(body, "member")
         self.controllee = text(body, "controllee")
         self._set_program(body)
         self.external = optional_external(body.get("external"), self.environment_of)
-        # `state_lock` is the path of state.lock. It is empty if no state is replicated.
-        self.state_lock = text(body, "state_lock")
+        self.state_lock = text(body, "state_lock")  # A path, or "" if no state is replicated.
         self.address = service_address(body)
         self.adjust(body)
-        self.fence = text(body, "fence")  # This is "auto" or one of KINDS.
+        self.fence = text(body, "fence")
         self.may_be_unfenced = truth(body, "may_be_unfenced")
         if self.fence not in ("auto", *KINDS):
             raise JunkError(f"fence {self.fence!r}: auto, {', '.join(KINDS)} are known")
@@ -81,8 +72,7 @@ class Spec:
         return bool(self.argv or self.external)
 
     def adjust(self, body: Body) -> None:
-        """Apply the settings that a reload may change: how the scheduler is stopped, and what the
-        next start runs.
+        """Apply the settings that a reload may change.
 
         If a field is invalid, raise JunkError and change nothing.
         """
@@ -98,24 +88,18 @@ class Spec:
         self.start_grace_ms = start_grace_ms
 
     def _set_program(self, body: Body) -> None:
-        """Read the scheduler's command line, environment and user from `body`.
-
-        If a field is invalid, raise JunkError and change nothing.
-        """
+        """Set the command line, environment and user, or raise JunkError and change nothing."""
         argv, environment, user = texts(body, "argv"), environment_pairs(body), optional_user(body)
         defaults = environment_pairs(body, "defaults") if "defaults" in body else {}
-        # `argv` is empty on a witness, and also if another manager runs the scheduler.
-        self.argv = argv
+        self.argv = argv  # Empty on a witness, and if another manager runs the scheduler.
         self.environment = environment
-        # Each of the `defaults` is added to the environment, unless the environment has that name
-        # already in upper or lower case.
+        # Each default is added to the environment, unless the environment has that name already in
+        # upper or lower case.
         self.defaults = defaults
         self.user = user
 
     def check_user(self) -> None:
-        """Raise ConfigurationError if this process may not run the scheduler as the configured
-        user.
-        """
+        """Raise ConfigurationError if this process may not switch to the scheduler's user."""
         if self.user and os.geteuid() not in (0, self.user.uid):
             raise ConfigurationError(
                 f"{self.controllee}_USER = {self.user.name} needs hadelect to run as root; "
@@ -123,7 +107,6 @@ class Spec:
             )
 
     def environment_of(self, term: int) -> dict[str, str]:
-        """Return the environment variables with which the scheduler is started in `term`."""
         kept = dict(os.environ)
         if self.user:
             kept.update(HOME=self.user.home, USER=self.user.name, LOGNAME=self.user.name)
@@ -140,11 +123,9 @@ class Spec:
 
 
 def service_address(body: Body) -> bytes:
-    """Return the service address from `body`, a packet of the daemon, as the 4 bytes of an IPv4
-    address or the 16 bytes of an IPv6 address.
+    """Return the 4 or 16 bytes of the service address, or b"" if the pool has none.
 
-    The result is empty if the pool has no service address. Raises JunkError if the field is
-    invalid.
+    Raises JunkError if the field is invalid.
     """
     try:
         return bytes.fromhex(text(body, "address")) if "address" in body else b""
@@ -182,15 +163,11 @@ def optional_user(body: Body) -> User | None:
 # 3. KILL must also cancel a start that is still under way. If no KILL is configured, STOP must do
 #    so.
 
-RUNS, STOPPED = 0, 3  # These are the exit codes of STATUS.
+RUNS, STOPPED = 0, 3  # The exit codes of STATUS.
 
 
 class External:
-    """An External describes how to control a scheduler that another manager, such as systemd, runs.
-
-    It contains the commands <X>_START, <X>_STOP, <X>_STATUS and <X>_KILL, their time limits, and
-    the cgroup of the scheduler's unit.
-    """
+    """The commands that control a scheduler which another manager, such as systemd, runs."""
 
     __slots__ = (
         *("body", "start", "stop", "status", "kill", "cgroup"),
@@ -198,18 +175,16 @@ class External:
     )
 
     def __init__(self, body: Body, environment_of: EnvironmentOf) -> None:
-        """Read the commands and time limits for a scheduler that another manager, such as systemd,
-        runs. Raises JunkError if a field is invalid.
+        """Read the object `external` of the `configure` packet. Raises JunkError if it is invalid.
 
-        `body` is the object `external` in the daemon's `configure` packet. `environment_of` takes a
-        term, and returns the environment variables for the commands in that term.
+        `environment_of` takes a term, and returns the environment for the commands.
         """
-        self.body = body  # previous_run.py stores `body` on disk for the next supervisor.
+        self.body = body  # Stored on disk for the next supervisor (see previous_run.py).
         self.start = texts(body, "start")
         self.stop = texts(body, "stop")
         self.status = texts(body, "status")
-        self.kill = texts(body, "kill")  # The list is empty if no KILL is configured.
-        # `cgroup` is the directory of the unit's cgroup v2. It is empty if no unit is configured.
+        self.kill = texts(body, "kill")  # Empty if no KILL is configured.
+        # The directory of the unit's cgroup v2, or "" if no unit is configured.
         self.cgroup = text(body, "cgroup")
         # KILL and the STATUS after it share this time limit.
         self.kill_limit_ms = number(body, "kill_limit_ms")
@@ -222,25 +197,15 @@ class External:
     def run(
         self, argv: list[str], limit_ms: int, term: int, reaper: Reaper, start: Starter | None
     ) -> Command:
-        """Start `argv`, a command such as <X>_START, with a time limit of `limit_ms`, and return
-        the handle on it.
-
-        The command gets the scheduler's environment, with `term` as HADELECT_TERM. `start` is the
-        function that creates the process, or None for fork and exec. `reaper` collects its exit
-        status.
-        """
+        """Start a command such as <X>_START, with the scheduler's environment for `term`."""
         return Command(argv, self._environment_of(term), limit_ms, reaper, start)
 
     def has_processes(self) -> bool:
-        """Return whether the cgroup of the scheduler's unit contains a process. Return False if
-        that cgroup does not exist.
-        """
+        """Return whether the unit's cgroup exists and contains a process."""
         return not CgroupFence(self.cgroup).is_gone()
 
     def main_pid(self) -> int:
-        """Return the pid of the oldest process in the cgroup of the scheduler's unit, or 0 if it is
-        unknown.
-        """
+        """Return the pid of the oldest process in the unit's cgroup, or 0 if it is unknown."""
         if not self.cgroup:
             return 0
         try:
@@ -252,12 +217,7 @@ class External:
 
 
 def optional_external(body: object, environment_of: EnvironmentOf) -> External | None:
-    """Parse `body`, the JSON object with the commands for a scheduler that another manager, such as
-    systemd, runs. Raises JunkError if it is invalid.
-
-    Return None if `body` is None, which means that hadelect runs the scheduler itself.
-    `environment_of` takes a term, and returns the environment variables for the commands.
-    """
+    """Return None if hadelect runs the scheduler itself. Raises JunkError if `body` is invalid."""
     if body is None:
         return None
     if not isinstance(body, dict):

@@ -36,15 +36,15 @@ if TYPE_CHECKING:
         def __call__(self, because: str, *, lacks_state: bool = False) -> None: ...
 
 
-NONE = -1  # This stands for the descriptor if no state is replicated.
+NONE = -1  # Stands for the descriptor if no state is replicated.
 GAP_MS = 5
-LIMIT_MS = 2000  # This is ample, because the replication daemon replaces the state in milliseconds.
+LIMIT_MS = 2000  # Ample, because the replication daemon replaces the state in milliseconds.
 
 
 def open_lock(path: str) -> int:
-    """Open or create the file state.lock at `path` without locking it, and return its descriptor.
+    """Open or create state.lock without locking it. Raises OSError.
 
-    Return NONE (-1) if `path` is empty, which means that no state is replicated. Raises OSError.
+    Return NONE if `path` is empty, which means that no state is replicated.
     """
     if not path:
         return NONE
@@ -52,10 +52,9 @@ def open_lock(path: str) -> int:
 
 
 def restoring_path(lock: str) -> str:
-    """Return the path of the file state.restoring, which lies beside the file `lock`.
+    """Return the path of the file that marks an unfinished restore of the state.
 
-    That file marks an unfinished restore of the state, and no scheduler starts while it exists. See
-    state_dir/unfinished_restore.py.
+    No scheduler starts while that file exists. See runtime/admin/unfinished_restore.py.
     """
     return os.path.join(os.path.dirname(lock), "state.restoring")
 
@@ -66,8 +65,7 @@ def close(fd: int) -> None:
 
 
 class LockWaiter:
-    """A LockWaiter takes the shared lock on state.lock before a start of the scheduler, and then
-    calls `on_locked`.
+    """Takes the shared lock before a start of the scheduler, and then calls `on_locked`.
 
     It waits while the replication daemon replaces the state. It calls `on_failed` with the reason
     if that takes too long, if a restore is unfinished, or if files of the state are missing.
@@ -80,12 +78,7 @@ class LockWaiter:
         on_locked: Callable[[], None],
         on_failed: OnFailed,
     ) -> None:
-        """Prepare to take the shared lock on state.lock, which keeps the replication daemon from
-        replacing the state. The first attempt is made when `check` is called.
-
-        `lock` is the path of that file and its open descriptor. `on_locked` is called when the
-        scheduler may start. Otherwise `on_failed` is called with the reason.
-        """
+        """`lock` is the path and the descriptor of state.lock. Call `check` to begin."""
         self._loop = loop
         self._path, self._fd = lock
         self._on_locked = on_locked
@@ -135,7 +128,7 @@ class LockWaiter:
 #    that is not empty. Only the replication daemon, which has read everything, can tell whether the
 #    state is complete.
 
-FORMAT = 1  # This is the format of state.expected. A file without `format` has format 1.
+FORMAT = 1  # The format of state.expected. A file without `format` has format 1.
 # At most this many entries are checked in each root, because the init must stay able to kill at the
 # deadline.
 MAX_ENTRIES = 5_000
@@ -148,13 +141,11 @@ def precheck_path(lock: str) -> str:
 def write_precheck(
     path: str, roots: list[str], filled: list[str], *, content: bool, seen: bool = True
 ) -> None:
-    """Write the file state.expected at `path`. It lists conditions that are checked before each
-    start of the scheduler, so that no scheduler starts on a lost state. Raises OSError.
+    """Write state.expected, with the conditions for a start of the scheduler. Raises OSError.
 
     - Each entry of STATE_FILE in `roots` must exist. If `roots` is empty, state.expected is removed
       instead.
-    - After a reboot, the entries in `filled` must not be empty, because a power cut may have
-      emptied them.
+    - After a reboot, the entries in `filled` must not be empty.
     - If `content` is true, at least one of the `roots` must contain a file that is not empty.
 
     Pass `seen=False` if the caller has not just looked at these files. A reboot since the previous
@@ -200,11 +191,7 @@ def _read(path: str) -> dict[str, object] | None:
 
 
 def precheck(path: str) -> str:
-    """Compare the scheduler's files with the expectations in the file state.expected at `path`.
-
-    Return why the scheduler may not start, or "" if it may. If `path` does not exist, the scheduler
-    may start.
-    """
+    """Return why state.expected at `path` forbids a start, or "" if the scheduler may start."""
     try:
         with open(path, encoding="ascii") as file:
             expected = json.load(file)

@@ -1,8 +1,7 @@
-"""The supervisor, which is the main process of `hadelect had`. It starts the daemon, and restarts
-the daemon after a crash.
+"""The main process of `hadelect had`, which starts the daemon and restarts it after a crash.
 
-The pause before a restart grows from 0.1 s to 10 s. It goes back to 0.1 s if the daemon has run for
-60 s. In these cases, the supervisor exits instead of restarting the daemon:
+The pause before a restart grows from _BACKOFF_MS to _BACKOFF_MAX_MS. It is reset if the daemon has
+run for _BACKOFF_RESET_MS. In these cases, the supervisor exits instead of restarting the daemon:
 
 - The daemon exits with 0. The supervisor then exits with 0.
 - The daemon ends before it has sent its first configuration (the packet `configure`). The
@@ -17,9 +16,9 @@ Two rules always hold:
 1. As soon as the daemon begins to die, closes its socket or exits, none of its packets is obeyed
    any more, not even a queued one. The scheduler's process tree is killed and verified to be dead,
    and the death notice is sent, before another daemon starts.
-2. There are never two daemons. If the process tree cannot be killed, the next daemon starts after a
-   second all the same. It is told about the problem, and gets no `ready` until the process tree is
-   dead.
+2. There are never two daemons. If the process tree cannot be killed, the next daemon starts after
+   _TREE_LIMIT_MS all the same. It is told about the problem, and gets no `ready` until the process
+   tree is dead.
 """
 
 from __future__ import annotations
@@ -75,15 +74,10 @@ _FORWARDED_SIGNALS = (*_END_SIGNALS, signal.SIGHUP)
 
 
 class Supervisor:
-    """A Supervisor starts and restarts the daemon, and passes the daemon's commands to the parts
-    that run the scheduler and the hooks.
-    """
+    """Runs the daemon, and passes its commands to the parts that run the scheduler and hooks."""
 
     def __init__(self, command: list[str], fence_factory: FenceFactory | None = None) -> None:
-        """Create a supervisor that will start the daemon with the command line `command`.
-
-        With `fence_factory`, a test can replace the object that kills the scheduler's processes.
-        """
+        """`command` starts the daemon. Only tests pass a `fence_factory`."""
         self._command = command
         self._loop = EventLoop()
         self._notices = NoticeSender(self._loop)
@@ -96,10 +90,8 @@ class Supervisor:
         # True if a signal to exit came while there was no daemon.
         self._ends_without_daemon = False
         self._crashes = 0
-        # `_crash_report` says why the last daemon has crashed. It is stored until the next daemon
-        # can log it.
-        self._crash_report = ""
-        self._code: int | None = None  # This is the supervisor's exit code, once it is known.
+        self._crash_report = ""  # Why the last daemon crashed, until the next daemon can log it.
+        self._code: int | None = None  # The supervisor's exit code, once it is known.
 
     def run(self) -> int:
         """Start the daemon, supervise it until HAD is to exit, and return the exit code."""
@@ -146,9 +138,7 @@ class Supervisor:
             self._end_without_daemon(boottime_ms())
 
     def _end_without_daemon(self, since: int) -> None:
-        """Exit with 0 as soon as the scheduler and the hooks of the dead daemon are dead, but at
-        most 5 s after the instant `since`.
-        """
+        """Exit once the scheduler and the hooks are dead, or _FINAL_TREE_LIMIT_MS after `since`."""
         if self._is_idle or boottime_ms() - since >= _FINAL_TREE_LIMIT_MS:
             self._code = 0
         else:
@@ -211,13 +201,7 @@ class Supervisor:
     # --- The end of the daemon ---
 
     def _watch_for_death(self, daemon: Daemon, packet: Packet) -> None:
-        """Begin to watch `daemon`, so that the supervisor notices its death some milliseconds
-        before its socket closes. Do nothing if it is watched already.
-
-        `packet` carries shared memory in which the daemon has locked a robust mutex. The kernel
-        wakes the waiters of such a mutex when its owner dies. Raises JunkError if that mutex cannot
-        be watched.
-        """
+        """Begin to watch the daemon's mutex (see death_watch.py). Raises JunkError on failure."""
         if daemon.watch is None:
             daemon.watch = death_watch.DeathWatch(
                 self._loop, packet, lambda: self._on_daemon_gone(daemon)
@@ -250,12 +234,7 @@ class Supervisor:
         self._end_or_restart(daemon, _UNKNOWN_STATUS if status is None else status)
 
     def _end_or_restart(self, daemon: Daemon, status: int) -> None:
-        """After the daemon has ended with the wait status `status`, either exit or start another
-        daemon.
-
-        This first waits, for a limited time, until the scheduler and the hooks of that daemon are
-        dead.
-        """
+        """Exit or start another daemon, after a limited wait for the scheduler and hooks to die."""
         if self._ends_without_daemon:
             return
         code = exit_code(status)
@@ -280,9 +259,7 @@ class Supervisor:
         return self._manager.is_idle and self._commands.is_idle
 
     def _should_exit(self, code: int) -> bool:
-        """Return whether the supervisor should exit, instead of restarting a daemon that has exited
-        with `code`.
-        """
+        """Return whether to exit, instead of restarting a daemon that has exited with `code`."""
         on_purpose = code == 0 or (code == CONFIGURATION and not self._manager.was_ready)
         return on_purpose or self._asked_to_end or self._manager.spec is None
 
@@ -334,9 +311,7 @@ def drop_cancelled_starts(batch: list[Packet]) -> list[Packet]:
 
 
 def log(line: str) -> None:
-    """Write a line to stderr. The line is dropped if the write would block, because the supervisor
-    must never wait.
-    """
+    """Write a line to stderr, unless that would block. The supervisor must never wait."""
     poll = select.poll()
     poll.register(2, select.POLLOUT)
     try:
@@ -347,9 +322,7 @@ def log(line: str) -> None:
 
 
 class Daemon:
-    """A Daemon is the supervisor's handle on one daemon process, with the socket to that
-    process.
-    """
+    """The supervisor's handle on one daemon process."""
 
     __slots__ = (
         *("failed_configure", "gone_at", "has_ended"),
@@ -357,7 +330,7 @@ class Daemon:
     )
 
     def __init__(self, command: list[str]) -> None:
-        """Start the daemon with the command line `command`. Raises OSError."""
+        """Start the daemon. Raises OSError."""
         self.sock, theirs = packets.pair()
         os.set_inheritable(theirs.fileno(), True)
         environment = {**os.environ, FD_VARIABLE: str(theirs.fileno())}
@@ -374,12 +347,10 @@ class Daemon:
             theirs.close()
         self.pidfd = pidfd_open(self.pid)
         self.started_at = boottime_ms()
-        # `gone_at` is the instant at which the supervisor stopped obeying this daemon. It is 0
-        # until then.
-        self.gone_at = 0
+        self.gone_at = 0  # When the supervisor stopped obeying this daemon, or 0 until then.
         self.has_ended = False
-        self.watch: DeathWatch | None = None  # This is set once the daemon has sent `mortal`.
-        self.failed_configure: Packet | None = None  # This packet is to be tried again.
+        self.watch: DeathWatch | None = None  # Set once the daemon has sent `mortal`.
+        self.failed_configure: Packet | None = None  # The packet that will be tried again.
 
 
 def exit_code(status: int) -> int:

@@ -1,4 +1,4 @@
-"""Defines the Unix account under which the supervisor runs a program."""
+"""The Unix account under which the supervisor runs a program."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from hadelect.supervisor.packets import Body, JunkError, entries, number, text
 
 
 class User:
-    """A User is the Unix account under which the scheduler or its probe runs.
+    """The account of the scheduler or of its probe.
 
     The daemon looks up the account and sends the result, because a name service may hang and the
     supervisor must not.
