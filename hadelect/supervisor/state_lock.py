@@ -54,7 +54,7 @@ def open_lock(path: str) -> int:
 def restoring_path(lock: str) -> str:
     """Return the path of the file that marks an unfinished restore of the state.
 
-    No scheduler starts while that file exists. See runtime/admin/unfinished_restore.py.
+    No scheduler starts while that file exists. See state_dir/unfinished_restore.py.
     """
     return os.path.join(os.path.dirname(lock), "state.restoring")
 
