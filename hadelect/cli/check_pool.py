@@ -19,7 +19,7 @@ from hadelect.cli.output import Failure, age, end_as_plugin
 from hadelect.cli.targets import pool_of
 from hadelect.config.model import PoolView
 from hadelect.core.fault_names import FaultName
-from hadelect.core.queries import lag_in_words
+from hadelect.core.queries.copies import lag_in_words
 from hadelect.faults.fault import Severity
 from hadelect.faults.health import judge_pool
 from hadelect.faults.notices import notices_of, put_notices, warnings

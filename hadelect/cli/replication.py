@@ -48,7 +48,7 @@ from hadelect.cli.targets import (
 )
 from hadelect.config.model import PoolView
 from hadelect.core.fault_names import FaultName
-from hadelect.core.queries import lag_in_words
+from hadelect.core.queries.copies import lag_in_words
 from hadelect.core.texts.pool_name import REPLICATION_UNIT
 from hadelect.faults.copies import copy_faults
 from hadelect.had.admin.restore import is_unknown_call

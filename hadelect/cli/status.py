@@ -37,7 +37,7 @@ from hadelect.cli.tables import Table
 from hadelect.cli.targets import own_entry_of, pool_to_ask
 from hadelect.config.model import PoolView
 from hadelect.config.values import address
-from hadelect.core.queries import UNKNOWN_LAG_SECONDS
+from hadelect.core.queries.copies import UNKNOWN_LAG_SECONDS
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import Topic, survives
 from hadelect.faults.fault import Severity

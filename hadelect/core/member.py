@@ -76,17 +76,11 @@ from hadelect.core.messages import (
     VoteRequest,
     Withdraw,
 )
-from hadelect.core.queries import (
-    blocking_misfits,
-    is_drained,
-    leader_lives,
-    longest_lease,
-    reaches,
-    unfit_because,
-    unready_because,
-    unverified_peer,
-    with_term_warning,
-)
+from hadelect.core.queries.fitness import is_drained, unfit_because, unready_because
+from hadelect.core.queries.leases import leader_lives, longest_lease
+from hadelect.core.queries.misfits import blocking_misfits, unverified_peer
+from hadelect.core.queries.peers import reaches
+from hadelect.core.queries.terms import with_term_warning
 from hadelect.core.scheduler import actions, cooldown, lifecycle, marks, start_gate
 from hadelect.core.scheduler.start_gate import UNKNOWN_YET
 from hadelect.core.self_report import peer_state_of

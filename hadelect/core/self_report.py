@@ -5,31 +5,32 @@ from itertools import zip_longest
 
 from hadelect.core.fault_names import FaultName, with_subject
 from hadelect.core.messages import PeerState
-from hadelect.core.queries import (
-    clone_refusal,
-    copy_for_peers,
-    copy_now,
+from hadelect.core.queries.copies import copy_for_peers, copy_now
+from hadelect.core.queries.fitness import (
     declines,
-    denial_to_anybody,
-    incompatibility_in_words,
-    is_calling,
     is_drained,
-    is_vote_embargoed,
-    known_term,
     lacks_state,
-    leader_lives,
-    led_term,
-    lock_of_leader,
     lock_trouble,
-    longest_lease,
-    mode_is_confirmed,
-    mode_trouble,
-    reached,
     unfit_because,
     unready_because,
-    unverified_peer,
-    why_stopped,
 )
+from hadelect.core.queries.leases import (
+    is_vote_embargoed,
+    leader_lives,
+    lock_of_leader,
+    longest_lease,
+)
+from hadelect.core.queries.misfits import (
+    clone_refusal,
+    incompatibility_in_words,
+    is_calling,
+    unverified_peer,
+)
+from hadelect.core.queries.mode import mode_is_confirmed, mode_trouble
+from hadelect.core.queries.obstacles import denial_to_anybody
+from hadelect.core.queries.own_scheduler import why_stopped
+from hadelect.core.queries.peers import reached
+from hadelect.core.queries.terms import known_term, led_term
 from hadelect.core.state import LeaderState, State
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import stranger

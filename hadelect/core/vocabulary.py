@@ -470,3 +470,7 @@ def next_term(above: Term, term_offset: int) -> Term:
     block = above // TERM_STRIDE
     candidate = block * TERM_STRIDE + term_offset
     return Term(candidate if candidate > above else candidate + TERM_STRIDE)
+
+
+def seconds(length_ms: int) -> float:
+    return max(0, length_ms) / 1000

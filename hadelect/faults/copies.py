@@ -5,7 +5,7 @@ from dataclasses import replace
 from itertools import chain, combinations, repeat
 
 from hadelect.core.fault_names import FaultName
-from hadelect.core.queries import CRASH_LAG_MS, UNKNOWN_LAG_SECONDS
+from hadelect.core.queries.copies import CRASH_LAG_MS, UNKNOWN_LAG_SECONDS
 from hadelect.core.texts.pool_name import HADELECT, REPLICATION_UNIT
 from hadelect.faults.fault import Effect, Fault, Severity
 from hadelect.faults.rows import could_lead, is_held_back, leaders, named

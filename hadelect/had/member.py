@@ -16,7 +16,7 @@ from hadelect.core.events import ActionFinished, Event, KilledStopFound, MakeWay
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Hello, Message
-from hadelect.core.queries import role_to_tell
+from hadelect.core.queries.misfits import role_to_tell
 from hadelect.core.texts.sentences import stranger
 from hadelect.core.vocabulary import LOCK, Arbitration, Name, Role, Rules
 from hadelect.had import driver

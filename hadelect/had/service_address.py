@@ -25,7 +25,8 @@ from hadelect.config.model import Config, ServiceAddress
 from hadelect.config.service_address import SHORTEST_LEASE, Ip, owned_by, replication_hosts
 from hadelect.core.events import Event
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.queries import is_candidate_peer, reached
+from hadelect.core.queries.peers import reached
+from hadelect.core.queries.ranking import is_candidate_peer
 from hadelect.core.state import Decision, State
 from hadelect.core.vocabulary import ControlleeState, Rules
 from hadelect.had.driver import Driver, Observer

@@ -17,7 +17,7 @@ from enum import Enum
 
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.queries import UNKNOWN_LAG_SECONDS
+from hadelect.core.queries.copies import UNKNOWN_LAG_SECONDS
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Cause
 from hadelect.faults.fault import Effect, Fault

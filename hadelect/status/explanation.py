@@ -6,9 +6,7 @@ Any thread may call these functions. Topics, facts and keys are only ever added.
 from collections.abc import Iterable
 from typing import Any
 
-from hadelect.core.queries import (
-    leader_lives,
-)
+from hadelect.core.queries.leases import leader_lives
 from hadelect.core.state import State
 from hadelect.core.texts.explain import explain, explain_peer
 from hadelect.core.texts.sentences import Fact as Value

@@ -11,9 +11,7 @@ from typing import Any
 
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.queries import (
-    lag_in_words,
-)
+from hadelect.core.queries.copies import lag_in_words
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.faults.fault import Fault, Severity
 from hadelect.faults.finder import scheduler_state

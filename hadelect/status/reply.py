@@ -8,17 +8,11 @@ from hadelect.core import vocabulary
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.messages import Controllee, PeerState
-from hadelect.core.queries import (
-    copy_now,
-    copy_of,
-    leader_lives,
-    leads,
-    misfit_leaders,
-    reached,
-    reaches,
-    seconds,
-    unfit_because,
-)
+from hadelect.core.queries.copies import copy_now, copy_of
+from hadelect.core.queries.fitness import unfit_because
+from hadelect.core.queries.leases import leader_lives
+from hadelect.core.queries.misfits import misfit_leaders
+from hadelect.core.queries.peers import leads, reached, reaches
 from hadelect.core.replication.versions import Replica
 from hadelect.core.scheduler.start_gate import needs_consent
 from hadelect.core.self_report import peer_state_of
@@ -41,6 +35,7 @@ from hadelect.core.vocabulary import (
     PoolSettings,
     Role,
     Rules,
+    seconds,
 )
 from hadelect.faults.notices import put_notices, warnings
 from hadelect.faults.rows import UNREACHABLE, named

@@ -9,7 +9,9 @@ from collections.abc import Iterable
 from hadelect.core.fault_names import NO_START, FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.messages import PeerState
-from hadelect.core.queries import copy_of, failures_left, reaches
+from hadelect.core.queries.copies import copy_of
+from hadelect.core.queries.peers import reaches
+from hadelect.core.queries.ranking import failures_left
 from hadelect.core.scheduler.start_gate import needs_consent
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import State

@@ -57,7 +57,7 @@ from hadelect.core.messages import (
     VoteRequest,
     Withdraw,
 )
-from hadelect.core.queries import active_promise
+from hadelect.core.queries.leases import active_promise
 from hadelect.core.replication.versions import Replica, Version
 from hadelect.core.state import State
 from hadelect.core.texts.explain import explain, explain_peer

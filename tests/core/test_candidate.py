@@ -27,7 +27,10 @@ from hadelect.core.messages import (
     VoteRequest,
     Withdraw,
 )
-from hadelect.core.queries import active_promise, leader_lives, obstacle, reached, unfit_because
+from hadelect.core.queries.fitness import unfit_because
+from hadelect.core.queries.leases import active_promise, leader_lives
+from hadelect.core.queries.obstacles import obstacle
+from hadelect.core.queries.peers import reached
 from hadelect.core.state import Phase
 from hadelect.core.vocabulary import (
     CALL_MS,

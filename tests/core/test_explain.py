@@ -22,7 +22,7 @@ from hadelect.core.messages import (
     Report,
     VoteRequest,
 )
-from hadelect.core.queries import failures_left
+from hadelect.core.queries.ranking import failures_left
 from hadelect.core.texts.explain import explain, explain_peer
 from hadelect.core.texts.sentences import (
     CAUSES,

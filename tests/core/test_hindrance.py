@@ -3,7 +3,7 @@
 from hadelect.core.events import Drain, Handover, ReplicaChanged, Shutdown
 from hadelect.core.frozen import replace
 from hadelect.core.messages import AskHandover, Report
-from hadelect.core.queries import seniors_ahead
+from hadelect.core.queries.ranking import seniors_ahead
 from hadelect.core.replication.events import Warned
 from hadelect.core.scheduler.start_gate import successor
 from hadelect.core.self_report import peer_state_of

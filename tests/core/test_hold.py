@@ -19,7 +19,7 @@ from hadelect.core.events import (
 from hadelect.core.frozen import replace
 from hadelect.core.membership.pool_config import rules_in_force
 from hadelect.core.messages import Hello, HoldsConfig, OffersConfig, Report
-from hadelect.core.queries import unfit_because
+from hadelect.core.queries.fitness import unfit_because
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import Topic
 from hadelect.core.vocabulary import (

@@ -15,7 +15,7 @@ from hadelect.core.events import (
 )
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Controllee, Hello, HoldsConfig, OffersConfig, Report
-from hadelect.core.queries import unfit_because
+from hadelect.core.queries.fitness import unfit_because
 from hadelect.core.vocabulary import (
     LOCK,
     LONGEST_LEASE_MS,

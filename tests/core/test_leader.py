@@ -44,7 +44,7 @@ from hadelect.core.messages import (
     StateReply,
     VoteRequest,
 )
-from hadelect.core.queries import leads, reaches
+from hadelect.core.queries.peers import leads, reaches
 from hadelect.core.state import LeaderState
 from hadelect.core.vocabulary import (
     Arbitration,

@@ -37,7 +37,7 @@ from hadelect.core.messages import (
     VoteRequest,
     Withdraw,
 )
-from hadelect.core.queries import lock_trouble
+from hadelect.core.queries.fitness import lock_trouble
 from hadelect.core.replication.versions import StateMark
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import Phase

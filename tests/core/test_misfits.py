@@ -6,7 +6,7 @@ from hadelect.core.effects import Emit, EndLeadership
 from hadelect.core.events import ControlleeChanged, PeerRefused
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Hello, PreVote, PreVoteReply, Report
-from hadelect.core.queries import may_stay, might_lead, role_to_tell
+from hadelect.core.queries.misfits import may_stay, might_lead, role_to_tell
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import Topic, hindrance
 from hadelect.core.vocabulary import (

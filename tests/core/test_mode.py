@@ -7,7 +7,8 @@ from hadelect.core.events import ForcePool, PeerRefused, Persisted
 from hadelect.core.frozen import replace
 from hadelect.core.membership.pool_config import rules_in_force
 from hadelect.core.messages import AliveAck, Hello, PreVote, PreVoteReply, Report
-from hadelect.core.queries import unfit_because, yields_to
+from hadelect.core.queries.fitness import unfit_because
+from hadelect.core.queries.misfits import yields_to
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import (
     LONGEST_LEASE_MS,

@@ -16,7 +16,8 @@ from hadelect.core.events import (
 )
 from hadelect.core.frozen import replace
 from hadelect.core.messages import AskHandover, Report, Resign
-from hadelect.core.queries import best_successor, declines
+from hadelect.core.queries.fitness import declines
+from hadelect.core.queries.ranking import best_successor
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.vocabulary import ActionKind, Arbitration, Millis, Outcome, Role
 from tests.core import test_replica_gate as gate

@@ -25,7 +25,8 @@ from hadelect.core.messages import (
     Report,
     VoteRequest,
 )
-from hadelect.core.queries import failures_left, unfit_because
+from hadelect.core.queries.fitness import unfit_because
+from hadelect.core.queries.ranking import failures_left
 from hadelect.core.scheduler.start_gate import UNKNOWN_YET
 from hadelect.core.texts.sentences import misfit
 from hadelect.core.vocabulary import (

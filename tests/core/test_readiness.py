@@ -6,7 +6,7 @@ from hadelect.core.effects import Answer, Record
 from hadelect.core.events import Handover, Persisted, ReadinessChanged
 from hadelect.core.frozen import replace
 from hadelect.core.messages import AskHandover, PreVote, PreVoteReply, Report
-from hadelect.core.queries import best_successor, seniors_ahead
+from hadelect.core.queries.ranking import best_successor, seniors_ahead
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import because

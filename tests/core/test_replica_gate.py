@@ -28,8 +28,9 @@ from hadelect.core.messages import (
     Vote,
     VoteRequest,
 )
-from hadelect.core.queries import copy_now, unfit_because
-from hadelect.core.queries import copy_of as copy_of_peer
+from hadelect.core.queries.copies import copy_now
+from hadelect.core.queries.copies import copy_of as copy_of_peer
+from hadelect.core.queries.fitness import unfit_because
 from hadelect.core.replication.events import UNKNOWN_MS
 from hadelect.core.replication.versions import Replica, Version
 from hadelect.core.scheduler.start_gate import (

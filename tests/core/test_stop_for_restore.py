@@ -2,7 +2,7 @@
 
 from hadelect.core.effects import Answer, Cancel, Effect, EndRun, Start
 from hadelect.core.events import ReadinessChanged, Restart, Shutdown
-from hadelect.core.queries import is_idle
+from hadelect.core.queries.own_scheduler import is_idle
 from hadelect.core.replication.versions import Replica
 from hadelect.core.scheduler.start_gate import leader_update
 from hadelect.core.self_report import peer_state_of

@@ -5,7 +5,7 @@ import pytest
 from hadelect.core.effects import Record
 from hadelect.core.events import HandshakeFailed
 from hadelect.core.messages import Report
-from hadelect.core.queries import unverified_peer
+from hadelect.core.queries.misfits import unverified_peer
 from hadelect.core.vocabulary import Arbitration, Role
 from tests.core.member import A, B, C, D, Member, peer_state, reasons, rules_of
 from tests.core.test_pool_config import config_of

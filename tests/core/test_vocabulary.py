@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hadelect.core.queries import outranks
+from hadelect.core.queries.ranking import outranks
 from hadelect.core.vocabulary import (
     TERM_STRIDE,
     Leadership,

@@ -13,7 +13,7 @@ PROMISES = (
     ),
     Mutant(
         "votes while its own tree may live",
-        "core/queries.py",
+        "core/queries/obstacles.py",
         "    if not is_tree_dead(state):\n",
         "    if state.controllee.state is ControlleeState.RUNNING:\n",
         "the winner starts beside a tree that is still dying here",
@@ -37,7 +37,7 @@ PROMISES = (
     ),
     Mutant(
         "votes while mute",
-        "core/queries.py",
+        "core/queries/obstacles.py",
         "    if is_vote_embargoed(rules, state, now) or state.role is Role.PRE:\n",
         "    if state.role is Role.PRE:\n",
         "who lost its memory may have promised silence to another",
@@ -45,7 +45,7 @@ PROMISES = (
     ),
     Mutant(
         "votes before it is ready",
-        "core/queries.py",
+        "core/queries/obstacles.py",
         "    if is_vote_embargoed(rules, state, now) or state.role is Role.PRE:\n",
         "    if now < state.embargo_until:\n",
         "something of an earlier life may still run here",
@@ -413,7 +413,7 @@ CANDIDATES = (
     ),
     Mutant(
         "stands although it promised silence",
-        "core/queries.py",
+        "core/queries/obstacles.py",
         "    if promise and promise.leader != rules.me:\n",
         "    if promise and not promise.leader:\n",
         "its own vote counts twice",
@@ -421,7 +421,7 @@ CANDIDATES = (
     ),
     Mutant(
         "stands while mute",
-        "core/queries.py",
+        "core/queries/obstacles.py",
         "    if now < state.embargo_until:\n",
         "    if now < 0:\n",
         "its own vote may be promised to another",
@@ -429,7 +429,7 @@ CANDIDATES = (
     ),
     Mutant(
         "stands beside its own dying tree",
-        "core/queries.py",
+        "core/queries/obstacles.py",
         "    if state.controllee.state is not ControlleeState.STOPPED:\n",
         "    if state.controllee.state is ControlleeState.RUNNING:\n",
         "it starts a second controllee on its own host",
@@ -566,7 +566,7 @@ ENDINGS = (
     ),
     Mutant(
         "any term is believed of others",
-        "core/queries.py",
+        "core/queries/terms.py",
         "if term <= proven + TERM_LEAP)",
         "if term)",
         "one forged number, and no term is left that a decoder takes",
@@ -577,7 +577,7 @@ ENDINGS = (
     ),
     Mutant(
         "an own record is not believed",
-        "core/queries.py",
+        "core/queries/terms.py",
         "max(record.term, record.led, state.term, written, agreed)",
         "max(record.led, state.term, written, agreed)",
         "a term that was promised is used again",
@@ -585,7 +585,7 @@ ENDINGS = (
     ),
     Mutant(
         "who lost its memory learns from nonsense",
-        "core/queries.py",
+        "core/queries/terms.py",
         " if p.peer_state and credible(state, p.peer_state.known_term)]\n",
         " if p.peer_state]\n",
         "it takes a term that it has led before, as the true number was not believed",
@@ -609,7 +609,7 @@ ENDINGS = (
     ),
     Mutant(
         "two lists that spell the names differently: both stay",
-        "core/queries.py",
+        "core/queries/misfits.py",
         "        return theirs.members < rules.identity.members\n",
         "        return False\n",
         "two controllees for ever",
@@ -820,7 +820,7 @@ HOLDS = (
     ),
     Mutant(
         "after a boot, a paused holder asks nobody",
-        "core/queries.py",
+        "core/queries/obstacles.py",
         "        if not (rules.elects_itself and state.record.started_without_record):\n",
         "        if True:\n",
         "it was given up while it was off, and leads beside the others if it is cut off",
@@ -876,7 +876,7 @@ LOCKS = (
 MISTAKES = (
     Mutant(
         "one file changes the mode",
-        "core/queries.py",
+        "core/queries/mode.py",
         'state.record.mode in ("", rules.identity.arbitration.value)',
         "bool(state)",
         "leaders of two modes need no common voter",
@@ -884,7 +884,7 @@ MISTAKES = (
     ),
     Mutant(
         "a mode is confirmed by a member that may go back",
-        "core/queries.py",
+        "core/queries/mode.py",
         " and not peer_state.other_mode",
         "",
         "it goes back to the old mode, which its disk still allows",
@@ -916,7 +916,7 @@ MISTAKES = (
     ),
     Mutant(
         "a clone of the holder leads",
-        "core/queries.py",
+        "core/queries/misfits.py",
         "peer.misfit.double and is_recent",
         "is_recent and False",
         "it needs no votes",
@@ -932,7 +932,7 @@ MISTAKES = (
     ),
     Mutant(
         "a restored holder does not wait for the others",
-        "core/queries.py",
+        "core/queries/obstacles.py",
         'if now < asks_until(rules, state) else ""',
         'if False else ""',
         "its disable may have ended",
@@ -983,7 +983,7 @@ NAMES_AND_MOVES = (
     ),
     Mutant(
         "a failed handshake is silence",
-        "core/queries.py",
+        "core/queries/fitness.py",
         " or unverified_peer(rules, state)\n",
         "\n",
         "a reinstalled head leads beside a healthy pool",

@@ -94,7 +94,7 @@ FENCES = (
 RELOADS = (
     Mutant(
         "leads before the cut-over",
-        "core/queries.py",
+        "core/queries/fitness.py",
         "    return broken or fitness.inactive\n",
         "    return broken\n",
         "a scheduler starts beside the one that its own service runs",
@@ -110,7 +110,7 @@ RELOADS = (
     ),
     Mutant(
         "leads beside a scheduler that it did not start",
-        "core/queries.py",
+        "core/queries/fitness.py",
         " or fitness.foreign or fitness.program\n",
         " or fitness.program\n",
         "two schedulers run on that machine",
@@ -177,7 +177,7 @@ MISFITS = (
     ),
     Mutant(
         "a majority does not mind a leader in mode none",
-        "core/queries.py",
+        "core/queries/misfits.py",
         "        return misfit.role in (Role.ELECTION, Role.LEADER)\n",
         "        return False\n",
         "a pool that is changed to majority member by member has two leaders",
@@ -185,7 +185,7 @@ MISFITS = (
     ),
     Mutant(
         "a majority does not mind a leader with another list",
-        "core/queries.py",
+        "core/queries/misfits.py",
         "        return misfit.role is Role.LEADER\n",
         "        return False\n",
         "half a change of the list makes two majorities",
@@ -225,7 +225,7 @@ MISFITS = (
     ),
     Mutant(
         "a claim that is under way is not told",
-        "core/queries.py",
+        "core/queries/leases.py",
         "max(rules.lease_ms, own, claimed)",
         "max(rules.lease_ms, own)",
         "who lost its disk and had voted for it is silent for a shorter lease, reloaded since",
@@ -259,7 +259,7 @@ MISFITS = (
     ),
     Mutant(
         "a successor may hear nobody",
-        "core/queries.py",
+        "core/queries/peers.py",
         "    return rules.has_majority((name, *peer_state.hears))\n",
         "    return True\n",
         "a primary that cannot win takes the controllee away again and again",
@@ -267,7 +267,7 @@ MISFITS = (
     ),
     Mutant(
         "mode none does not count those who could elect without it",
-        "core/queries.py",
+        "core/queries/misfits.py",
         "and len(there) >= rules.majority:\n",
         "and len(there) > len(rules.voters):\n",
         "the last members in mode none elect one of them beside the majority's",

@@ -3,7 +3,7 @@
 from collections import Counter
 
 from hadelect.core.effects import Emit, Record
-from hadelect.core.queries import active_promise
+from hadelect.core.queries.leases import active_promise
 from hadelect.core.state import State
 from hadelect.core.vocabulary import Cause, Role
 

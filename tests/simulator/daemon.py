@@ -41,7 +41,7 @@ from hadelect.core.events import (
 from hadelect.core.membership import twins
 from hadelect.core.membership.pool_config import rules_in_force
 from hadelect.core.messages import Hello, PreVoteReply, Refused, Resign
-from hadelect.core.queries import role_to_tell
+from hadelect.core.queries.misfits import role_to_tell
 from hadelect.core.state import State
 from hadelect.core.texts import sentences
 from hadelect.core.vocabulary import (

@@ -23,7 +23,7 @@ from hadelect.core.events import (
 )
 from hadelect.core.frozen import replace
 from hadelect.core.membership.pool_config import id_of, settings_of
-from hadelect.core.queries import reached
+from hadelect.core.queries.peers import reached
 from hadelect.core.vocabulary import Hold, Millis, Name, Role
 from hadelect.faults.fault import Severity
 from hadelect.faults.health import judge_pool

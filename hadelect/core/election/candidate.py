@@ -35,16 +35,11 @@ from hadelect.core.messages import (
     Vote,
     VoteRequest,
 )
-from hadelect.core.queries import (
-    active_promise,
-    credible,
-    leader_lives,
-    next_own_term,
-    obstacle,
-    reached,
-    seniors_ahead,
-    waits_for_embargoed_senior,
-)
+from hadelect.core.queries.leases import active_promise, leader_lives
+from hadelect.core.queries.obstacles import obstacle
+from hadelect.core.queries.peers import reached
+from hadelect.core.queries.ranking import seniors_ahead, waits_for_embargoed_senior
+from hadelect.core.queries.terms import credible, next_own_term
 from hadelect.core.scheduler import actions
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import LONG_AGO, NEVER, Candidacy, Draft, Phase, State

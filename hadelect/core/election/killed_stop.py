@@ -8,7 +8,7 @@ from hadelect.core.election.leader import say_alive
 from hadelect.core.events import ControlleeChanged
 from hadelect.core.frozen import replace
 from hadelect.core.messages import KilledStop
-from hadelect.core.queries import credible
+from hadelect.core.queries.terms import credible
 from hadelect.core.state import Draft
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import Rules

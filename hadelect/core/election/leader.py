@@ -29,15 +29,10 @@ from hadelect.core.election.roles import change_role
 from hadelect.core.events import PeerRefused, Persisted
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Alive, AliveAck, Leader, PeerState, Report
-from hadelect.core.queries import (
-    clone_refusal,
-    credible,
-    last_led,
-    next_own_term,
-    outranks,
-    reaches,
-    yields_to,
-)
+from hadelect.core.queries.misfits import clone_refusal, yields_to
+from hadelect.core.queries.peers import reaches
+from hadelect.core.queries.ranking import outranks
+from hadelect.core.queries.terms import credible, last_led, next_own_term
 from hadelect.core.replication.versions import UNREPLICATED, StateMark
 from hadelect.core.scheduler import cooldown, start_gate
 from hadelect.core.self_report import peer_state_of

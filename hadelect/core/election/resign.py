@@ -25,16 +25,10 @@ from hadelect.core.election.roles import change_role, to_passive
 from hadelect.core.events import ControlleeChanged, DeathNotice, Handover, MakeWay, Shutdown
 from hadelect.core.frozen import replace
 from hadelect.core.messages import AskHandover, DeathProof, Goodbye, Resign
-from hadelect.core.queries import (
-    active_promise,
-    barred_because,
-    best_successor,
-    is_backed,
-    is_candidate_peer,
-    leader_lives,
-    reaches,
-    unready_because,
-)
+from hadelect.core.queries.fitness import barred_because, unready_because
+from hadelect.core.queries.leases import active_promise, leader_lives
+from hadelect.core.queries.peers import is_backed, reaches
+from hadelect.core.queries.ranking import best_successor, is_candidate_peer
 from hadelect.core.scheduler import actions, cooldown, planned_stop, start_gate
 from hadelect.core.state import Candidacy, Draft, Phase, ResignState, State
 from hadelect.core.texts.log_events import Kind, LogEvent, logged

@@ -27,16 +27,10 @@ from hadelect.core.messages import (
     VoteRequest,
     Withdraw,
 )
-from hadelect.core.queries import (
-    active_promise,
-    credible,
-    is_vote_embargoed,
-    leader_lives,
-    obstacle,
-    outranks,
-    own_turn,
-    turn_of,
-)
+from hadelect.core.queries.leases import active_promise, is_vote_embargoed, leader_lives
+from hadelect.core.queries.obstacles import obstacle
+from hadelect.core.queries.ranking import outranks, own_turn, turn_of
+from hadelect.core.queries.terms import credible
 from hadelect.core.scheduler import marks
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import LONG_AGO, Draft, Phase, State

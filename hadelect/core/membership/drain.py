@@ -15,7 +15,9 @@ from hadelect.core.election.roles import to_passive
 from hadelect.core.events import Drain
 from hadelect.core.frozen import replace
 from hadelect.core.messages import AskState, StateReply
-from hadelect.core.queries import is_candidate_peer, leader_lives, leads, reached, reaches
+from hadelect.core.queries.leases import leader_lives
+from hadelect.core.queries.peers import leads, reached, reaches
+from hadelect.core.queries.ranking import is_candidate_peer
 from hadelect.core.scheduler.start_gate import successor
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import Draft, PeerView, PendingDrain, ResignState, State

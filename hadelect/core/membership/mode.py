@@ -18,7 +18,8 @@ mode neither leads nor votes until the other members have confirmed that mode.
 
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Hello
-from hadelect.core.queries import mode_is_confirmed, mode_waits_for, reaches
+from hadelect.core.queries.mode import mode_is_confirmed, mode_waits_for
+from hadelect.core.queries.peers import reaches
 from hadelect.core.state import Draft
 from hadelect.core.texts.log_events import Kind
 from hadelect.core.vocabulary import NO_MODE, Role, Rules

@@ -34,14 +34,10 @@ from hadelect.core.events import ChangePool, Event, ForcePool, PeerRefused, Rece
 from hadelect.core.frozen import replace
 from hadelect.core.membership import twins
 from hadelect.core.messages import Hello, HoldsConfig, OffersConfig, PeerState, ProposesLease
-from hadelect.core.queries import (
-    leader_lives,
-    may_still_run_ms,
-    mode_is_confirmed,
-    next_own_term,
-    reached,
-    reaches,
-)
+from hadelect.core.queries.leases import leader_lives, may_still_run_ms
+from hadelect.core.queries.mode import mode_is_confirmed
+from hadelect.core.queries.peers import reached, reaches
+from hadelect.core.queries.terms import next_own_term
 from hadelect.core.scheduler.start_gate import UNKNOWN_YET
 from hadelect.core.state import (
     ConfigChange,

@@ -19,7 +19,8 @@ of the machines, and all members store its id and refuse the other one.
 from hadelect.core.events import PeerRefused
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Hello
-from hadelect.core.queries import is_calling, reached, reaches
+from hadelect.core.queries.misfits import is_calling
+from hadelect.core.queries.peers import reached, reaches
 from hadelect.core.state import ConfigChange, Draft, PeerView, State, Twin
 from hadelect.core.texts.log_events import Kind
 from hadelect.core.vocabulary import Arbitration, Machines, Name, PoolConfig, Rules

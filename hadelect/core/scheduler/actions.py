@@ -6,7 +6,7 @@ Also gives the orders that start and stop the scheduler between the hooks.
 from hadelect.core.effects import Cancel, EndLeadership, EndRun, Run, Start
 from hadelect.core.events import ActionFinished
 from hadelect.core.frozen import replace
-from hadelect.core.queries import reaches
+from hadelect.core.queries.peers import reaches
 from hadelect.core.state import Candidacy, Check, Draft, PeerView, Permit, Phase, ResignState, State
 from hadelect.core.texts.log_events import Kind, LogEvent, logged
 from hadelect.core.vocabulary import (

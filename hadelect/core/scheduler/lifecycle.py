@@ -38,7 +38,8 @@ from hadelect.core.events import (
 )
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Controllee, DeathProof, Resign
-from hadelect.core.queries import is_idle, lacks_state, unfit_because
+from hadelect.core.queries.fitness import lacks_state, unfit_because
+from hadelect.core.queries.own_scheduler import is_idle
 from hadelect.core.replication.lag import FRESH_MS
 from hadelect.core.replication.versions import Replica
 from hadelect.core.scheduler import actions, cooldown, start_gate

@@ -22,7 +22,9 @@ own copy is from the last scheduler that ran.
 from hadelect.core.effects import Record, Send
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Alive, PeerState, Report
-from hadelect.core.queries import credible, is_vote_embargoed, last_led, reaches
+from hadelect.core.queries.leases import is_vote_embargoed
+from hadelect.core.queries.peers import reaches
+from hadelect.core.queries.terms import credible, last_led
 from hadelect.core.replication.versions import NO_MARK, StateMark
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import Draft, State

@@ -4,7 +4,7 @@ Administrators stop and restart the daemons in every order, and on all members a
 that is away now may be back in a moment, or may stay away. The functions here only read.
 """
 
-from hadelect.core.queries import electors_heard, reaches
+from hadelect.core.queries.peers import electors_heard, reaches
 from hadelect.core.state import State
 from hadelect.core.vocabulary import Millis, Rules
 

@@ -24,24 +24,11 @@ from collections.abc import Iterator
 from hadelect.core.effects import Cancel, Run
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
-from hadelect.core.queries import (
-    CRASH_LAG_MS,
-    best_successor,
-    candidates,
-    copy_of,
-    credible,
-    electors_heard,
-    is_proven_over,
-    lag_in_words,
-    last_led,
-    leader_lives,
-    longest_lease,
-    reaches,
-    reported_copy,
-    seconds,
-    term_known_to,
-    turn_of,
-)
+from hadelect.core.queries.copies import CRASH_LAG_MS, copy_of, lag_in_words, reported_copy
+from hadelect.core.queries.leases import is_proven_over, leader_lives, longest_lease
+from hadelect.core.queries.peers import electors_heard, reaches
+from hadelect.core.queries.ranking import best_successor, candidates, turn_of
+from hadelect.core.queries.terms import credible, last_led, term_known_to
 from hadelect.core.replication.events import LeaderUpdate, Prepare
 from hadelect.core.replication.lag import growth_ms
 from hadelect.core.replication.versions import STATE_ID_DIGITS, Replica, Version, newer, newest
@@ -60,6 +47,7 @@ from hadelect.core.vocabulary import (
     Term,
     next_term,
     promise_length,
+    seconds,
 )
 
 UNKNOWN_YET = Replica(

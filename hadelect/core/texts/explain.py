@@ -11,26 +11,14 @@ from collections.abc import Iterable, Iterator
 from typing import assert_never
 
 from hadelect.core.messages import PeerState
-from hadelect.core.queries import (
-    best_successor,
-    blocking_misfits,
-    copy_now,
-    drained,
-    electors_heard,
-    is_candidate_peer,
-    is_idle,
-    lag_in_words,
-    leader_lives,
-    leads,
-    misfit_leaders,
-    obstacles,
-    own_turn,
-    reached,
-    reaches,
-    seconds,
-    turn_of,
-    unready_because,
-)
+from hadelect.core.queries.copies import copy_now, lag_in_words
+from hadelect.core.queries.fitness import unready_because
+from hadelect.core.queries.leases import leader_lives
+from hadelect.core.queries.misfits import blocking_misfits, misfit_leaders
+from hadelect.core.queries.obstacles import drained, obstacles
+from hadelect.core.queries.own_scheduler import is_idle
+from hadelect.core.queries.peers import electors_heard, leads, reached, reaches
+from hadelect.core.queries.ranking import best_successor, is_candidate_peer, own_turn, turn_of
 from hadelect.core.replication.versions import Replica
 from hadelect.core.scheduler import start_gate
 from hadelect.core.state import LONG_AGO, Candidacy, LeaderState, PeerView, Phase, State
@@ -53,6 +41,7 @@ from hadelect.core.vocabulary import (
     Name,
     Role,
     Rules,
+    seconds,
 )
 
 

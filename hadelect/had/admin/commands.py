@@ -27,7 +27,8 @@ from hadelect.core.events import ChangePool, Drain, ForcePool, Handover, HoldPoo
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.membership.pool_config import force_refusal
 from hadelect.core.messages import Facts
-from hadelect.core.queries import reached, unfit_because
+from hadelect.core.queries.fitness import unfit_because
+from hadelect.core.queries.peers import reached
 from hadelect.core.scheduler.start_gate import lacks_daemon, successor
 from hadelect.core.state import State
 from hadelect.core.texts.pool_name import HADELECT

@@ -19,7 +19,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from hadelect.config.model import Config
 from hadelect.core.events import ControlleeChanged, Event
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.queries import unfit_because
+from hadelect.core.queries.fitness import unfit_because
 from hadelect.core.state import Decision, State
 from hadelect.core.texts.sentences import held
 from hadelect.core.vocabulary import ActionKind, Cause, ControlleeState

@@ -11,7 +11,7 @@ from typing import Any
 
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.queries import reaches
+from hadelect.core.queries.peers import reaches
 from hadelect.core.texts.explain import explain
 from hadelect.core.texts.sentences import explained, unfenced
 from hadelect.core.vocabulary import LOCK, ControlleeState, Role

@@ -21,7 +21,9 @@ import grpc.aio
 from hadelect.config.model import Config
 from hadelect.core.events import Restart
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.queries import is_idle, leader_lives, reached
+from hadelect.core.queries.leases import leader_lives
+from hadelect.core.queries.own_scheduler import is_idle
+from hadelect.core.queries.peers import reached
 from hadelect.core.scheduler.actions import is_pending
 from hadelect.core.scheduler.lifecycle import may_stop
 from hadelect.core.state import State

@@ -10,7 +10,7 @@ import time
 from collections.abc import Mapping
 
 from hadelect.core.frozen import frozen_struct
-from hadelect.core.queries import reaches
+from hadelect.core.queries.peers import reaches
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import ControlleeState, Name
 from hadelect.had.admin.timeline import DAY, PoolHistory, ReadHistory, milestones_of_the_day

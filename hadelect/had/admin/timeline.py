@@ -17,7 +17,7 @@ from typing import Any
 import grpc.aio
 
 from hadelect.core.frozen import frozen_struct, replace
-from hadelect.core.queries import reaches
+from hadelect.core.queries.peers import reaches
 from hadelect.core.state import LONG_AGO, State
 from hadelect.core.texts.log_events import Kind
 from hadelect.core.texts.sentences import without_operator

@@ -23,7 +23,7 @@ from dataclasses import replace
 from hadelect.core.fault_names import NO_START, FaultName
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.messages import ServiceReport
-from hadelect.core.queries import reaches
+from hadelect.core.queries.peers import reaches
 from hadelect.core.state import State
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Name, Rules

@@ -24,7 +24,8 @@ from hadelect.core.events import (
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.messages import Facts, ServiceReport
-from hadelect.core.queries import candidates, reaches, turn_of
+from hadelect.core.queries.peers import reaches
+from hadelect.core.queries.ranking import candidates, turn_of
 from hadelect.core.state import State
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.texts.pool_name import HADELECT

@@ -23,15 +23,10 @@ from prometheus_client import (
 from hadelect import __version__
 from hadelect.core.effects import Emit
 from hadelect.core.messages import PeerState
-from hadelect.core.queries import (
-    copy_now,
-    copy_of,
-    fit_members,
-    is_candidate_peer,
-    leader_lives,
-    leads,
-    reaches,
-)
+from hadelect.core.queries.copies import copy_now, copy_of
+from hadelect.core.queries.leases import leader_lives
+from hadelect.core.queries.peers import leads, reaches
+from hadelect.core.queries.ranking import fit_members, is_candidate_peer
 from hadelect.core.replication.versions import Replica
 from hadelect.core.scheduler.start_gate import no_link
 from hadelect.core.state import State

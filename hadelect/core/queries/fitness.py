@@ -1,0 +1,117 @@
+"""Says why this member is unfit or not ready, and whether it is drained."""
+
+from hadelect.core.queries.leases import leader_lives
+from hadelect.core.queries.misfits import clone_refusal, incompatibility_in_words, unverified_peer
+from hadelect.core.queries.mode import mode_trouble
+from hadelect.core.queries.peers import reaches
+from hadelect.core.state import LONG_AGO, State
+from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
+from hadelect.core.texts.sentences import (
+    held,
+    stranger,
+)
+from hadelect.core.vocabulary import (
+    LOCK,
+    ControlleeState,
+    Role,
+    Rules,
+)
+
+
+def unfit_because(rules: Rules, state: State) -> str:
+    return (
+        barred_because(rules, state) or cooling_because(rules, state) or waits_because(rules, state)
+    )
+
+
+def barred_because(rules: Rules, state: State) -> str:
+    """Return why this member cannot lead however long it waits."""
+    if other_mode := mode_trouble(rules, state):
+        return other_mode
+    if rules.witness:
+        return "a witness never leads"
+    if rules.hold and not rules.holds:
+        return held(rules.hold)
+    if rules.never_leads:
+        return stranger(rules.me)
+    fitness = state.fitness
+    broken = fitness.leftover or fitness.store or fitness.foreign or fitness.program
+    return broken or fitness.inactive
+
+
+def cooling_because(rules: Rules, state: State) -> str:
+    """Return why this member is unfit during its cooldown."""
+    fitness = state.fitness
+    if fitness.controllee:
+        return f"{fitness.controllee}; once that is repaired: `{HADELECT} retry {rules.me}`"
+    return fitness.state
+
+
+def waits_because(rules: Rules, state: State) -> str:
+    """Return why this member cannot lead yet, if that reason may end by itself."""
+    if state.controllee.state is ControlleeState.STOP_FAILED:
+        return "stop_failed: its scheduler cannot be killed"
+    if state.role is Role.PRE:
+        return "not ready yet"
+    if state.role is not Role.LEADER and not state.secret_hash:
+        return "the supervisor is not ready"
+    if alone := clone_refusal(rules, state) or lacks_state(rules, state):
+        return alone
+    if state.role is Role.LEADER:
+        return ""
+    if rules.uses_lock and not rules.elects_itself and (lost := lock_trouble(rules, state)):
+        return lost
+    if state.replica is not None and state.replica.problem:
+        return state.replica.problem
+    return incompatibility_in_words(rules, state) or unverified_peer(rules, state)
+
+
+def declines(rules: Rules, state: State) -> bool:
+    """Return whether a planned move to this member cannot succeed, so no leader should try it."""
+    # A standby that is only being restarted does not decline, because it is worth waiting for.
+    if state.ending and state.leading is not None:
+        return True
+    copy = state.replica
+    refuses_state = copy is not None and bool(
+        copy.hindrance or (copy.problem and state.hears_replication)
+    )
+    return refuses_state or state.fitness.is_unable or bool(barred_because(rules, state))
+
+
+def is_drained(state: State) -> bool:
+    """Return whether this member is drained, or is still deciding about an order to drain."""
+    return state.record.drained or state.draining is not None
+
+
+def lock_trouble(rules: Rules, state: State) -> str:
+    """Return why this member could not take the lock of mode lock now."""
+    lock = state.peer(LOCK)
+    if not reaches(rules, lock, state.now):
+        return lock.refused_because or "the file system with HAD_LOCK_FILE does not answer"
+    if state.lock_is_copy:
+        return (
+            "HAD_LOCK_FILE is a copy that the leader does not renew: mount the shared one; only if"
+            f" that is gone for good, `systemctl restart {HAD_UNIT}`"
+        )
+    hears_leader = state.heard_at > LONG_AGO and leader_lives(state, state.now)
+    if lock.peer_state and hears_leader and lock.peer_state.term < state.term:
+        return f"HAD_LOCK_FILE does not show that {state.leader} leads: is it the shared one?"
+    return ""
+
+
+def lacks_state(rules: Rules, state: State) -> str:
+    """Return why the scheduler's state on the shared disk is missing on this machine.
+
+    This is checked only in mode lock, on the holder of a pause or disable. The holder needs no
+    lock, so nothing else shows that the shared disk is mounted.
+    """
+    return state.peer(LOCK).lacks_state if rules.uses_lock and rules.holds else ""
+
+
+def unready_because(state: State) -> str:
+    """Return why this member is "not ready". Such a member leads only if no other head node can."""
+    fitness = state.fitness
+    if fitness.unready or fitness.trouble:
+        return fitness.unready or fitness.trouble
+    is_hindered = state.replica is not None and bool(state.replica.hindrance)
+    return "there is a warning about its state" if is_hindered else ""
