@@ -81,7 +81,17 @@ from hadelect.core.queries.leases import leader_lives, longest_lease
 from hadelect.core.queries.misfits import blocking_misfits, unverified_peer
 from hadelect.core.queries.peers import reaches
 from hadelect.core.queries.terms import with_term_warning
-from hadelect.core.scheduler import actions, cooldown, lifecycle, marks, start_gate
+from hadelect.core.scheduler import (
+    action_results,
+    actions,
+    cooldown,
+    fitness_changes,
+    lifecycle,
+    marks,
+    replication_news,
+    restart_orders,
+    start_gate,
+)
 from hadelect.core.scheduler.start_gate import UNKNOWN_YET
 from hadelect.core.self_report import peer_state_of
 from hadelect.core.state import LONG_AGO, NEVER, Decision, Draft, PeerView, Promise, State
@@ -285,15 +295,15 @@ def dispatch(rules: Rules, state: Draft, event: Event) -> None:
         case DeathNotice():
             resign.on_notice(rules, state, event)
         case SupervisorReady():
-            lifecycle.on_supervisor_ready(rules, state, event)
+            fitness_changes.on_supervisor_ready(rules, state, event)
         case OrphanStillRunning():
-            lifecycle.on_leftover(rules, state, event)
+            fitness_changes.on_leftover(rules, state, event)
         case ForeignControllee():
-            lifecycle.on_foreign(rules, state, event)
+            fitness_changes.on_foreign(rules, state, event)
         case ActivationChanged():
-            lifecycle.on_activation(rules, state, event)
+            fitness_changes.on_activation(rules, state, event)
         case ReadinessChanged():
-            lifecycle.on_readiness(state, event)
+            fitness_changes.on_readiness(state, event)
         case ServiceChanged():
             lifecycle.on_service(rules, state, event)
         case ServiceLogged():
@@ -305,15 +315,15 @@ def dispatch(rules: Rules, state: Draft, event: Event) -> None:
         case KilledStopFound():
             killed_stop.learn(state, event.stop)
         case ActionFinished():
-            lifecycle.on_action_finished(rules, state, event)
+            action_results.on_action_finished(rules, state, event)
         case ReplicaChanged():
-            lifecycle.on_replica(rules, state, event)
+            replication_news.on_replica(rules, state, event)
         case ReplicationLogged():
             state.emit(logged(Kind.REPLICATION, message=event.because), warning=event.warning)
         case Persisted():
             on_persisted(rules, state, event)
         case PersistFailed():
-            lifecycle.on_persist_failed(rules, state, event)
+            fitness_changes.on_persist_failed(rules, state, event)
         case Reloaded():
             on_reloaded(rules, state, event)
         case _:
@@ -329,7 +339,7 @@ def dispatch_command(rules: Rules, state: Draft, event: Command) -> None:
         case Drain():
             drain.on_drain(rules, state, event)
         case Retry():
-            lifecycle.on_retry(rules, state, event)
+            fitness_changes.on_retry(rules, state, event)
         case ChangePool():
             pool_config.on_change(rules, state, event)
         case ForcePool():
@@ -337,7 +347,7 @@ def dispatch_command(rules: Rules, state: Draft, event: Command) -> None:
         case HoldPool():
             hold.on_hold(rules, state, event)
         case Restart():
-            lifecycle.on_restart(rules, state, event)
+            restart_orders.on_restart(rules, state, event)
         case Shutdown():
             resign.on_shutdown(rules, state, event)
         case _:
@@ -349,7 +359,7 @@ def on_persisted(rules: Rules, state: Draft, written: Persisted) -> None:
     if state.durable < state.mode_serial:  # The other members wait to hear of our stored mode.
         state.report_due = state.now
     has_new_mark = state.durable < state.mark_serial <= written.serial
-    lifecycle.on_write_succeeded(state, written.serial)
+    fitness_changes.on_write_succeeded(state, written.serial)
     if has_new_mark:
         marks.on_stored(rules, state)
     candidate.on_own_vote_durable(rules, state, written)
@@ -599,7 +609,7 @@ def on_tick(rules: Rules, state: Draft, tick: Tick) -> None:
     late = Millis(state.now - tick.due)
     if late > rules.stall_ms and state.role is not Role.LEADER:
         on_stall(rules, state, late)
-    lifecycle.recover(state)
+    fitness_changes.recover(state)
     if state.fitness.has_made_way and state.leading is not None and state.leaving is None:
         cooldown.watch_leader(rules, state)
     report(rules, state)

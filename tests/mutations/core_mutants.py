@@ -625,7 +625,7 @@ ENDINGS = (
     ),
     Mutant(
         "a start without a tree is tried again and again",
-        "core/scheduler/lifecycle.py",
+        "core/scheduler/fitness_changes.py",
         "(state.restart_at is not None or starts)\n",
         "state.restart_at is not None\n",
         "nothing runs while a fit member could lead",

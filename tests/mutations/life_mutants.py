@@ -40,7 +40,7 @@ PROBES = (
 HOOKS = (
     Mutant(
         "a HAD_PRE_START that cannot be run does not veto",
-        "core/scheduler/lifecycle.py",
+        "core/scheduler/action_results.py",
         "    if ran.outcome is not Outcome.DONE:\n        resign_unfit(",
         "    if ran.outcome is Outcome.FAILED:\n        resign_unfit(",
         "the scheduler starts where its disk was to be mounted first",
@@ -83,7 +83,7 @@ FENCES = (
     ),
     Mutant(
         "a fence that failed is good enough",
-        "core/scheduler/lifecycle.py",
+        "core/scheduler/action_results.py",
         "    if ran.outcome is Outcome.DONE:\n        state.fenced =",
         "    if ran.outcome is not None:\n        state.fenced =",
         "the machine that could not be switched off goes on running its scheduler",
@@ -126,7 +126,7 @@ RELOADS = (
     ),
     Mutant(
         "a restart waits for no HAD_PRE_STOP",
-        "core/scheduler/lifecycle.py",
+        "core/scheduler/restart_orders.py",
         "    if ActionKind.PRE_STOP in rules.actions:\n",
         "    if ActionKind.PRE_STOP not in rules.actions:\n",
         "what it was to save before the stop is lost",

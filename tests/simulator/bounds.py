@@ -23,7 +23,7 @@ the kill.
 
 from typing import TYPE_CHECKING
 
-from hadelect.core.scheduler.lifecycle import FENCE_LONGEST_MS
+from hadelect.core.scheduler.action_results import FENCE_LONGEST_MS
 from hadelect.core.vocabulary import LONGEST_LEASE_MS, ActionKind, Rules, promise_length
 from tests.simulator.actions import TIME_LIMIT_MS
 from tests.simulator.faults import Faults

@@ -1,69 +1,46 @@
-"""Handles news from a member's scheduler, disk, hooks and replication daemon.
+"""Handles the start and the end of a member's scheduler, and restarts it after an exit.
 
 1. The scheduler is a whole process tree. STOPPED means that the supervisor has verified its end.
 2. A leader restarts a scheduler that has exited. The first restart within HAD_RESTART_WINDOW comes
    at once, and later ones come after a growing backoff. After too many exits, or if the exec fails,
    the leader becomes unfit and hands over to a fit head node.
-3. If no scheduler runs and the supervisor cannot start another one, the leader resigns at once.
-4. If the scheduler cannot be killed, the leader is unfit but keeps its role, so that no other
+3. If the scheduler cannot be killed, the leader is unfit but keeps its role, so that no other
    member starts a second scheduler.
-5. A restart by an operator stops the scheduler like any planned stop, but the leadership goes on.
-   It does not count as a failure. For a restore of the state, the stop and the start are two
-   orders.
 """
 
 from typing import assert_never
 
-from hadelect.core.effects import Cancel, EndLeadership, EndRun, Run
-from hadelect.core.election import candidate, killed_stop
-from hadelect.core.election.candidate import give_up
+from hadelect.core.effects import Cancel
+from hadelect.core.election import killed_stop
 from hadelect.core.election.leader import say_alive
 from hadelect.core.election.lease import release
-from hadelect.core.election.resign import begin_resign, continue_resign, on_tree_dead
-from hadelect.core.election.roles import change_role, to_passive
+from hadelect.core.election.resign import begin_resign, on_tree_dead
+from hadelect.core.election.roles import to_passive
 from hadelect.core.events import (
-    ActionFinished,
-    ActivationChanged,
     ControlleeChanged,
-    ForeignControllee,
-    OrphanStillRunning,
-    PersistFailed,
-    ReadinessChanged,
-    ReplicaChanged,
-    Restart,
-    Retry,
     SchedulerStuck,
     ServiceChanged,
-    SupervisorReady,
 )
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Controllee, DeathProof, Resign
-from hadelect.core.queries.fitness import lacks_state, unfit_because
+from hadelect.core.queries.fitness import lacks_state
 from hadelect.core.queries.own_scheduler import is_idle
-from hadelect.core.replication.lag import FRESH_MS
-from hadelect.core.replication.versions import Replica
 from hadelect.core.scheduler import actions, cooldown, start_gate
 from hadelect.core.state import (
-    Candidacy,
     Check,
     Draft,
-    Gate,
     LeaderState,
     Permit,
-    Phase,
     ResignState,
     State,
 )
 from hadelect.core.texts.log_events import Kind, logged
-from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import (
-    PLANNED,
     ActionKind,
     Cause,
     ControlleeState,
     Leadership,
     Millis,
-    Outcome,
     Role,
     Rules,
     Term,
@@ -74,92 +51,6 @@ RESTART_SECOND_MS = 250
 RESTART_LONGEST_MS = 30_000
 # If no other head node could lead, the backoff is at least that of the restart with this number.
 RESTARTS_ALONE = 5
-STORE_RETRY_MS = 1_000
-LAG_JUMP_MS = 500  # Half of the time between two reports of the replication daemon.
-NO_PROGRAM = "it was started as a witness: put it into HAD_LIST in its file, and restart it"
-
-
-def on_supervisor_ready(rules: Rules, state: Draft, ready: SupervisorReady) -> None:
-    """Let this member take part, as the supervisor finds no process of an earlier scheduler."""
-    state.secret_hash, state.report_due = ready.secret_hash, state.now
-    program = "" if ready.has_program else NO_PROGRAM
-    state.fitness = replace(state.fitness, leftover="", program=program)
-    if state.role is Role.PRE:
-        change_role(rules, state, Role.PASSIVE, Cause.BOOT, logged(Kind.READY))
-        # The previous run may have ended without HAD_POST_STOP.
-        actions.ask(rules, state, ActionKind.POST_STOP, Cause.BOOT)
-
-
-def on_leftover(rules: Rules, state: Draft, stuck: OrphanStillRunning) -> None:
-    """Make this member unfit, because a process of an earlier scheduler may still run here."""
-    event = logged(Kind.LEFTOVER_RUNS, because=stuck.because)
-    if state.fitness.leftover == str(event):
-        return
-    state.fitness = replace(state.fitness, leftover=str(event))
-    state.emit(event, warning=True)
-    if waits_to_start(state) and not state.leaving and not rules.holds:
-        why = f"{rules.identity.controllee} cannot be started here again: {stuck.because}"
-        successor = start_gate.successor(rules, state)
-        begin_resign(rules, state, ResignState(successor, Cause.UNFIT, why))
-    elif state.role is Role.ELECTION:
-        to_passive(rules, state, Cause.UNFIT, event)
-
-
-def on_foreign(rules: Rules, state: Draft, seen: ForeignControllee) -> None:
-    """Make this member unfit while a scheduler that hadelect did not start runs on this machine.
-
-    Otherwise two schedulers could run. A member that already leads stays the leader. An empty
-    `seen.because` says that the foreign scheduler has exited.
-    """
-    if state.fitness.foreign == seen.because:
-        return
-    state.fitness, state.report_due = replace(state.fitness, foreign=seen.because), state.now
-    if not seen.because:
-        state.log(Kind.FOREIGN_ENDED)
-        return
-    event = logged(Kind.FOREIGN_RUNS, found=seen.because)
-    state.emit(event, warning=True)
-    if state.role is Role.ELECTION:
-        to_passive(rules, state, Cause.UNFIT, event)
-
-
-def on_activation(rules: Rules, state: Draft, changed: ActivationChanged) -> None:
-    """Store whether `hadelect activate` is in force on this member.
-
-    A leader that is not activated goes on leading until `hadelect deactivate` stops it.
-    """
-    fitness = replace(
-        state.fitness, inactive=changed.because, is_deactivated=changed.is_deactivated
-    )
-    if fitness == state.fitness:
-        return
-    state.fitness, state.report_due = fitness, state.now
-    event = (
-        logged(Kind.INACTIVE, because=changed.because)
-        if changed.because
-        else logged(Kind.ACTIVATED)
-    )
-    state.emit(event)
-    if changed.because and state.role is Role.ELECTION:
-        to_passive(rules, state, Cause.UNFIT, event)
-
-
-def on_readiness(state: Draft, asked: ReadinessChanged) -> None:
-    """Store whether this head node is ready to take over.
-
-    Readiness decides which head node becomes a candidate first, and whether a planned move may
-    begin.
-    """
-    fitness = replace(
-        state.fitness, unready=asked.because, is_unable=asked.is_unable, unready_name=asked.name
-    )
-    if fitness == state.fitness:
-        return
-    state.fitness, state.report_due = fitness, state.now
-    if asked.because:
-        state.log(Kind.NOT_READY, because=asked.because)
-    else:
-        state.log(Kind.READY_TO_TAKE_OVER)
 
 
 def on_service(rules: Rules, state: Draft, changed: ServiceChanged) -> None:
@@ -180,11 +71,6 @@ def on_stuck(rules: Rules, state: Draft, stuck: SchedulerStuck) -> None:
         actions.stop_probing(state)
         name = rules.identity.controllee
         actions.end_hung(state, logged(Kind.STUCK, scheduler=name, because=stuck.because))
-
-
-def waits_to_start(state: State) -> bool:
-    starts = state.controllee.state is ControlleeState.STARTING
-    return state.leading is not None and (state.restart_at is not None or starts)
 
 
 def on_controllee(rules: Rules, state: Draft, event: ControlleeChanged) -> None:
@@ -438,94 +324,6 @@ def cannot_be_killed(rules: Rules, state: Draft, event: ControlleeChanged) -> No
         to_passive(rules, state, Cause.UNFIT, stuck)
 
 
-# --- A restart by an operator ---
-
-
-def on_restart(rules: Rules, state: Draft, asked: Restart) -> None:
-    """Carry out an operator's order to stop the scheduler and start it again on this leader."""
-    if asked.stop_only:
-        on_stop(rules, state, asked)
-        return
-    if state.leading and state.leading.stays_stopped and not is_idle(state) and not state.leaving:
-        allow_restart(state)
-        state.answer(asked.id, f"{rules.me} restarts {rules.identity.controllee}", ok=True)
-        return
-    if refusal := restart_refusal(rules, state):
-        state.answer(asked.id, refusal, ok=False)
-        return
-    assert state.leading is not None
-    name = rules.identity.controllee
-    state.log(Kind.RESTART_ORDERED, scheduler=name, because=asked.because)
-    state.answer(asked.id, f"{rules.me} restarts {name}", ok=True)
-    state.leading = replace(state.leading, restarting=True)
-    if is_idle(state):
-        restart_after_pause(state)
-    elif state.restart_at is not None:
-        state.restart_at = state.now
-    else:
-        begin_to_end(rules, state)
-
-
-def on_stop(rules: Rules, state: Draft, asked: Restart) -> None:
-    """Carry out an operator's order to stop the scheduler, while this member stays the leader."""
-    if state.leading is None or not may_stop(state):
-        state.answer(asked.id, restart_refusal(rules, state), ok=False)
-        return
-    name = rules.identity.controllee
-    state.log(Kind.STOP_ORDERED, scheduler=name, because=asked.because)
-    state.answer(asked.id, f"{rules.me} stops {name}", ok=True)
-    runs = state.controllee.state is ControlleeState.RUNNING
-    state.leading = replace(state.leading, stays_stopped=True, restarting=runs)
-    if runs:
-        begin_to_end(rules, state)
-    else:
-        start_gate.cancel(state)
-        mark_stopped(rules, state)
-        state.restart_at = None
-
-
-def may_stop(state: State) -> bool:
-    """Return whether an operator's order to stop the scheduler would be obeyed now.
-
-    A start or a stop that is under way must be over first. A start that only waits for the
-    replication daemon can be called off.
-    """
-    if state.leading is None or state.leaving:
-        return False
-    if state.controllee.state is ControlleeState.RUNNING:
-        return not state.leading.restarting
-    return state.controllee.state is ControlleeState.STOPPED or state.gate.run is not None
-
-
-def begin_to_end(rules: Rules, state: Draft) -> None:
-    """Begin to stop the scheduler for an operator. HAD_PRE_STOP runs first, if it is set."""
-    if ActionKind.PRE_STOP in rules.actions:
-        actions.ask(rules, state, ActionKind.PRE_STOP, Cause.RESTART, (rules.me, rules.me))
-    else:
-        end_for_restart(state)
-
-
-def restart_refusal(rules: Rules, state: State) -> str:
-    """Return why the scheduler cannot be restarted on this member now, or "" if it can."""
-    name, controllee = rules.identity.controllee, state.controllee.state
-    if state.leading is None:
-        where = f"{state.leader} leads" if state.leader else "nobody leads"
-        return f"{name} does not run on {rules.me}: {where}"
-    if state.leaving:
-        return f"{rules.me} is leaving: {state.leaving.because}"
-    if state.leading.restarting:
-        return f"{name} is being restarted already"
-    if controllee is ControlleeState.RUNNING or state.restart_at is not None or is_idle(state):
-        return ""
-    return f"{name} does not run at the moment: {controllee.value}; see `{HADELECT} explain`"
-
-
-def end_for_restart(state: Draft) -> None:
-    actions.stop_probing(state)
-    actions.mark_stopping(state)
-    state.do(EndRun(state.term, "restarted by an operator"))
-
-
 def ends_for_restart(state: State) -> bool:
     """Return whether the scheduler is being stopped only because of an operator's restart or stop.
 
@@ -536,257 +334,3 @@ def ends_for_restart(state: State) -> bool:
     stopping = state.controllee.state is ControlleeState.STOPPING
     in_hook = actions.is_pending(state, ActionKind.PRE_STOP)
     return restarting and (stopping or in_hook) and not state.check.hung
-
-
-# --- The disk and the cooldown ---
-
-
-def on_persist_failed(rules: Rules, state: Draft, failed: PersistFailed) -> None:
-    """Make this member unfit and unable to vote, because its record could not be written to disk.
-
-    A leader goes on leading. The write is tried again after STORE_RETRY_MS.
-    """
-    event = logged(Kind.DISK_FAILED, because=failed.because)
-    because = str(event)
-    if not state.fitness.store:
-        state.emit(event, warning=True)
-    retry_at = Millis(state.now + STORE_RETRY_MS)
-    state.fitness = replace(state.fitness, store=because, store_retry_at=retry_at)
-    if state.candidacy and state.candidacy.phase is Phase.VOTE:
-        give_up(rules, state, state.candidacy)
-    if (leading := state.leading) and leading.change and leading.change.command:
-        state.answer_unknown(leading.change.command, f"it goes on when this is repaired: {because}")
-        state.leading = replace(leading, change=replace(leading.change, command=0))
-
-
-def on_write_succeeded(state: Draft, serial: int) -> None:
-    """Note that all writes of the record up to the number `serial` have reached the disk."""
-    state.durable = max(state.durable, serial)
-    if state.fitness.store:
-        state.fitness = replace(state.fitness, store="")
-        state.log(Kind.DISK_WORKS)
-
-
-def recover(state: Draft) -> None:
-    """End this member's cooldown, and repeat a failed write of the record, if these are due."""
-    if state.fitness.until is not None and state.now >= state.fitness.until:
-        cooldown.end(state)
-        state.log(Kind.COOLDOWN_OVER)
-    if state.fitness.store and state.now >= state.fitness.store_retry_at:
-        state.fitness = replace(state.fitness, store_retry_at=Millis(state.now + STORE_RETRY_MS))
-        state.persist(state.record)
-
-
-def on_retry(rules: Rules, state: Draft, asked: Retry) -> None:
-    """Forget this member's failures, and end its waits, as `hadelect retry` has ordered."""
-    fitness, waits = state.fitness, state.restart_at is not None
-    forgets = waits or bool(fitness.until or fitness.store or state.exits or state.relapses)
-    state.fitness = replace(fitness, has_made_way=False, store_retry_at=state.now)
-    cooldown.end(state)
-    state.exits, state.relapses = (), 0
-    state.restart_at = state.now if waits else None
-    state.report_due = state.now  # Peers hear at once that it is fit.
-    if left := unfit_because(rules, state):
-        state.answer(asked.id, f"{rules.me} is not fit: {left}", ok=False)
-    elif not forgets:
-        state.answer(asked.id, f"{rules.me} had no failures", ok=True)
-    else:
-        state.log(Kind.FAILURES_FORGOTTEN, because=asked.because)
-        text = (
-            f"the failures of {rules.me} are forgotten, it counts as fit; `{HADELECT} status` shows"
-            f" whether {rules.identity.controllee} goes on running"
-        )
-        state.answer(asked.id, text, ok=True)
-
-
-# --- When a hook, a probe or the fence command has ended ---
-
-FENCE_FIRST_MS = 2_000
-FENCE_LONGEST_MS = 60_000
-
-
-def on_action_finished(rules: Rules, state: Draft, ran: ActionFinished) -> None:
-    """Pass the result of a hook, probe, fence command or replication request to its handler.
-
-    A result that nothing waits for any more is ignored.
-    """
-    asking, gate, hook = state.candidacy, state.gate, state.hooks.running
-    if ran.id == state.check.id:
-        actions.on_checked(rules, state, ran)
-    elif asking and ran.id == asking.fence_id:
-        on_fenced(rules, state, asking, ran)
-    elif gate.run and gate.retry_at is None and ran.id == gate.run.id:
-        is_flush = gate.run.action is ActionKind.FLUSH_STATE
-        on_answer = on_flush_finished if is_flush else on_prepare_finished
-        on_answer(rules, state, gate.run, ran)
-    elif hook and ran.id == hook.id:
-        wanted = not state.hooks.unwanted
-        state.hooks = replace(state.hooks, running=None, unwanted=False)
-        if wanted:
-            on_hook(rules, state, hook, ran)
-        continue_resign(rules, state)
-        actions.begin_next(state)
-
-
-def on_hook(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
-    """Act on `ran`, the result of the hook that `run` has started."""
-    if run.action is ActionKind.COMPARE_STATE:  # If that failed, FLUSH_STATE only takes longer.
-        assert state.leaving is not None
-        runs_still = state.controllee.state is ControlleeState.STOPPING
-        actions.stop_after_comparison(rules, state, state.leaving, runs=runs_still)
-        return
-    if ran.outcome is not Outcome.DONE:
-        state.hooks = replace(state.hooks, failed=(run.action, run.id))
-        state.warn(Kind.HOOK_FAILED, hook=run.action.value, because=ran.because)
-    if run.action is ActionKind.PRE_START:
-        after_pre_start(rules, state, ran)
-    elif run.action is ActionKind.PRE_STOP:
-        after_pre_stop(state)
-
-
-def after_pre_start(rules: Rules, state: Draft, ran: ActionFinished) -> None:
-    if ran.outcome is not Outcome.DONE:
-        resign_unfit(rules, state, f"vetoed by HAD_PRE_START: {ran.because}")
-    else:
-        start_gate.after_hook(rules, state)
-
-
-def after_pre_stop(state: Draft) -> None:
-    """Stop the scheduler, whether or not HAD_PRE_STOP has succeeded."""
-    runs_still = state.controllee.state is ControlleeState.RUNNING
-    if state.leaving:
-        state.do(EndLeadership(state.term, kill=False, because=state.leaving.because))
-    elif state.leading and state.leading.restarting and runs_still:
-        end_for_restart(state)
-
-
-def on_fenced(rules: Rules, state: Draft, asking: Candidacy, ran: ActionFinished) -> None:
-    """Begin a new pre-vote if HAD_FENCE_COMMAND has succeeded, or try again after a backoff."""
-    assert asking.silent is not None
-    state.candidacy = replace(asking, fence_id=0)
-    if ran.outcome is Outcome.DONE:
-        state.fenced = asking.silent
-        state.log(Kind.FENCED, leader=asking.silent.leader)
-        candidate.send_prevotes(rules, state)
-        return
-    failures = asking.fence_failures + 1
-    wait = min(FENCE_LONGEST_MS, FENCE_FIRST_MS * 2 ** min(failures - 1, 10))
-    event = logged(
-        Kind.FENCE_FAILED,
-        hook=ActionKind.FENCE.value,
-        leader=asking.silent.leader,
-        because=ran.because,
-        wait_ms=wait,
-    )
-    state.hooks = replace(state.hooks, failed=(ActionKind.FENCE, ran.id))
-    state.emit(event, warning=True)
-    to_passive(rules, state, Cause.LOST_ELECTION, event)
-    again = replace(asking, phase=Phase.PREVOTE, fence_id=0, fence_failures=failures)
-    candidate.schedule(rules, state, again, wait)
-
-
-# --- When the replication daemon has answered ---
-#
-# 1. If the state is ready, the leader runs HAD_PRE_START and starts the scheduler. If the state is
-#    not ready, the leader hands over to a member that could start on the newest state, and begins a
-#    cooldown. If there is no such member, the leader tries again.
-# 2. A leader that has started its scheduler before does not resign because its replication daemon
-#    is silent. Its own files are the newest state.
-# 3. If the last copy fails, the failure is logged and delays nothing. The next leader fetches what
-#    it lacks. If it cannot, it refuses to start or warns (replication/unflushed.py).
-
-PREPARE_AGAIN_MS = 3_000
-
-
-def on_prepare_finished(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
-    """Go on with the scheduler's start if the replication daemon has prepared the state."""
-    if ran.outcome is not Outcome.DONE:
-        not_prepared(rules, state, run, ran)
-        return
-    assert state.replica is not None
-    took_ms = state.now - state.gate.since
-    version = str(state.replica.version or "nothing kept before")
-    if ran.because:
-        state.warn(Kind.STATE_READY_WITH_LOSS, took_ms=took_ms, version=version, loss=ran.because)
-    else:
-        state.log(Kind.STATE_READY, took_ms=took_ms, version=version)
-    start_gate.on_prepared(rules, state, run)
-
-
-def not_prepared(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
-    """Hand over or ask again later, because the replication daemon has not allowed the start."""
-    assert state.replica is not None
-    assert state.leading is not None
-    event = logged(Kind.STATE_NOT_READY, scheduler=rules.identity.controllee, because=ran.because)
-    stays = ran.outcome is Outcome.UNKNOWN and state.leading.started
-    if ran.outcome is Outcome.FAILED:
-        state.leading = replace(state.leading, permit=Permit.NONE)
-    if not stays and (heir := start_gate.member_able_to_start(rules, state, state.replica)):
-        state.fitness, state.gate = replace(state.fitness, state=str(event)), Gate()
-        resign_with_cooldown(rules, state, ResignState(heir, Cause.UNFIT, str(event)))
-        return
-    if ran.because != state.gate.because:
-        state.emit(event, warning=True)
-    again = Millis(state.now + PREPARE_AGAIN_MS)
-    state.gate = replace(state.gate, run=run, retry_at=again, because=ran.because)
-
-
-def on_flush_finished(rules: Rules, state: Draft, run: Run, ran: ActionFinished) -> None:
-    """Log whether the scheduler's last writes have reached another member, and go on resigning."""
-    state.gate = Gate(flushed=True)
-    if ran.outcome is Outcome.DONE:
-        version = state.replica.version if state.replica else None
-        successor = run.new or "another head node"
-        state.log(Kind.STATE_HANDED_OVER, version=str(version), successor=successor)
-    else:
-        assert state.leaving is not None
-        at_risk = start_gate.at_risk(rules, state, state.leaving.successor)
-        state.warn(Kind.STATE_NOT_HANDED_OVER, because=ran.because, at_risk=at_risk)
-        if state.leaving.cause in PLANNED:
-            state.leaving = replace(state.leaving, unflushed=state.record.planned_end)
-    continue_resign(rules, state)
-
-
-# --- Our own copy of the state ---
-
-
-def on_replica(rules: Rules, state: Draft, changed: ReplicaChanged) -> None:
-    """Store the replication daemon's new report about our copy of the state."""
-    old, new = state.replica, changed.replica
-    if old is None:
-        return  # Replication is not configured.
-    state.replica, state.hears_replication = new, not changed.silent
-    # Reports pile up while HAD is frozen, so the peers may just have got the lag of an old one.
-    if new.lag_ms > (old.lag_ms or FRESH_MS) + (state.now - state.replica_at) + LAG_JUMP_MS:
-        state.report_due = state.now
-    # While the daemon is silent, the lag grows from its last report: 2 s at 10.0 is 5 s at 13.0. If
-    # that lag was 0, HAD's client has put in the length of the silence, which grows from now.
-    if not (changed.silent and old.lag_ms):
-        state.replica_at = state.now
-    state.silent_when_ready = changed.silent and (old.ready or state.silent_when_ready)
-    if (new.problem, new.warning_names) != (old.problem, old.warning_names):
-        state.report_due = state.now
-    if new.problem != old.problem:
-        if new.problem:
-            state.warn(Kind.COPY_UNWELL, problem=new.problem)
-        else:
-            state.log(Kind.COPY_WELL, version=str(new.version or "none yet"))
-    news = (new.version, new.ready, new.problem) != (old.version, old.ready, old.problem)
-    if news and state.gate.retry_at is not None:
-        # Repeat a failed preparation at once, because what it lacked may be there now.
-        state.gate = replace(state.gate, retry_at=state.now)
-    caught_up(rules, state, new)
-
-
-def caught_up(rules: Rules, state: Draft, mine: Replica) -> None:
-    """Stop being unfit for lack of the newest state, if our copy `mine` is ready and newest.
-
-    This ends the cooldown early, unless the scheduler has failed here, too.
-    """
-    fitness = state.fitness
-    lacks = mine.problem or not mine.ready or start_gate.missing_version(rules, state, mine)
-    if not fitness.state or lacks:
-        return
-    until = fitness.until if fitness.controllee else None
-    state.fitness, state.report_due = replace(fitness, state="", until=until), state.now
-    state.log(Kind.CAUGHT_UP)

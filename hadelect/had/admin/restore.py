@@ -25,7 +25,7 @@ from hadelect.core.queries.leases import leader_lives
 from hadelect.core.queries.own_scheduler import is_idle
 from hadelect.core.queries.peers import reached
 from hadelect.core.scheduler.actions import is_pending
-from hadelect.core.scheduler.lifecycle import may_stop
+from hadelect.core.scheduler.restart_orders import may_stop
 from hadelect.core.state import State
 from hadelect.core.texts.pool_name import HADELECT, REPLICATION_UNIT
 from hadelect.core.vocabulary import ActionKind, ControlleeState, Name
