@@ -15,7 +15,7 @@ from hadelect.core.replication.events import Advert, Failure
 from hadelect.core.replication.versions import Version
 from hadelect.core.vocabulary import Name, Term
 from hadelect.net.transport import StreamEnded
-from hadelect.replication.daemon.driver import SnapshotCommand
+from hadelect.replication.daemon.snapshot_command import SnapshotCommand
 from hadelect.replication.files.manifest import BlockRef
 from hadelect.replication.network import transfer, wire
 from hadelect.replication.network.peers import (

@@ -1,4 +1,4 @@
-"""The policy's work on files, one piece at a time: replication/daemon/driver.py, pretended.
+"""The policy's work on files, one piece at a time: replication/daemon/file_work.py, pretended.
 
 1. Each piece is answered exactly once, in the life that asked for it.
 2. What has begun when the process dies is done or not; the next life finds which.

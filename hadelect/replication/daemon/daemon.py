@@ -41,20 +41,15 @@ from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import add_StateServicer_to_server
 from hadelect.replication.daemon.answered_alarms import AnsweredAlarms
 from hadelect.replication.daemon.backups import Backups
+from hadelect.replication.daemon.catch_up_task import CatchUpTask
 from hadelect.replication.daemon.comparison_task import ComparisonDeps, ComparisonTask
 from hadelect.replication.daemon.copy_finder import CopyFinder
-from hadelect.replication.daemon.driver import (
-    CatchUpTask,
-    Core,
-    Driver,
-    FileTools,
-    FileWork,
-    SnapshotCommand,
-    World,
-)
+from hadelect.replication.daemon.driver import Core, Driver, World
+from hadelect.replication.daemon.file_work import FileTools, FileWork
 from hadelect.replication.daemon.local_had import LocalHad
 from hadelect.replication.daemon.room_watch import RoomDeps, RoomWatch
 from hadelect.replication.daemon.setup_watch import SetupDeps, SetupWatch
+from hadelect.replication.daemon.snapshot_command import SnapshotCommand
 from hadelect.replication.daemon.state_service import (
     PeerView,
     StateService,
