@@ -7,16 +7,11 @@
 """
 
 import asyncio
-import os
 import socket
-import subprocess
-import tempfile
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass, field
 from datetime import datetime
-from email.message import EmailMessage
-from email.policy import SMTP
 from itertools import chain
 
 import click
@@ -36,6 +31,7 @@ from hadelect.faults.rows import RUNNING
 from hadelect.history.history_file import Excerpt, entry_of
 from hadelect.history.milestones import Milestone, Source, milestone_of
 from hadelect.monitor import memory as remembering
+from hadelect.monitor.announcing import Announcement, NotSent, announce
 from hadelect.monitor.failures import (
     CLOCKS_APART,
     Limits,
@@ -48,7 +44,6 @@ from hadelect.monitor.memory import DAY, Known, Memory, Reading
 from hadelect.pb.control_pb2 import HistoryReply, MemberStatus
 from hadelect.replication.files.disk import NewerError
 from hadelect.system.clock import seconds_of, stamp_at, stamp_of
-from hadelect.system.text import printable
 
 MOST_AT_ONCE = 100  # One announcement has at most this many failures. The next run sends the rest.
 MOST_JUDGED = 10_000  # Only this many of the newest events are judged, which takes about a second.
@@ -308,103 +303,6 @@ def _last_seen(reader: Reader, row: MemberStatus, now: float) -> float:
 def _time(text: str, now: float) -> float:
     at = seconds_of(text)
     return now if at is None else min(at, now)
-
-
-# --- Announcing: by mail, or by the administrator's own command ---
-#
-# Whatever members, operators and programs have written stays text. It cannot add a header to a
-# mail. A command receives it through standard input and the environment, never through a shell.
-
-SEND_SECONDS = 60.0  # sendmail or HAD_MONITOR_COMMAND may take this long.
-LONGEST_SUBJECT = 150
-LONGEST_LINE = 900  # SMTP allows lines of 998 bytes.
-
-
-class NotSent(Exception):
-    """An announcement could not be sent."""
-
-
-@dataclass(frozen=True, slots=True)
-class Announcement:
-    """A message about failures, for a mail or for HAD_MONITOR_COMMAND."""
-
-    pool: str
-    status: str  # "ok", "warning" or "critical".
-    subject: str
-    lines: tuple[str, ...]
-
-    @property
-    def text(self) -> str:
-        return "".join(f"{printable(line)}\n" for line in self.lines)
-
-
-def announce(spec: MonitorSpec, announcement: Announcement) -> None:
-    """Pass the announcement to HAD_MONITOR_COMMAND if set, or else mail it. Raises NotSent."""
-    if spec.command:
-        environment = {
-            "HADELECT_MONITOR_POOL": printable(announcement.pool),
-            "HADELECT_MONITOR_STATUS": announcement.status,
-            "HADELECT_MONITOR_SUBJECT": printable(announcement.subject),
-        }
-        _send("HAD_MONITOR_COMMAND", spec.command, announcement.text.encode(), environment)
-    else:
-        _send(
-            "HAD_MONITOR_SENDMAIL", (str(spec.sendmail), "-i", "-t"), mail(spec, announcement), {}
-        )
-
-
-def mail(spec: MonitorSpec, announcement: Announcement) -> bytes:
-    """Return the mail with headers. Raises NotSent if HAD_MONITOR_MAIL_TO has no valid address."""
-    # Each failure is one line, which programs can read. A lower limit would encode long lines.
-    message = EmailMessage(policy=SMTP.clone(linesep="\n", max_line_length=LONGEST_LINE))
-    pool = "" if announcement.pool == "hadelect" else f" {announcement.pool}"
-    # Python decodes =?utf-8?q?=0A?= in a header, and a new line would begin another header.
-    subject = printable(f"[hadelect{pool}] {announcement.subject}").replace("=?", "= ?")
-    message["Subject"] = shortened(subject, LONGEST_SUBJECT)
-    try:
-        message["To"] = spec.mail_to
-    except (ValueError, IndexError, AttributeError) as error:  # Python's parser has defects.
-        raise NotSent(f"HAD_MONITOR_MAIL_TO = {spec.mail_to}: {error}") from error
-    if not message["To"].addresses:
-        raise NotSent(f"HAD_MONITOR_MAIL_TO = {spec.mail_to}: that names nobody")
-    message["Auto-Submitted"] = "auto-generated"  # No holiday reply comes back.
-    message.set_content(announcement.text)
-    return message.as_bytes()
-
-
-def shortened(text: str, longest: int) -> str:
-    return text if len(text) <= longest else f"{text[: longest - 1]}…"
-
-
-def _send(
-    variable: str, command: tuple[str, ...], text: bytes, environment: dict[str, str]
-) -> None:
-    """Run `command` with `text` as its input. Raises NotSent with a text that names `variable`."""
-    # The output goes to a file, because a process that the command leaves behind would keep a pipe
-    # open.
-    with tempfile.TemporaryFile() as output:
-        try:
-            done = subprocess.run(
-                command,
-                input=text,
-                stdout=output,
-                stderr=output,
-                env=os.environ | environment,
-                timeout=SEND_SECONDS,
-                check=False,
-            )
-        except subprocess.TimeoutExpired:
-            raise NotSent(f"{variable}: {command[0]} took longer than {SEND_SECONDS:g} s") from None
-        except OSError as error:
-            hint = (
-                "; install a mail server, or set HAD_MONITOR_COMMAND" if environment == {} else ""
-            )
-            raise NotSent(f"{variable}: {command[0]}: {error.strerror}{hint}") from error
-        if done.returncode:
-            output.seek(0)
-            words = output.read(2000).decode(errors="replace").split()
-            why = f": {' '.join(words)}" if words else ""
-            raise NotSent(f"{variable}: {command[0]} exited with {done.returncode}{why}")
 
 
 # --- In words ---

@@ -13,7 +13,7 @@ from hadelect.cli import monitor
 from hadelect.config.model import MonitorSpec
 from hadelect.core.frozen import replace
 from hadelect.history.milestones import Mark, Milestone
-from hadelect.monitor import memory
+from hadelect.monitor import announcing, memory
 from hadelect.monitor.failures import CRITICAL, Failure, What
 from hadelect.monitor.memory import Known, Memory, Reading
 from hadelect.pb.control_pb2 import ReplicaStatus
@@ -482,7 +482,7 @@ def test_a_file_of_this_format_is_read(monitored: Monitored) -> None:
 
 def test_a_mail_program_that_hangs(monitored: Monitored, monkeypatch: pytest.MonkeyPatch) -> None:
     """It is ended; what it has started cannot hold the run up."""
-    monkeypatch.setattr("hadelect.cli.monitor.SEND_SECONDS", 0.5)
+    monkeypatch.setattr("hadelect.monitor.announcing.SEND_SECONDS", 0.5)
     monitored.wrote(1, 60, "HAD_POST_START failed: exit code 2")
     monitored.program("exec sleep 600")
     assert "took longer than 0.5 s" in monitored.hadelect("monitor").err
@@ -523,6 +523,8 @@ def test_the_manual_lists_every_failure() -> None:
 def test_a_subject_adds_no_header() -> None:
     subject = "paused: =?utf-8?q?a=0ABcc:_thief@example.org=0A=0A?="
     spec = MonitorSpec(Path(), 0, 0, 0, (), Path(), "root@example.org")
-    sent = message_from_bytes(monitor.mail(spec, monitor.Announcement("p", "ok", subject, ())))
+    sent = message_from_bytes(
+        announcing.mail(spec, announcing.Announcement("p", "ok", subject, ()))
+    )
     assert (sent["To"], sent["Bcc"]) == ("root@example.org", None)
     assert "=0ABcc" in sent["Subject"]

@@ -1,0 +1,105 @@
+"""Sends an announcement by mail, or through the administrator's own command."""
+
+import os
+import subprocess
+import tempfile
+from dataclasses import dataclass
+from email.message import EmailMessage
+from email.policy import SMTP
+
+from hadelect.config.model import MonitorSpec
+from hadelect.system.text import printable
+
+# Whatever members, operators and programs have written stays text. It cannot add a header to a
+# mail. A command receives it through standard input and the environment, never through a shell.
+
+SEND_SECONDS = 60.0  # sendmail or HAD_MONITOR_COMMAND may take this long.
+LONGEST_SUBJECT = 150
+LONGEST_LINE = 900  # SMTP allows lines of 998 bytes.
+
+
+class NotSent(Exception):
+    """An announcement could not be sent."""
+
+
+@dataclass(frozen=True, slots=True)
+class Announcement:
+    """A message about failures, for a mail or for HAD_MONITOR_COMMAND."""
+
+    pool: str
+    status: str  # "ok", "warning" or "critical".
+    subject: str
+    lines: tuple[str, ...]
+
+    @property
+    def text(self) -> str:
+        return "".join(f"{printable(line)}\n" for line in self.lines)
+
+
+def announce(spec: MonitorSpec, announcement: Announcement) -> None:
+    """Pass the announcement to HAD_MONITOR_COMMAND if set, or else mail it. Raises NotSent."""
+    if spec.command:
+        environment = {
+            "HADELECT_MONITOR_POOL": printable(announcement.pool),
+            "HADELECT_MONITOR_STATUS": announcement.status,
+            "HADELECT_MONITOR_SUBJECT": printable(announcement.subject),
+        }
+        _send("HAD_MONITOR_COMMAND", spec.command, announcement.text.encode(), environment)
+    else:
+        _send(
+            "HAD_MONITOR_SENDMAIL", (str(spec.sendmail), "-i", "-t"), mail(spec, announcement), {}
+        )
+
+
+def mail(spec: MonitorSpec, announcement: Announcement) -> bytes:
+    """Return the mail with headers. Raises NotSent if HAD_MONITOR_MAIL_TO has no valid address."""
+    # Each failure is one line, which programs can read. A lower limit would encode long lines.
+    message = EmailMessage(policy=SMTP.clone(linesep="\n", max_line_length=LONGEST_LINE))
+    pool = "" if announcement.pool == "hadelect" else f" {announcement.pool}"
+    # Python decodes =?utf-8?q?=0A?= in a header, and a new line would begin another header.
+    subject = printable(f"[hadelect{pool}] {announcement.subject}").replace("=?", "= ?")
+    message["Subject"] = shortened(subject, LONGEST_SUBJECT)
+    try:
+        message["To"] = spec.mail_to
+    except (ValueError, IndexError, AttributeError) as error:  # Python's parser has defects.
+        raise NotSent(f"HAD_MONITOR_MAIL_TO = {spec.mail_to}: {error}") from error
+    if not message["To"].addresses:
+        raise NotSent(f"HAD_MONITOR_MAIL_TO = {spec.mail_to}: that names nobody")
+    message["Auto-Submitted"] = "auto-generated"  # No holiday reply comes back.
+    message.set_content(announcement.text)
+    return message.as_bytes()
+
+
+def shortened(text: str, longest: int) -> str:
+    return text if len(text) <= longest else f"{text[: longest - 1]}…"
+
+
+def _send(
+    variable: str, command: tuple[str, ...], text: bytes, environment: dict[str, str]
+) -> None:
+    """Run `command` with `text` as its input. Raises NotSent with a text that names `variable`."""
+    # The output goes to a file, because a process that the command leaves behind would keep a pipe
+    # open.
+    with tempfile.TemporaryFile() as output:
+        try:
+            done = subprocess.run(
+                command,
+                input=text,
+                stdout=output,
+                stderr=output,
+                env=os.environ | environment,
+                timeout=SEND_SECONDS,
+                check=False,
+            )
+        except subprocess.TimeoutExpired:
+            raise NotSent(f"{variable}: {command[0]} took longer than {SEND_SECONDS:g} s") from None
+        except OSError as error:
+            hint = (
+                "; install a mail server, or set HAD_MONITOR_COMMAND" if environment == {} else ""
+            )
+            raise NotSent(f"{variable}: {command[0]}: {error.strerror}{hint}") from error
+        if done.returncode:
+            output.seek(0)
+            words = output.read(2000).decode(errors="replace").split()
+            why = f": {' '.join(words)}" if words else ""
+            raise NotSent(f"{variable}: {command[0]} exited with {done.returncode}{why}")
