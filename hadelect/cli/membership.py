@@ -63,7 +63,7 @@ from hadelect.pb.control_pb2 import (
     StatusReply,
     StatusRequest,
 )
-from hadelect.status.reply import file_difference
+from hadelect.status.agreement import file_difference
 from hadelect.system.text import printable
 
 STATUS_SECONDS = 10.0

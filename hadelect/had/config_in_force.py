@@ -24,7 +24,8 @@ from hadelect.startup.reload import Found, Outcome, differences, with_agreed_lis
 from hadelect.startup.startup_checks import Prepared
 from hadelect.state_dir.membership import file_of, own_rules, warning_if_lists_differ
 from hadelect.state_dir.record_codec import Voters
-from hadelect.status.reply import Facts, file_warning, own_file_difference
+from hadelect.status.agreement import file_warning, own_file_difference
+from hadelect.status.facts import Facts
 from hadelect.supervisor.linux import Notifier
 from hadelect.supervisor.packets import Body
 

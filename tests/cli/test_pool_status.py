@@ -15,7 +15,7 @@ from hadelect.pb.control_pb2 import (
     StatusReply,
     TaggedWarning,
 )
-from hadelect.status.reply import NOBODY_FIT
+from hadelect.status.pool_warnings import NOBODY_FIT
 from hadelect.status.status_json import status_dict
 from tests.cli.stand_in_members import leading, row, view
 

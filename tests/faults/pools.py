@@ -20,7 +20,8 @@ from hadelect.core.vocabulary import (
     Role,
     Rules,
 )
-from hadelect.status.reply import Facts, status_of
+from hadelect.status.facts import Facts
+from hadelect.status.reply import status_of
 
 A, B, C = "cm1:1", "cm2:1", "cm3:1"
 NOW = 100_000

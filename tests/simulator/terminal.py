@@ -28,7 +28,8 @@ from hadelect.core.vocabulary import Hold, Millis, Name, Role
 from hadelect.faults.fault import Severity
 from hadelect.faults.health import judge_pool
 from hadelect.pb.control_pb2 import StatusReply
-from hadelect.status.reply import Facts, leads_or_follows, status_of
+from hadelect.status.facts import Facts
+from hadelect.status.reply import leads_or_follows, status_of
 
 if TYPE_CHECKING:
     from tests.simulator.daemon import Daemon

@@ -27,8 +27,9 @@ from hadelect.faults.notices import hold_warning
 from hadelect.had.telemetry.metrics import Metrics
 from hadelect.pb.control_pb2 import Notice
 from hadelect.status.explanation import explain_reply
+from hadelect.status.facts import Facts
 from hadelect.status.pages import line_of, page
-from hadelect.status.reply import Facts, status_of
+from hadelect.status.reply import status_of
 from hadelect.status.status_json import status_dict
 from tests.core.member import with_peer
 from tests.core.test_commands import DONE, FAILED, checked, probe

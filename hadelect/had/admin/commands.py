@@ -75,7 +75,8 @@ from hadelect.pb.election_pb2 import ExamineRequest, OperateRequest
 from hadelect.startup.reload import Outcome
 from hadelect.startup.start_needs import why_no_start
 from hadelect.status.explanation import explain_reply
-from hadelect.status.reply import held_in_words, leads_or_follows
+from hadelect.status.pool_warnings import held_in_words
+from hadelect.status.reply import leads_or_follows
 from hadelect.system.text import printable
 
 OPERATE = "/hadelect.v1.Election/Operate"

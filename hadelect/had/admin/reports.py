@@ -35,7 +35,8 @@ from hadelect.pb.control_pb2 import Notice, StatusReply
 from hadelect.state_dir.drill_results import DrillResults
 from hadelect.status.explanation import explain_dict, explain_reply
 from hadelect.status.pages import line_of, page
-from hadelect.status.reply import outdated_program, status_of
+from hadelect.status.pool_warnings import outdated_program
+from hadelect.status.reply import status_of
 from hadelect.status.status_json import status_dict
 from hadelect.web.server import HttpView, WebView
 
