@@ -11,8 +11,8 @@ import os
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from hadelect.config.mounts import Mount, mount_holding, mounts, mounts_within
 from hadelect.core.frozen import frozen_struct
+from hadelect.system.mounts import Mount, mount_holding, mounts, mounts_within
 
 
 def second_copy_of(root: Path) -> Path:

@@ -5,8 +5,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from hadelect.config.model import Address, Config
-from hadelect.config.mounts import file_system_of, mounts
 from hadelect.config.own_entry import is_loopback
+from hadelect.system.mounts import file_system_of, mounts
 
 FSTAB = Path("/etc/fstab")
 ROOT = Path("/")

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from hadelect.config.bind_mounts import second_copy_of
-from hadelect.config.mounts import mounts_within
+from hadelect.system.mounts import mounts_within
 
 WILDCARDS = frozenset("*?[")
 

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from pathlib import Path
 
-from hadelect.config.mounts import file_system_of, mounts_within
 from hadelect.config.shared_place import CLUSTER
+from hadelect.system.mounts import file_system_of, mounts_within
 from hadelect.system.text import printable
 
 MOST_NAMED = 3

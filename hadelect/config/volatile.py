@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from hadelect.config.model import Config
-from hadelect.config.mounts import Mount, mount_above
 from hadelect.config.shared_place import are_all_here
+from hadelect.system.mounts import Mount, mount_above
 
 IN_MEMORY = ("tmpfs", "ramfs", "rootfs", "devtmpfs")
 RAM_DISK = re.compile(r"/dev/z?ram\d")

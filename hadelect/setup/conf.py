@@ -8,7 +8,6 @@ from pathlib import Path
 
 from hadelect.config.errors import Refused
 from hadelect.config.model import Address, ServiceAddress
-from hadelect.config.mounts import file_system_of
 from hadelect.config.parser import NAME
 from hadelect.config.shared_place import (
     CLUSTER,
@@ -21,6 +20,7 @@ from hadelect.core.texts import pool_name
 from hadelect.core.texts.pool_name import HADELECT, SUFFIX
 from hadelect.schedulers.recipe import Recipe, SetupError
 from hadelect.setup.pool import replication_port, settings_in, settings_with_config_d, with_port
+from hadelect.system.mounts import file_system_of
 
 SHARED_FILE_SYSTEMS = ("nfs", "nfs4", "cifs", "smb3", "fuse.glusterfs", *CLUSTER)
 # `init` chooses these variables itself, or has an option for them. So --set must not change them.

@@ -11,7 +11,6 @@ from pathlib import Path
 from hadelect.config import own_entry
 from hadelect.config.errors import Refused
 from hadelect.config.model import Address, ServiceAddress, TlsSpec
-from hadelect.config.mounts import file_system_of
 from hadelect.config.service_address import ips_of, owned_by
 from hadelect.config.values import Settings
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
@@ -38,6 +37,7 @@ from hadelect.setup.running import Running, find_running_daemons
 from hadelect.setup.sessions import Sessions
 from hadelect.setup.site_settings import advice_on_units
 from hadelect.supervisor import netlink
+from hadelect.system.mounts import file_system_of
 
 
 @dataclass(slots=True)

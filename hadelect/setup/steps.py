@@ -3,7 +3,6 @@
 import shlex
 
 from hadelect.config.model import Address
-from hadelect.config.mounts import file_system_of
 from hadelect.config.shared_place import LOCAL_FILE_SYSTEMS
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT, REPLICATION_UNIT
 from hadelect.had.foreign import find_foreign
@@ -13,6 +12,7 @@ from hadelect.setup.layout import Layout
 from hadelect.setup.own_scheduler import state_changed, unit_of
 from hadelect.setup.running import Running
 from hadelect.setup.sessions import Sessions
+from hadelect.system.mounts import file_system_of
 
 START = "systemctl enable --now"
 SWITCH_REPLICATION = Step(

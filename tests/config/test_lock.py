@@ -8,7 +8,7 @@ from hadelect.config import shared_place
 from hadelect.config.errors import ConfigError
 from hadelect.config.load import load
 from hadelect.config.model import Config, failover_bound, survives
-from hadelect.config.mounts import file_system_of
+from hadelect.system.mounts import file_system_of
 
 PAIR = ("HAD_LIST=127.0.0.1:1001 127.0.0.1:1002", "HAD_MEMBER=127.0.0.1:1001")
 
@@ -85,12 +85,12 @@ def test_a_file_system_of_this_machine_alone(
     mounts.write_text(
         f"1 0 8:1 / / rw - ext4 /dev/a rw\n2 1 8:1 / {tmp_path} rw shared:1 - xfs /dev/b rw\n"
     )
-    monkeypatch.setattr("hadelect.config.mounts.MOUNTINFO", mounts)
+    monkeypatch.setattr("hadelect.system.mounts.MOUNTINFO", mounts)
     assert file_system_of(tmp_path / "x") == "xfs"
     others = ("HAD_LIST=127.0.0.1:1001 10.0.0.9:1002", "HAD_ALLOW_INSECURE=true")
     config = read(tmp_path, f"HAD_LOCK_FILE={tmp_path}/x", *others)
     assert "a file system of this machine (xfs)" in "\n".join(shared_place.place_warnings(config))
-    monkeypatch.setattr("hadelect.config.mounts.MOUNTINFO", tmp_path / "none")
+    monkeypatch.setattr("hadelect.system.mounts.MOUNTINFO", tmp_path / "none")
     assert file_system_of(tmp_path) == ""
 
 
@@ -106,7 +106,7 @@ def test_a_file_system_of_this_machine_alone(
 )
 def test_what_holds_on_a_file_system(tmp_path, monkeypatch, kind, warning, advice):
     (tmp_path / "mountinfo").write_text(f"2 1 8:1 / {tmp_path} rw - {kind} server:/x rw\n")
-    monkeypatch.setattr("hadelect.config.mounts.MOUNTINFO", tmp_path / "mountinfo")
+    monkeypatch.setattr("hadelect.system.mounts.MOUNTINFO", tmp_path / "mountinfo")
     config = read(tmp_path, f"HAD_LOCK_FILE={tmp_path}/x")
     found = (shared_place.place_warnings(config), shared_place.place_advice(config))
     for expected, printed in zip((warning, advice), map("".join, found), strict=True):

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from hadelect.config import mounts
 from hadelect.config.model import Address
 from hadelect.config.volatile import volatile_warnings, why_volatile
 from hadelect.core.frozen import replace
+from hadelect.system import mounts
 from tests.configs import config_in
 
 TABLE = """\

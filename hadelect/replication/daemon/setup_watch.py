@@ -16,7 +16,6 @@ from pathlib import Path
 from hadelect.config import state_faults
 from hadelect.config.errors import ConfigError
 from hadelect.config.model import Config, ControlleeSpec
-from hadelect.config.mounts import file_system_of
 from hadelect.config.shared_place import LOCAL_FILE_SYSTEMS
 from hadelect.config.state_links import link_warning
 from hadelect.core.fault_names import FaultName
@@ -33,6 +32,7 @@ from hadelect.replication.network.shared_files import (
 from hadelect.replication.network.wire import Account
 from hadelect.schedulers.state_faults import crowded_state, scheduler_faults
 from hadelect.schedulers.table import program_of
+from hadelect.system.mounts import file_system_of
 from hadelect.system.threads import NoThreadError, in_a_daemon_thread
 
 CHECK_SECONDS = 10.0  # The time between two checks of paths and accounts.

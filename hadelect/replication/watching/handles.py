@@ -13,8 +13,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from hadelect.config.bind_mounts import Alias, StatePaths
-from hadelect.config.mounts import mounts
 from hadelect.core.frozen import frozen_struct
+from hadelect.system.mounts import mounts
 
 DELETED = " (deleted)"  # The kernel appends this to the last name of a file that has none now.
 
