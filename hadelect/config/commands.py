@@ -11,6 +11,7 @@ from pathlib import Path
 
 from hadelect.config.model import MODULE_PROBE_SECONDS, ActionSpec, CheckSpec, Config, ExternalSpec
 from hadelect.config.values import LONGEST_LEASE, Settings, timing_in_force
+from hadelect.system.mounts import mounts
 
 LEADER_HOOKS = ("HAD_PRE_START", "HAD_POST_START", "HAD_PRE_STOP", "HAD_POST_STOP")
 FENCE = "HAD_FENCE_COMMAND"
@@ -314,11 +315,7 @@ def _slice_directory(slice_name: str) -> str:
 
 def _cgroup_mount() -> str | None:
     """Return the mount point of cgroup v2, or None if it is not mounted."""
-    try:
-        lines = os.fsdecode(Path("/proc/self/mountinfo").read_bytes()).split("\n")
-    except OSError:
-        return None
-    return next((line.split()[4] for line in lines if " - cgroup2 " in line), None)
+    return next((str(mount.point) for mount in mounts() if mount.file_system == "cgroup2"), None)
 
 
 def _unit_properties(unit: str) -> dict[str, str]:

@@ -30,6 +30,7 @@ from hadelect.state_dir.record_codec import Memory, Voters, decode, encode, vote
 from hadelect.supervisor import double_slot_file
 from hadelect.supervisor.double_slot_file import Slot
 from hadelect.supervisor.linux import boot_id
+from hadelect.system.mounts import mounts
 
 LAST_SECONDS = 5.0  # Long enough to close a store whose thread has nothing to write.
 LOCK = "opening.lock"
@@ -437,9 +438,9 @@ def _is_in_memory(directory: str) -> bool:
     """Return whether `directory` is on a tmpfs. Raises OSError."""
     device = Path(directory).stat().st_dev
     number = f"{os.major(device)}:{os.minor(device)}"
-    table = Path("/proc/self/mountinfo").read_text(encoding="utf-8", errors="replace")
-    mounts = (line.split(" - ", 1) for line in table.split("\n") if line)
-    return any(of.split()[2] == number and kind.startswith("tmpfs ") for of, kind in mounts)
+    if not (table := mounts()):
+        raise OSError("the mount table cannot be read")
+    return any(mount.device == number and mount.file_system == "tmpfs" for mount in table)
 
 
 def _remove_orphans() -> None:

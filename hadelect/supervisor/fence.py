@@ -223,12 +223,19 @@ def _own_cgroup() -> str:
         ours = [line[3:].strip() for line in file if line.startswith("0::")]
     # Any user may have a FUSE mount, with any bytes in its name.
     with open("/proc/self/mountinfo", encoding="utf-8", errors="replace", newline="\n") as file:
-        mounts = [line.split() for line in file if " - cgroup2 " in line]
+        mounts = [line.split(" ") for line in file if " - cgroup2 " in line]
     if not ours or not mounts:
         raise OSError(errno.EOPNOTSUPP, "no cgroup v2 is mounted here")
-    root, point = mounts[0][3], mounts[0][4]
+    root, point = map(_unescaped, mounts[0][3:5])
     below = ours[0] if root == "/" else ours[0].removeprefix(root)
     return f"{point}{below}".rstrip("/")
+
+
+def _unescaped(path: str) -> str:
+    """Undo the octal escapes in a path of the mount table. The backslash must come last."""
+    for char in " \t\n\\":
+        path = path.replace(f"\\{ord(char):03o}", char)
+    return path
 
 
 # --- Killing until nothing is left ---
