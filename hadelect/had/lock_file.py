@@ -52,7 +52,7 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import LOCK, ConfigId, Millis, Name, PoolConfig, Term
 from hadelect.state_dir.record_codec import config_from, config_to
 from hadelect.system.clock import boottime_ms
-from hadelect.system.files import write_whole
+from hadelect.system.files import unique_beside, write_whole
 
 KNOWN = "lock.id"  # This file in HAD_STATE_DIR has the id of the lock that this member uses.
 FORMAT = 2  # The format of the files list-….json.
@@ -120,7 +120,8 @@ class LockDirectory:
     def remember(self, lock: str) -> None:
         """Store `lock` as the id of the pool's lock, on this member's own disk."""
         if lock != self.known():
-            write_whole(self._known, f"{lock}\n")
+            # `hadelect lock create` and the daemon that sees the new lock may write at once.
+            write_whole(self._known, f"{lock}\n", new=unique_beside(self._known))
 
     def names(self) -> list[str]:
         try:
@@ -396,7 +397,8 @@ class LockFiles:
 
     def _write(self, config: PoolConfig) -> None:
         body = {"format": FORMAT, **config_to(config)}
-        write_whole(self._list_path(config.id), json.dumps(body))
+        path = self._list_path(config.id)
+        write_whole(path, json.dumps(body), new=unique_beside(path))
 
 
 class LockPort:

@@ -11,6 +11,7 @@ from hadelect.net.transport import reason
 from hadelect.pb.control_pb2 import CommandReply
 from hadelect.pb.replication_pb2 import SaveRequest
 from hadelect.pb.replication_pb2_grpc import StateStub
+from hadelect.system.files import sync_directory, sync_file
 from hadelect.system.threads import in_a_daemon_thread
 
 # These files in HAD_STATE_DIR are the copies of a state that is not replicated.
@@ -75,9 +76,11 @@ def _archive(roots: tuple[Path, ...], archive: Path, seconds: float) -> None:
     try:
         new.touch(mode=0o600)
         _output(["tar", "-cPf", str(new), *paths], seconds)
+        sync_file(new)
         if archive.exists():
             archive.replace(archive.with_suffix(".tar.old"))
         new.replace(archive)
+        sync_directory(archive.parent)
     finally:
         new.unlink(missing_ok=True)
 

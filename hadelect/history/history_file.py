@@ -20,6 +20,7 @@ from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.vocabulary import Role
 from hadelect.history import private_lines
 from hadelect.log import RotatingFile, Writer, ends_a_line, old_name
+from hadelect.system.files import sync_file
 
 FILE = "history"  # In HAD_STATE_DIR.
 # The version of a line's format. A line without the key `format` has this version. The number
@@ -61,8 +62,8 @@ class HistoryFile(RotatingFile):
         """Sync both files. If a scheduler's end were lost, its run would look like a split."""
         history = Path(self.baseFilename)
         for path in (history, private_lines.private_name(history)):
-            with contextlib.suppress(OSError), path.open("rb") as file:
-                os.fsync(file.fileno())
+            with contextlib.suppress(OSError):
+                sync_file(path)
 
 
 class History:

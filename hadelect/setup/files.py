@@ -31,6 +31,7 @@ from pathlib import Path
 
 from hadelect.config.parser import LARGEST_FILE
 from hadelect.schedulers.recipe import SetupError
+from hadelect.system.files import sync_directory
 
 PUBLIC, SECRET = 0o644, 0o600
 SWITCH, LOCK = ".writing", ".lock"
@@ -323,14 +324,7 @@ def _set_rights(fd: int, path: Path, mode: int) -> None:
 
 def _sync(directories: Iterable[Path]) -> None:
     for directory in dict.fromkeys(directories):
-        fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            os.fsync(fd)
-        except OSError as error:
-            if error.errno != errno.EINVAL:  # Some network file systems cannot sync a directory.
-                raise
-        finally:
-            os.close(fd)
+        sync_directory(directory)
 
 
 @contextlib.contextmanager

@@ -15,7 +15,6 @@ goes back to WAITING.
 
 import contextlib
 import json
-import os
 from enum import Enum
 from pathlib import Path
 
@@ -24,6 +23,7 @@ from hadelect.core.frozen import frozen_struct
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.pb import control_pb2 as pb
 from hadelect.supervisor.linux import boot_id
+from hadelect.system.files import sync_directory, write_whole
 from hadelect.system.text import printable
 
 FILE = "activation.json"
@@ -107,19 +107,11 @@ def write(state_dir: Path, activation: Activation) -> None:
     path = state_dir / FILE
     if activation.stage is Stage.ACTIVE:
         path.unlink(missing_ok=True)
+        sync_directory(state_dir)
     else:
         stored = {"format": FORMAT, "stage": activation.stage.value, "home": activation.home}
-        new = path.with_suffix(".new")
-        with new.open("w", encoding="ascii") as file:
-            json.dump(stored | {"state_changed": activation.state_changed}, file)
-            file.flush()
-            os.fsync(file.fileno())
-        new.replace(path)
-    directory = os.open(state_dir, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(directory)
-    finally:
-        os.close(directory)
+        text = json.dumps(stored | {"state_changed": activation.state_changed})
+        write_whole(path, text, new=path.with_suffix(".new"))
 
 
 # --- The order to take this machine's files as the state ---

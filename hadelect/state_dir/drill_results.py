@@ -6,11 +6,13 @@ cannot be read, no head node is shown as drilled.
 
 import contextlib
 import json
+import threading
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.system.clock import stamp_of
+from hadelect.system.files import write_whole
 from hadelect.system.threads import in_a_daemon_thread
 
 FILE = "drill.json"  # This file is in HAD_STATE_DIR.
@@ -21,6 +23,7 @@ LATEST = 253_402_300_799  # The end of the year 9999, in seconds since 1970.
 class DrillResults:
     def __init__(self, state_dir: Path) -> None:
         self._path = state_dir / FILE
+        self._writing = threading.Lock()  # Each write has a thread of its own.
         # Both map a member's name to a time in seconds since 1970. A member that passes a drill is
         # removed from `failed`.
         self.passed, self.failed = _read(self._path)
@@ -52,9 +55,9 @@ class DrillResults:
         return ""
 
     def _write(self) -> None:
-        new = self._path.with_suffix(".new")
-        new.write_text(json.dumps({"format": FORMAT, "passed": self.passed, "failed": self.failed}))
-        new.replace(self._path)
+        with self._writing:
+            text = json.dumps({"format": FORMAT, "passed": self.passed, "failed": self.failed})
+            write_whole(self._path, text, new=self._path.with_suffix(".new"))
 
 
 def _read(path: Path) -> tuple[dict[str, int], dict[str, int]]:

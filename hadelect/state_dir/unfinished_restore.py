@@ -13,6 +13,7 @@ from pathlib import Path
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.supervisor.state_lock import restoring_path
+from hadelect.system.files import sync_directory, write_whole
 from hadelect.system.text import printable
 
 FORMAT = 1
@@ -67,25 +68,11 @@ def read(state_dir: Path) -> UnfinishedRestore | None:
 def write(state_dir: Path, restore: UnfinishedRestore) -> None:
     """Write the note of an unfinished restore to disk, atomically and durably. Raises OSError."""
     stored = {"name": restore.name, "member": restore.member, "has_paused": restore.has_paused}
-    new = _path(state_dir).with_suffix(".restoring.new")
-    with new.open("w", encoding="ascii") as file:
-        json.dump({"format": FORMAT, **stored}, file)
-        file.flush()
-        os.fsync(file.fileno())
-    new.replace(_path(state_dir))
-    _sync(state_dir)
+    write_whole(_path(state_dir), json.dumps({"format": FORMAT, **stored}))
 
 
 def remove(state_dir: Path) -> None:
     """Remove the note of an unfinished restore from the disk, if there is one. Raises OSError."""
     if os.path.lexists(_path(state_dir)):
         _path(state_dir).unlink(missing_ok=True)
-        _sync(state_dir)
-
-
-def _sync(directory: Path) -> None:
-    fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
-    try:
-        os.fsync(fd)
-    finally:
-        os.close(fd)
+        sync_directory(state_dir)

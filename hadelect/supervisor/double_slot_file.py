@@ -96,7 +96,7 @@ def create(path: str, content: bytes) -> None:
     The file is flushed to disk under a temporary name, and only then renamed to `path`.
     """
     os.close(_make(path, pack(Slot(0, content))))
-    _sync_directory(path)
+    sync_directory_of(path)
 
 
 def in_place(path: str, fd: int) -> tuple[int, str]:
@@ -113,7 +113,7 @@ def in_place(path: str, fd: int) -> tuple[int, str]:
         new = _make(path, os.pread(fd, SLOTS * SLOT_BYTES, 0), like=os.fstat(fd))
     except OSError as error:
         return fd, error.strerror or str(error)
-    _sync_directory(path)
+    sync_directory_of(path)
     return new, ""
 
 
@@ -143,7 +143,7 @@ def _make(path: str, content: bytes, like: os.stat_result | None = None) -> int:
     return fd
 
 
-def _sync_directory(path: str) -> None:
+def sync_directory_of(path: str) -> None:
     directory = os.open(os.path.dirname(path), os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(directory)

@@ -23,6 +23,7 @@ import json
 import os
 import stat
 
+from hadelect.supervisor.double_slot_file import sync_directory_of
 from hadelect.supervisor.linux import boot_id
 
 TYPE_CHECKING = False
@@ -173,6 +174,7 @@ def write_precheck(
         file.flush()
         os.fsync(file.fileno())
     os.replace(new, path)
+    sync_directory_of(path)
 
 
 def _read(path: str) -> dict[str, object] | None:

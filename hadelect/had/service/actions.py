@@ -11,7 +11,6 @@ A step that fails or hangs causes a warning. It never prevents the start or the 
 
 import asyncio
 import contextlib
-import os
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from functools import partial
@@ -28,6 +27,7 @@ from hadelect.had.driver import ActionPort
 from hadelect.had.service.loss_events import job_lost
 from hadelect.schedulers.service import Answer, Counter, Loss, LostJob, Service, StartPlan
 from hadelect.state_dir.ledger import Ledger
+from hadelect.system.files import sync_file
 from hadelect.system.threads import in_a_daemon_thread
 
 T = TypeVar("T")
@@ -73,8 +73,7 @@ async def call(work: Callable[[], T], seconds: float | None = STEP_SECONDS) -> T
 
 def sync_files(paths: Sequence[Path]) -> None:
     for path in filter(Path.exists, paths):
-        with path.open("rb") as file:
-            os.fsync(file.fileno())
+        sync_file(path)
 
 
 @frozen_struct

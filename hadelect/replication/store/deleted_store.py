@@ -6,12 +6,12 @@ versions and saved copies stay lost.
 """
 
 import contextlib
-import os
 import sqlite3
 
 from hadelect.replication.files import disk
 from hadelect.replication.files.catalog import Catalog
 from hadelect.replication.store.store_parts import StoreParts
+from hadelect.system.files import sync_directory, sync_file
 
 
 def is_deleted(parts: StoreParts) -> bool:
@@ -36,6 +36,6 @@ def write_catalog_back(catalog: Catalog) -> None:
             stale.unlink(missing_ok=True)
         with contextlib.closing(sqlite3.connect(new)) as copy:
             catalog.db.backup(copy)
-        with new.open("rb") as file:
-            os.fsync(file.fileno())
+        sync_file(new)
         new.replace(path)
+        sync_directory(path.parent)

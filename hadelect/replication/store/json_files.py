@@ -8,7 +8,6 @@ connected.
 import asyncio
 import contextlib
 import json
-import os
 import time
 from collections import deque
 from collections.abc import Callable
@@ -26,6 +25,7 @@ from hadelect.core.vocabulary import Millis, Term
 from hadelect.replication.files.disk import NewerError, Worker, check_format
 from hadelect.supervisor.linux import boot_id
 from hadelect.system.clock import boottime_ms, wall_clock
+from hadelect.system.files import write_whole
 
 # --- One file ---
 #
@@ -92,18 +92,7 @@ class JsonFile:
 
 def write(path: Path, content: Any) -> None:
     """Replace the file atomically and durably by `content` as JSON. Raises OSError."""
-    fresh = path.with_name(f"{path.name}.new")
-    with fresh.open("w") as file:
-        json.dump(content, file)
-        file.flush()
-        os.fsync(file.fileno())
-    fresh.replace(path)
-    directory = os.open(path.parent, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        with contextlib.suppress(OSError):
-            os.fsync(directory)
-    finally:
-        os.close(directory)
+    write_whole(path, json.dumps(content))
 
 
 # --- replication.note: what the policy must know after a restart ---

@@ -8,7 +8,6 @@ without execute nodes, and the administrator can reach all startds with one comm
 
 import contextlib
 import math
-import os
 import re
 import shlex
 import time
@@ -19,6 +18,7 @@ from hadelect.core.fault_names import FaultName
 from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.machine import read_below
 from hadelect.schedulers.service import Obstacle, Severity
+from hadelect.system.files import write_whole
 
 FILE = "startds"  # This file in HAD_STATE_DIR has one address on each line.
 FILLING_SECONDS = 660  # After this time, every startd that lives has reported to a new collector.
@@ -61,7 +61,7 @@ class Startds:
                 yield missing
                 return
             if is_older or known != kept:
-                _replace(file, known)
+                write_whole(file, known)
         self._asked_at = time.monotonic()
 
 
@@ -113,13 +113,3 @@ def _missing(slots: dict[str, list[int]], nodes_before: int, file: Path) -> Obst
 
 def _text_of(file: Path) -> str:
     return file.read_text(errors="replace") if file.exists() else ""
-
-
-def _replace(file: Path, text: str) -> None:
-    """Replace the file so that it survives a power cut."""
-    new = file.with_suffix(".new")
-    with new.open("w") as opened:
-        opened.write(text)
-        opened.flush()
-        os.fsync(opened.fileno())
-    new.rename(file)

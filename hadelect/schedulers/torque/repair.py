@@ -95,6 +95,11 @@ def skip_ids(state: Path, old_id: int, new_id: int) -> None:
         file.flush()
         os.fsync(file.fileno())
     new.rename(path)
+    # Some network file systems cannot sync a directory.
+    with contextlib.suppress(OSError), contextlib.ExitStack() as opened:
+        directory = os.open(state, os.O_RDONLY | os.O_DIRECTORY)
+        opened.callback(os.close, directory)
+        os.fsync(directory)
     sys.stdout.write(f"{path}: the next job id was {old_id}, and is {new_id} now\n")
 
 
