@@ -42,8 +42,8 @@ from hadelect.monitor.failures import (
 from hadelect.monitor.failures import Failure as Found
 from hadelect.monitor.memory import DAY, Known, Memory, Reading
 from hadelect.pb.control_pb2 import HistoryReply, MemberStatus
-from hadelect.replication.files.disk import NewerError
 from hadelect.system.clock import seconds_of, stamp_at, stamp_of
+from hadelect.system.formats import NewerFormatError
 
 MOST_AT_ONCE = 100  # One announcement has at most this many failures. The next run sends the rest.
 MOST_JUDGED = 10_000  # Only this many of the newest events are judged, which takes about a second.
@@ -130,7 +130,7 @@ def _run(pool: PoolView, spec: MonitorSpec) -> Report:
     try:
         with remembering.locked(spec.state):
             return _run_alone(pool, spec)
-    except (remembering.Busy, NewerError) as error:
+    except (remembering.Busy, NewerFormatError) as error:
         raise Failure(str(error), Exit.TEMPORARY) from error
     except OSError as error:
         text = f"{error.filename or spec.state}: {error.strerror}; HAD_MONITOR_STATE names the file"

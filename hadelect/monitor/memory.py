@@ -8,6 +8,7 @@
 """
 
 import fcntl
+import json
 import os
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
@@ -22,8 +23,8 @@ from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.history.milestones import Milestone
 from hadelect.monitor.failures import Failure, What, is_renamed
-from hadelect.replication.files.disk import check_format
-from hadelect.replication.store.json_files import write
+from hadelect.system.files import write_whole
+from hadelect.system.formats import NewerFormatError, format_of
 
 # The version of the file's format. It rises when an existing key changes its meaning.
 FORMAT = 1
@@ -101,8 +102,8 @@ def locked(path: Path) -> Iterator[None]:
 def load(path: Path) -> Memory | None:
     """Return what the last run has stored in `path`, or None if the file does not exist.
 
-    Raises Damaged after renaming a file that cannot be parsed. Raises NewerError if a newer release
-    wrote the file, and OSError if it cannot be read.
+    Raises Damaged after renaming a file that cannot be parsed. Raises NewerFormatError if a newer
+    release wrote the file, and OSError if it cannot be read.
     """
     try:
         data = path.read_bytes()
@@ -110,7 +111,8 @@ def load(path: Path) -> Memory | None:
         return None
     try:
         document = msgspec.json.decode(data)
-        check_format(path, document, FORMAT)
+        if (found := format_of(document)) > FORMAT:
+            raise NewerFormatError(path, found)
         if isinstance(document, dict):
             document["events"] = _understood(document.get("events"), Milestone)
             document["known"] = _understood(document.get("known"), Known)
@@ -150,7 +152,7 @@ def _understood(items: Any, kind: type) -> list[Any]:
 
 def save(path: Path, memory: Memory) -> None:
     """Replace the file's content atomically. Raises OSError."""
-    write(path, msgspec.to_builtins(memory))
+    write_whole(path, json.dumps(msgspec.to_builtins(memory)))
 
 
 # --- What is new, and what is over ---

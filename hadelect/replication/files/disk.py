@@ -23,6 +23,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, TypeVar
 
+from hadelect.system.formats import NewerFormatError, format_of
+
 _RENAME_NOREPLACE = 1
 _RENAME_EXCHANGE = 2
 _CLONE_RANGE = 0x4020940D  # The ioctl FICLONERANGE.
@@ -394,23 +396,13 @@ class ParentReplacedError(StoreError):
     """A directory that the store has open was deleted or replaced, for example by a mount."""
 
 
-class NewerError(StoreError):
-    """A newer release wrote a file in a format that we cannot read. The file is left unchanged."""
-
-    def __init__(self, path: Path, found: int) -> None:
-        super().__init__(
-            f"{path} was written by a newer hadelect (format {found}): install the release that"
-            " wrote it"
-        )
+class NewerError(StoreError, NewerFormatError):
+    """A newer release wrote a file of the replication daemon."""
 
 
 def check_format(path: Path, content: Any, known: int) -> None:
-    """Raise NewerError if the parsed JSON file `content` has a `format` number above `known`.
-
-    A file without that key has format 1.
-    """
-    found = content.get("format", 1) if isinstance(content, dict) else 1
-    if isinstance(found, int) and found > known:
+    """Raise NewerError if the parsed JSON file `content` has a `format` number above `known`."""
+    if (found := format_of(content)) > known:
         raise NewerError(path, found)
 
 
