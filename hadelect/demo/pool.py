@@ -27,6 +27,7 @@ from hadelect.cli.output import Exit, Failure
 from hadelect.demo import toy_scheduler
 from hadelect.demo.journal import Blow
 from hadelect.history.history_file import FILE, excerpt
+from hadelect.system import proc
 
 EXIT_SECONDS = 10.0  # A member whose supervisor got a signal exits within this time.
 END_SECONDS = 8.0  # A stop by SIGTERM takes milliseconds. After this time, SIGKILL follows.
@@ -236,9 +237,9 @@ def _signal(pid: int, number: signal.Signals) -> None:
 
 def processes_with(*words: str | Path) -> list[int]:
     """Return the pids of all processes that have each of these words as an argument."""
-    wanted, found = set(map(os.fsencode, words)), []
+    wanted, found = set(map(str, words)), []
     for process in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):  # The process may exit while we read its command line.
-            if wanted <= set((process / "cmdline").read_bytes().split(b"\0")):
+            if wanted <= set(proc.words(process, "cmdline")):
                 found.append(int(process.name))
     return found

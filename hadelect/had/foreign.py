@@ -34,6 +34,7 @@ from hadelect.schedulers.instance import PoolScheduler, Process
 from hadelect.schedulers.owners import is_started_by
 from hadelect.schedulers.table import program_of
 from hadelect.supervisor.linux import start_time
+from hadelect.system import proc
 from hadelect.system.clock import boottime_ms
 from hadelect.system.threads import in_a_daemon_thread
 
@@ -112,8 +113,8 @@ class Program:
         it is a general program, such as Python or `sleep`, they must be the scheduler's arguments.
         """
         if self._interpreter:
-            return bool(self._scripts_in(_words(pid, "cmdline")))
-        return not self._is_general or _words(pid, "cmdline")[1:] == self._scheduler.argv[1:]
+            return bool(self._scripts_in(proc.words(pid, "cmdline")))
+        return not self._is_general or proc.words(pid, "cmdline")[1:] == self._scheduler.argv[1:]
 
     def _scripts_in(self, argv: Sequence[str]) -> list[str]:
         """Return the words of a command line that could be the path of the scheduler's script.
@@ -138,7 +139,7 @@ class Program:
 
 def _process(pid: str) -> Process:
     """Read a process's details from /proc. Raises OSError."""
-    pairs = (word.partition("=") for word in _words(pid, "environ"))
+    pairs = (word.partition("=") for word in proc.words(pid, "environ"))
     environ = {name: value for name, _, value in pairs}
     # PWD is the directory in which the command was typed. A daemon leaves that directory.
     directories = (os.readlink(f"/proc/{pid}/cwd"), environ.get("PWD", ""))
@@ -147,12 +148,11 @@ def _process(pid: str) -> Process:
         with contextlib.suppress(FileNotFoundError):
             files.append(Path(os.readlink(f"/proc/{pid}/fd/{number}")))
     return Process(
-        _words(pid, "cmdline"), environ, tuple(map(Path, filter(None, directories))), tuple(files)
+        proc.words(pid, "cmdline"),
+        environ,
+        tuple(map(Path, filter(None, directories))),
+        tuple(files),
     )
-
-
-def _words(pid: str, name: str) -> tuple[str, ...]:
-    return tuple(map(os.fsdecode, _read(pid, name).split(b"\0")[:-1]))
 
 
 def interpreter_of(path: str) -> str:
@@ -178,7 +178,7 @@ def is_ours(pid: str, supervisor: int) -> bool:
     try:
         if os.readlink(f"/proc/{pid}/ns/pid") != os.readlink("/proc/self/ns/pid"):
             return True
-        return b"/hadelect-" in _read(pid, "cgroup") or _is_below(int(pid), supervisor)
+        return b"/hadelect-" in proc.read(pid, "cgroup") or _is_below(int(pid), supervisor)
     except OSError:
         return True
 
@@ -187,13 +187,8 @@ def _is_below(pid: int, ancestor: int) -> bool:
     while pid > 1:
         if pid == ancestor:
             return True
-        pid = int(_read(str(pid), "stat").rpartition(b")")[2].split()[1])
+        pid = proc.stat(pid).parent
     return False
-
-
-def _read(pid: str, name: str) -> bytes:
-    with open(f"/proc/{pid}/{name}", "rb") as file:
-        return file.read()
 
 
 # --- The regular search ---

@@ -10,6 +10,7 @@ from pathlib import Path
 from hadelect.config.model import ServiceAddress
 from hadelect.core.frozen import frozen_struct
 from hadelect.supervisor import netlink
+from hadelect.system import proc
 
 NET_ADMIN_AND_RAW = 1 << 12 | 1 << 13
 FIXED = (
@@ -96,7 +97,7 @@ def _is_in_subnet(address: ServiceAddress, other: netlink.Assigned) -> bool:
 
 
 def _capabilities() -> int:
-    return int(Path("/proc/self/status").read_text().partition("CapEff:")[2].split()[0], 16)
+    return int(proc.status("self", "CapEff")[0], 16)
 
 
 def protect_later_addresses(address: ServiceAddress, place: Place) -> None:

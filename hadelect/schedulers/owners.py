@@ -10,13 +10,15 @@ import struct
 from collections.abc import Container, Iterable
 from pathlib import Path
 
+from hadelect.system import proc
+
 AT_UID = 11  # This entry of a process's auxiliary vector has the real uid at its last exec.
 
 
 def real_uid(process: Path) -> int | None:
     """Return the real uid of the process in this directory of /proc, or None if it is gone."""
     with contextlib.suppress(OSError, IndexError):
-        return int((process / "status").read_bytes().partition(b"\nUid:")[2].split()[0])
+        return int(proc.status(process, "Uid")[0])
     return None
 
 

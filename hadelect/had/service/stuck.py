@@ -12,6 +12,8 @@ from dataclasses import dataclass
 from enum import Enum
 from pathlib import Path
 
+from hadelect.system import proc
+
 STOPPED_SAMPLES, SAMPLES = 3, 12  # So many samples in a row show a stop signal, or another sign.
 # A scheduler that uses more processor time or reads more than this in SAMPLES samples is at work.
 # Timers and unanswered requests alone need less.
@@ -63,16 +65,11 @@ def take_sample(pid: int) -> Sample:
     with contextlib.suppress(OSError):
         counts = dict(line.split(": ") for line in (home / "io").read_text().splitlines())
         bytes_read = int(counts["rchar"]) + int(counts["read_bytes"])
-    fields = _stat(home)
-    return Sample(int(fields[11]) + int(fields[12]), bytes_read, tuple(threads))
-
-
-def _stat(directory: Path) -> list[str]:
-    return (directory / "stat").read_text(errors="replace").rpartition(")")[2].split()
+    return Sample(proc.stat(home).ticks, bytes_read, tuple(threads))
 
 
 def _thread(task: Path) -> Thread:
-    state = _stat(task)[0]
+    state = proc.stat(task).state
     try:
         waits_in, call = (task / "wchan").read_text(), (task / "syscall").read_text().split()
     except PermissionError:

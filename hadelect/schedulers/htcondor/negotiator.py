@@ -22,7 +22,9 @@ from hadelect.schedulers.htcondor.service import CondorService, journal_obstacle
 from hadelect.schedulers.htcondor.startds import Startds
 from hadelect.schedulers.htcondor.tools import Definition, Tools, collector_entry
 from hadelect.schedulers.machine import ToolResult, listening_ports
+from hadelect.schedulers.owners import real_uid
 from hadelect.schedulers.service import Answer, Obstacle, Severity
+from hadelect.system import proc
 
 # condor_master must not start these daemons, because hadelect runs or replaces them.
 NOT_FOR_THE_MASTER = ("NEGOTIATOR", "HAD", "REPLICATION")
@@ -174,10 +176,9 @@ def _is_stopped(program: str) -> bool:
     """Return whether this program is stopped by a signal, in a process that no user has started."""
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
-            if (process / "exe").readlink().name == program:
-                status = (process / "status").read_text(errors="replace")
-                if "\nState:\tT" in status and f"\nUid:\t{os.getuid()}\t" in status:
-                    return True
+            is_program = (process / "exe").readlink().name == program
+            if is_program and proc.stat(process).state == "T" and real_uid(process) == os.getuid():
+                return True
     return False
 
 
@@ -215,7 +216,7 @@ def _usage_of(pid: int) -> str:
     The text changes whenever the kernel runs the process.
     """
     with contextlib.suppress(OSError):
-        state, *fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-        switches = Path(f"/proc/{pid}/status").read_text().partition("voluntary_ctxt_switches")[2]
-        return "" if state == "T" else f"{pid} {fields[10:12]} {switches}"
+        stat = proc.stat(pid)
+        switches = [proc.status(pid, f"{non}voluntary_ctxt_switches") for non in ("", "non")]
+        return "" if stat.state == "T" else f"{pid} {stat.ticks} {switches}"
     return ""

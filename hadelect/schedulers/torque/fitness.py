@@ -17,6 +17,7 @@ from hadelect.schedulers import machine
 from hadelect.schedulers.owners import is_started_by
 from hadelect.schedulers.recipe import host_in
 from hadelect.schedulers.service import Obstacle, Severity
+from hadelect.system import proc
 
 # Every client asks this daemon first, and so does the daemon that starts jobs.
 AUTHORIZER = "trqauthd"
@@ -33,10 +34,8 @@ def running_daemons(pids: Iterable[str] | None = None) -> dict[str, str]:
     found = {}
     for pid in filter(str.isdecimal, os.listdir(PROCESSES) if pids is None else pids):  # noqa: PTH208 - There may be thousands.
         with contextlib.suppress(OSError):
-            before, _, after = (
-                (PROCESSES / pid / "stat").read_text(errors="replace").rpartition(")")
-            )
-            name, runs = before.partition("(")[2], after[1:2] not in "TZ"
+            stat = proc.stat(PROCESSES / pid)
+            name, runs = stat.name, stat.state not in "TZ"
             if name in (AUTHORIZER, *JOB_STARTERS) and runs and _is_genuine(name, PROCESSES / pid):
                 found[name] = pid
     return found
