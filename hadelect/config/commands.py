@@ -11,6 +11,7 @@ from pathlib import Path
 
 from hadelect.config.model import MODULE_PROBE_SECONDS, ActionSpec, CheckSpec, Config, ExternalSpec
 from hadelect.config.values import LONGEST_LEASE, Settings, timing_in_force
+from hadelect.system.commands import run_command
 from hadelect.system.mounts import mounts
 
 LEADER_HOOKS = ("HAD_PRE_START", "HAD_POST_START", "HAD_PRE_STOP", "HAD_POST_STOP")
@@ -324,9 +325,7 @@ def _unit_properties(unit: str) -> dict[str, str]:
         return {}
     command = ["systemctl", "show", "--property=ControlGroup,Slice,Restart", "--", unit]
     try:
-        done = subprocess.run(
-            command, capture_output=True, text=True, timeout=ANSWER_SECONDS, check=False
-        )
+        done = run_command(command, ANSWER_SECONDS)
     except (OSError, subprocess.TimeoutExpired):
         return {}
     pairs = (line.partition("=") for line in done.stdout.splitlines())

@@ -23,6 +23,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.state import State
 from hadelect.schedulers.table import program_of
 from hadelect.startup.start_needs import why_no_start, why_unwritable
+from hadelect.system.commands import run_command
 from hadelect.system.text import printable
 from hadelect.system.threads import NoThreadError, in_a_daemon_thread
 
@@ -199,16 +200,7 @@ def _answer_of(command: ActionSpec, config: Config, leader: str) -> str:
     """
     about = {"HADELECT_MEMBER": config.me.name, "HADELECT_NEW_LEADER": leader}
     try:
-        done = subprocess.run(
-            command.argv,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            errors="replace",
-            timeout=command.timeout,
-            env={**os.environ, **about},
-            check=False,
-        )
+        done = run_command(command.argv, command.timeout, env={**os.environ, **about})
     except subprocess.TimeoutExpired:
         return f"{command.name} did not end within {command.timeout:g} s"
     if done.returncode == 0:

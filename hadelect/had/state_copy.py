@@ -11,6 +11,7 @@ from hadelect.net.transport import reason
 from hadelect.pb.control_pb2 import CommandReply
 from hadelect.pb.replication_pb2 import SaveRequest
 from hadelect.pb.replication_pb2_grpc import StateStub
+from hadelect.system.commands import run_command
 from hadelect.system.files import sync_directory, sync_file
 from hadelect.system.threads import in_a_daemon_thread
 
@@ -87,15 +88,7 @@ def _archive(roots: tuple[Path, ...], archive: Path, seconds: float) -> None:
 
 def _output(command: list[str], seconds: float) -> str:
     """Run `du` or `tar`, and return its output. Raises OSError if it fails, or TimeoutExpired."""
-    done = subprocess.run(
-        command,
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        errors="replace",
-        timeout=seconds,
-        check=False,
-    )
+    done = run_command(command, seconds)
     if done.returncode not in {0, FILES_CHANGED}:
         raise OSError(done.stderr.strip().partition("\n")[0])
     return done.stdout

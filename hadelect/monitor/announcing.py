@@ -8,6 +8,7 @@ from email.message import EmailMessage
 from email.policy import SMTP
 
 from hadelect.config.model import MonitorSpec
+from hadelect.system.commands import run_command
 from hadelect.system.text import printable
 
 # Whatever members, operators and programs have written stays text. It cannot add a header to a
@@ -78,18 +79,17 @@ def _send(
     variable: str, command: tuple[str, ...], text: bytes, environment: dict[str, str]
 ) -> None:
     """Run `command` with `text` as its input. Raises NotSent with a text that names `variable`."""
-    # The output goes to a file, because a process that the command leaves behind would keep a pipe
-    # open.
+    # The output goes to a file, because a process that the command leaves behind would be killed
+    # when it wrote to a closed pipe.
     with tempfile.TemporaryFile() as output:
         try:
-            done = subprocess.run(
+            done = run_command(
                 command,
-                input=text,
+                SEND_SECONDS,
+                text,
                 stdout=output,
                 stderr=output,
                 env=os.environ | environment,
-                timeout=SEND_SECONDS,
-                check=False,
             )
         except subprocess.TimeoutExpired:
             raise NotSent(f"{variable}: {command[0]} took longer than {SEND_SECONDS:g} s") from None

@@ -15,6 +15,7 @@ from typing import Any
 from hadelect.core.fault_names import FaultName
 from hadelect.schedulers.recipe import SYSTEM_PATH
 from hadelect.schedulers.service import Obstacle, Severity
+from hadelect.system.commands import run_command
 from hadelect.system.text import printable
 
 MB = 1024 * 1024
@@ -58,7 +59,7 @@ def run_tool(
     given: str = "",
     user: str = "",
 ) -> ToolResult:
-    """Run a command, and kill it after `seconds`.
+    """Run a command, and kill its process group after `seconds`.
 
     `given` is the command's standard input. If `user` is set and this process is root, the command
     runs as that user. A command that cannot be started raises no error, but gives NOT_STARTED.
@@ -69,17 +70,7 @@ def run_tool(
             return ToolResult(NOT_STARTED, complaint=f"there is no user {user}")
         rights, environ = _rights_of(account), {**(environ or os.environ), "HOME": account.pw_dir}
     try:
-        done = subprocess.run(
-            argv,
-            env=environ,
-            input=given,
-            capture_output=True,
-            text=True,
-            errors="replace",
-            timeout=seconds,
-            check=False,
-            **rights,
-        )
+        done = run_command(argv, seconds, given.encode(errors="replace"), env=environ, **rights)
     except subprocess.TimeoutExpired:
         return ToolResult(None, complaint=f"{Path(argv[0]).name} did not end within {seconds:g} s")
     except OSError as error:

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from hadelect.schedulers.recipe import Step
 from hadelect.schedulers.unit_files import Setting, UnitFiles, full_name
+from hadelect.system.commands import run_command
 
 REQUIRING = ("Requires", "Requisite", "BindsTo", "PartOf")
 REQUIRED_BY = "RequiredBy,RequisiteOf,BoundBy,ConsistsOf"
@@ -69,10 +70,7 @@ def _loaded_dependents(unit: str, files: UnitFiles) -> list[str]:
     asked = ("systemctl", "show", "--value", f"--property={REQUIRED_BY}", "--", unit)
     with contextlib.suppress(OSError, subprocess.TimeoutExpired):
         if (files.root / "run/systemd/system").is_dir():  # See sd_booted(3).
-            done = subprocess.run(
-                asked, capture_output=True, text=True, timeout=ANSWER_SECONDS, check=False
-            )
-            return shlex.split(done.stdout)
+            return shlex.split(run_command(asked, ANSWER_SECONDS).stdout)
     return []
 
 

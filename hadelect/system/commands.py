@@ -1,0 +1,83 @@
+"""Runs a command with a time limit."""
+
+import contextlib
+import io
+import os
+import select
+import selectors
+import signal
+import subprocess
+import time
+from collections.abc import Sequence
+from typing import Any
+
+# A process that the command leaves behind may keep a pipe open. Its output is awaited so long.
+LINGER_SECONDS = 0.5
+_POLL_SECONDS = 0.1
+_LARGEST_PIPE = 1 << 20  # One read of this size empties a pipe.
+
+
+def run_command(
+    argv: Sequence[str], seconds: float, given: bytes = b"", **options: Any
+) -> subprocess.CompletedProcess[str]:
+    """Run a command with the input `given`, and return its exit code and its output as text.
+
+    After `seconds`, its whole process group is killed, and TimeoutExpired is raised. If the command
+    exits in time, its children may go on. Raises OSError if the command cannot be started.
+    `options` are those of Popen.
+    """
+    stdin = subprocess.PIPE if given else subprocess.DEVNULL
+    options = {"stdin": stdin, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE} | options
+    with subprocess.Popen(argv, start_new_session=True, **options) as process:
+        end = time.monotonic() + seconds
+        try:
+            output, errors = _exchange(process, given, end)
+            code = process.wait(end - time.monotonic())
+        except subprocess.TimeoutExpired:
+            raise subprocess.TimeoutExpired(argv, seconds) from None
+        finally:
+            if process.returncode is None:  # It is not reaped, so no other group has this id.
+                with contextlib.suppress(ProcessLookupError):
+                    os.killpg(process.pid, signal.SIGKILL)
+                process.wait()
+    return subprocess.CompletedProcess(argv, code, _text(output), _text(errors))
+
+
+def _exchange(process: subprocess.Popen[bytes], given: bytes, end: float) -> list[bytearray]:
+    """Feed the process, and return its stdout and stderr. Raises TimeoutExpired at `end`."""
+    outputs, unsent = [bytearray(), bytearray()], memoryview(given)
+    with selectors.PollSelector() as pipes:
+        if process.stdin:
+            pipes.register(process.stdin, selectors.EVENT_WRITE)
+        for pipe, output in zip((process.stdout, process.stderr), outputs, strict=True):
+            if pipe:
+                pipes.register(pipe, selectors.EVENT_READ, output)
+        while pipes.get_map():
+            for key, _ in pipes.select(min(end - time.monotonic(), _POLL_SECONDS)):
+                if process.stdin and key.fileobj is process.stdin:
+                    if not (unsent := _send(key.fd, unsent)):
+                        pipes.unregister(key.fd)
+                        process.stdin.close()
+                elif chunk := os.read(key.fd, _LARGEST_PIPE):
+                    key.data.extend(chunk)
+                else:
+                    pipes.unregister(key.fd)
+            if process.returncode is None and process.poll() is not None:
+                end = time.monotonic() + LINGER_SECONDS  # The pipes are read at least once more.
+            elif time.monotonic() >= end:
+                if process.returncode is None:
+                    raise subprocess.TimeoutExpired(process.args, 0)
+                break
+    return outputs
+
+
+def _send(fd: int, unsent: memoryview) -> memoryview:
+    """Write as much as cannot block, and return the rest. A command need not read its input."""
+    try:
+        return unsent[os.write(fd, unsent[: select.PIPE_BUF]) :]
+    except BrokenPipeError:
+        return unsent[:0]
+
+
+def _text(output: bytearray) -> str:
+    return io.TextIOWrapper(io.BytesIO(output), errors="replace").read()

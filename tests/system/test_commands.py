@@ -1,0 +1,50 @@
+"""A command with a time limit leaves nothing that hangs, and no child makes its caller wait."""
+
+import os
+import subprocess
+
+import pytest
+
+from hadelect.system import commands
+from hadelect.system.commands import run_command
+
+NEVER = 3600  # No test lasts so many seconds.
+
+
+def test_large_input_and_output_do_not_block_each_other():
+    done = run_command(["sh", "-c", "cat; echo bad >&2; exit 3"], NEVER, b"a\xff" * 200_000)
+    assert (done.returncode, len(done.stdout), done.stderr) == (3, 400_000, "bad\n")
+
+
+def test_a_command_need_not_read_its_input():
+    assert run_command(["true"], NEVER, b"a" * 2_000_000).returncode == 0
+
+
+@pytest.mark.parametrize("redirect", ["", "exec >&- 2>&-;"])
+def test_the_children_are_killed_at_the_limit(monkeypatch, redirect):
+    reader, writer = os.pipe()
+    exchange = commands._exchange
+
+    def once_the_child_runs(*arguments):
+        os.close(writer)
+        assert alive.readline() == b"forked\n"
+        return exchange(*arguments)
+
+    monkeypatch.setattr(commands, "_exchange", once_the_child_runs)
+    script = f"exec 3>&0; {redirect} sleep {NEVER} & echo forked >&3; wait"
+    with os.fdopen(reader, "rb") as alive:
+        with pytest.raises(subprocess.TimeoutExpired) as raised:
+            run_command(["sh", "-c", script], 0, stdin=writer)
+        assert raised.value.timeout == 0
+        assert alive.read() == b""  # The pipe ends only when the child is dead.
+
+
+def test_a_child_that_keeps_the_pipes_open_is_neither_awaited_nor_killed(tmp_path):
+    os.mkfifo(tmp_path / "ask")
+    os.mkfifo(tmp_path / "answer")
+    done = run_command(
+        ["sh", "-c", "(read a <ask; echo $a >answer) & echo ok"], NEVER, cwd=tmp_path
+    )
+    assert (done.returncode, done.stdout) == (0, "ok\n")
+    (tmp_path / "ask").write_text("alive\n")
+    assert (tmp_path / "answer").read_text() == "alive\n"
