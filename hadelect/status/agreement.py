@@ -17,7 +17,7 @@ from hadelect.pb.control_pb2 import (
 from hadelect.status.facts import Facts
 
 
-def _agreement(facts: Facts, state: State) -> Agreement | None:
+def agreement_of(facts: Facts, state: State) -> Agreement | None:
     config = state.record.config
     if config is None:
         return None
@@ -54,7 +54,7 @@ def file_difference(file: PoolProposal, now: PoolProposal) -> str:
 
 def own_file_difference(facts: Facts, state: State) -> str:
     """Return `file_difference` for this member, or "" if the pool has agreed on nothing yet."""
-    agreed = _agreement(facts, state)
+    agreed = agreement_of(facts, state)
     return file_difference(agreed.file, agreed.now) if agreed else ""
 
 

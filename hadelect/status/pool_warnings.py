@@ -40,7 +40,7 @@ from hadelect.system.clock import stamp_of
 NOBODY_FIT = "no leader: no member that is reachable is fit and undrained"
 
 
-def _shown_hold(rules: Rules, state: State, now: Millis) -> vocabulary.Hold | None:
+def shown_hold(rules: Rules, state: State, now: Millis) -> vocabulary.Hold | None:
     """Return the pause or `disable` that the status shows, or None if there is none.
 
     Even after its time limit, a hold is shown while its holder leads and has not ended it.
@@ -52,7 +52,7 @@ def _shown_hold(rules: Rules, state: State, now: Millis) -> vocabulary.Hold | No
 
 def held_in_words(rules: Rules, state: State, now: Millis) -> str:
     """Return the warning that the pool is paused or disabled, or "" if it is not."""
-    known = _shown_hold(rules, state, now)
+    known = shown_hold(rules, state, now)
     if known is None:
         return ""
     until = f" until {stamp_of(known.until)}" if known.until else ""
@@ -72,9 +72,9 @@ def held_in_words(rules: Rules, state: State, now: Millis) -> str:
     )
 
 
-def _warnings(facts: Facts, digests: Digests, state: State, now: Millis) -> Iterator[Notice]:
+def warnings_of(facts: Facts, digests: Digests, state: State, now: Millis) -> Iterator[Notice]:
     rules, me = facts.rules, facts.rules.me
-    if hold := _shown_hold(rules, state, now):
+    if hold := shown_hold(rules, state, now):
         name = FaultName.PAUSED if hold.is_pause else FaultName.DISABLED
         yield Notice(name=name, text=held_in_words(rules, state, now))
     yield from _other_configurations(facts, digests, state, now)

@@ -31,15 +31,15 @@ from hadelect.pb.control_pb2 import (
     StatusReply,
 )
 from hadelect.status import takeover
-from hadelect.status.agreement import _agreement
+from hadelect.status.agreement import agreement_of
 from hadelect.status.facts import Digests, Facts
-from hadelect.status.pool_warnings import _shown_hold, _warnings
+from hadelect.status.pool_warnings import shown_hold, warnings_of
 from hadelect.status.takeover import failures_survived
 
 
 def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> StatusReply:
     """Return the status of the pool as this member sees it, with one row for each member."""
-    rules, hold = facts.rules, _shown_hold(facts.rules, state, now)
+    rules, hold = facts.rules, shown_hold(facts.rules, state, now)
     leader = state.leader if leads_or_follows(state, now) else None
     rows = {peer.name: _peer_row(facts, digests, state, peer, now) for peer in state.peers}
     rows[rules.me] = _own_row(facts, state, now)
@@ -56,10 +56,10 @@ def status_of(facts: Facts, digests: Digests, state: State, now: Millis) -> Stat
         members=[rows[name] for name in rules.voters],
         promise=promise_in_words(rules, left),
         failures_left=0 if rules.hold else left,
-        agreed=_agreement(facts, state),
+        agreed=agreement_of(facts, state),
         paused=put_hold(hold) if hold else None,
     )
-    put_notices(reply, [*facts.notices, *_warnings(facts, digests, state, now)])
+    put_notices(reply, [*facts.notices, *warnings_of(facts, digests, state, now)])
     return reply
 
 
