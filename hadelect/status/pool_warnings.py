@@ -1,12 +1,9 @@
 """Finds the warnings in a member's status. Any thread may call these functions."""
 
-import contextlib
 from collections.abc import Iterator
-from pathlib import Path
 
 from hadelect.core import vocabulary
 from hadelect.core.fault_names import FaultName
-from hadelect.core.messages import Controllee
 from hadelect.core.queries.fitness import unfit_because
 from hadelect.core.queries.leases import leader_lives
 from hadelect.core.queries.peers import leads, reached, reaches
@@ -21,7 +18,6 @@ from hadelect.core.texts.sentences import (
 )
 from hadelect.core.vocabulary import (
     LOCK,
-    ControlleeState,
     Millis,
     Name,
     Role,
@@ -153,18 +149,6 @@ def _other_digests(names: list[Name], digests: Digests) -> Iterator[str]:
             f" {', '.join(groups[usual])} ({usual}):"
             f" compare what `{HADELECT} check config --format json` says on them"
         )
-
-
-def outdated_program(rules: Rules, controllee: Controllee) -> Iterator[str]:
-    """Yield a warning if the running scheduler's program file was deleted, as by an upgrade."""
-    if controllee.state is not ControlleeState.RUNNING:
-        return
-    with contextlib.suppress(OSError):
-        if Path(f"/proc/{controllee.pid}/exe").readlink().name.endswith(" (deleted)"):
-            yield (
-                f"the program of {rules.identity.controllee} on {rules.me} was replaced:"
-                f" `{HADELECT} restart` starts the new one"
-            )
 
 
 def _probe_warning(rules: Rules, check: Check) -> Iterator[str]:

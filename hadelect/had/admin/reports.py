@@ -5,16 +5,28 @@ of the member's parts. None of these parts is changed, except the metrics.
 """
 
 import asyncio
+import contextlib
 import time
 from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
 from typing import Any
 
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct, replace
+from hadelect.core.messages import Controllee
 from hadelect.core.queries.peers import reaches
 from hadelect.core.texts.explain import explain
-from hadelect.core.texts.sentences import explained, unfenced
-from hadelect.core.vocabulary import LOCK, ControlleeState, Role
+from hadelect.core.texts.pool_name import HADELECT
+from hadelect.core.texts.sentences import (
+    explained,
+    unfenced,
+)
+from hadelect.core.vocabulary import (
+    LOCK,
+    ControlleeState,
+    Role,
+    Rules,
+)
 from hadelect.faults.health import judge_pool
 from hadelect.faults.notices import warnings
 from hadelect.had.activator import Activator
@@ -35,7 +47,6 @@ from hadelect.pb.control_pb2 import Notice, StatusReply
 from hadelect.state_dir.drill_results import DrillResults
 from hadelect.status.explanation import explain_dict, explain_reply
 from hadelect.status.pages import line_of, page
-from hadelect.status.pool_warnings import outdated_program
 from hadelect.status.reply import status_of
 from hadelect.status.status_json import status_dict
 from hadelect.web.server import HttpView, WebView
@@ -206,3 +217,15 @@ class HttpAnswers:
         dropped.labels("history").set(sources.history.dropped)
         dropped.labels("flight").set(sources.recorder.dropped if sources.recorder else 0)
         return metrics.text(self._in_force.rules, driver.state, driver.now)
+
+
+def outdated_program(rules: Rules, controllee: Controllee) -> Iterator[str]:
+    """Yield a warning if the running scheduler's program file was deleted, as by an upgrade."""
+    if controllee.state is not ControlleeState.RUNNING:
+        return
+    with contextlib.suppress(OSError):
+        if Path(f"/proc/{controllee.pid}/exe").readlink().name.endswith(" (deleted)"):
+            yield (
+                f"the program of {rules.identity.controllee} on {rules.me} was replaced:"
+                f" `{HADELECT} restart` starts the new one"
+            )
