@@ -5,6 +5,7 @@ from itertools import zip_longest
 
 from hadelect.core.fault_names import FaultName, with_subject
 from hadelect.core.messages import PeerState
+from hadelect.core.queries.blockers import denial_to_anybody
 from hadelect.core.queries.copies import copy_for_peers, copy_now
 from hadelect.core.queries.fitness import (
     declines,
@@ -27,7 +28,6 @@ from hadelect.core.queries.misfits import (
     unverified_peer,
 )
 from hadelect.core.queries.mode import mode_is_confirmed, mode_trouble
-from hadelect.core.queries.obstacles import denial_to_anybody
 from hadelect.core.queries.own_scheduler import why_stopped
 from hadelect.core.queries.peers import reached
 from hadelect.core.queries.terms import known_term, led_term

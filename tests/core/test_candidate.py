@@ -27,9 +27,9 @@ from hadelect.core.messages import (
     VoteRequest,
     Withdraw,
 )
+from hadelect.core.queries.blockers import obstacle
 from hadelect.core.queries.fitness import unfit_because
 from hadelect.core.queries.leases import active_promise, leader_lives
-from hadelect.core.queries.obstacles import obstacle
 from hadelect.core.queries.peers import reached
 from hadelect.core.state import Phase
 from hadelect.core.vocabulary import (

@@ -9,7 +9,7 @@ from hadelect.core.events import DeathNotice, Shutdown
 from hadelect.core.frozen import replace
 from hadelect.core.member import boot
 from hadelect.core.messages import AliveAck, DeathProof, Resign
-from hadelect.core.queries.obstacles import obstacle
+from hadelect.core.queries.blockers import obstacle
 from hadelect.core.state import Promise
 from hadelect.core.vocabulary import Millis, Role, Term
 from tests.core.member import (

@@ -8,7 +8,7 @@ from hadelect.core.events import ControlleeChanged, ReadinessChanged, ReplicaCha
 from hadelect.core.fault_names import FaultName, name_and_subject, with_subject
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Controllee, PeerState, Report
-from hadelect.core.queries.obstacles import denial_to_anybody
+from hadelect.core.queries.blockers import denial_to_anybody
 from hadelect.core.replication.events import UNKNOWN_MS
 from hadelect.core.replication.versions import Replica
 from hadelect.core.scheduler.start_gate import needs_consent

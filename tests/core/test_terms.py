@@ -14,7 +14,7 @@ from hadelect.core.messages import (
     Vote,
     VoteRequest,
 )
-from hadelect.core.queries.obstacles import obstacle
+from hadelect.core.queries.blockers import obstacle
 from hadelect.core.queries.terms import has_learned, known_term, next_own_term
 from hadelect.core.replication.versions import Replica, Version
 from hadelect.core.self_report import peer_state_of

@@ -20,7 +20,7 @@ from hadelect.core.messages import (
     VoteRequest,
     Withdraw,
 )
-from hadelect.core.queries.obstacles import obstacle
+from hadelect.core.queries.blockers import obstacle
 from hadelect.core.queries.peers import reached
 from hadelect.core.replication.versions import NO_MARK
 from hadelect.core.vocabulary import (

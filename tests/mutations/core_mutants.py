@@ -13,7 +13,7 @@ PROMISES = (
     ),
     Mutant(
         "votes while its own tree may live",
-        "core/queries/obstacles.py",
+        "core/queries/blockers.py",
         "    if not is_tree_dead(state):\n",
         "    if state.controllee.state is ControlleeState.RUNNING:\n",
         "the winner starts beside a tree that is still dying here",
@@ -37,7 +37,7 @@ PROMISES = (
     ),
     Mutant(
         "votes while mute",
-        "core/queries/obstacles.py",
+        "core/queries/blockers.py",
         "    if is_vote_embargoed(rules, state, now) or state.role is Role.PRE:\n",
         "    if state.role is Role.PRE:\n",
         "who lost its memory may have promised silence to another",
@@ -45,7 +45,7 @@ PROMISES = (
     ),
     Mutant(
         "votes before it is ready",
-        "core/queries/obstacles.py",
+        "core/queries/blockers.py",
         "    if is_vote_embargoed(rules, state, now) or state.role is Role.PRE:\n",
         "    if now < state.embargo_until:\n",
         "something of an earlier life may still run here",
@@ -413,7 +413,7 @@ CANDIDATES = (
     ),
     Mutant(
         "stands although it promised silence",
-        "core/queries/obstacles.py",
+        "core/queries/blockers.py",
         "    if promise and promise.leader != rules.me:\n",
         "    if promise and not promise.leader:\n",
         "its own vote counts twice",
@@ -421,7 +421,7 @@ CANDIDATES = (
     ),
     Mutant(
         "stands while mute",
-        "core/queries/obstacles.py",
+        "core/queries/blockers.py",
         "    if now < state.embargo_until:\n",
         "    if now < 0:\n",
         "its own vote may be promised to another",
@@ -429,7 +429,7 @@ CANDIDATES = (
     ),
     Mutant(
         "stands beside its own dying tree",
-        "core/queries/obstacles.py",
+        "core/queries/blockers.py",
         "    if state.controllee.state is not ControlleeState.STOPPED:\n",
         "    if state.controllee.state is ControlleeState.RUNNING:\n",
         "it starts a second controllee on its own host",
@@ -820,7 +820,7 @@ HOLDS = (
     ),
     Mutant(
         "after a boot, a paused holder asks nobody",
-        "core/queries/obstacles.py",
+        "core/queries/blockers.py",
         "        if not (rules.elects_itself and state.record.started_without_record):\n",
         "        if True:\n",
         "it was given up while it was off, and leads beside the others if it is cut off",
@@ -932,7 +932,7 @@ MISTAKES = (
     ),
     Mutant(
         "a restored holder does not wait for the others",
-        "core/queries/obstacles.py",
+        "core/queries/blockers.py",
         'if now < asks_until(rules, state) else ""',
         'if False else ""',
         "its disable may have ended",

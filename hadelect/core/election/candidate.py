@@ -35,8 +35,8 @@ from hadelect.core.messages import (
     Vote,
     VoteRequest,
 )
+from hadelect.core.queries.blockers import obstacle
 from hadelect.core.queries.leases import active_promise, leader_lives
-from hadelect.core.queries.obstacles import obstacle
 from hadelect.core.queries.peers import reached
 from hadelect.core.queries.ranking import seniors_ahead, waits_for_embargoed_senior
 from hadelect.core.queries.terms import credible, next_own_term

@@ -10,9 +10,9 @@ import hashlib
 from hadelect.core.effects import Extend, Record, Send
 from hadelect.core.frozen import replace
 from hadelect.core.messages import Alive, AliveAck, DeathProof, Vote, VoteRequest
+from hadelect.core.queries.blockers import denial_to_anybody
 from hadelect.core.queries.copies import copy_now
 from hadelect.core.queries.leases import active_promise, leader_lives
-from hadelect.core.queries.obstacles import denial_to_anybody
 from hadelect.core.scheduler import marks
 from hadelect.core.state import LONG_AGO, Draft, KnownLeadership, LeaderState, Promise, State
 from hadelect.core.vocabulary import (

@@ -27,8 +27,8 @@ from hadelect.core.messages import (
     VoteRequest,
     Withdraw,
 )
+from hadelect.core.queries.blockers import obstacle
 from hadelect.core.queries.leases import active_promise, is_vote_embargoed, leader_lives
-from hadelect.core.queries.obstacles import obstacle
 from hadelect.core.queries.ranking import outranks, own_turn, turn_of
 from hadelect.core.queries.terms import credible
 from hadelect.core.scheduler import marks

@@ -40,8 +40,8 @@ from hadelect.core.membership.pool_config import (
     with_config,
 )
 from hadelect.core.messages import HoldsConfig, PeerState
+from hadelect.core.queries.blockers import obstacle
 from hadelect.core.queries.leases import leader_lives, may_still_run_ms
-from hadelect.core.queries.obstacles import obstacle
 from hadelect.core.queries.own_scheduler import is_idle
 from hadelect.core.queries.peers import reached, reaches
 from hadelect.core.queries.terms import next_own_term

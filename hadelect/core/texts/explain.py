@@ -11,11 +11,11 @@ from collections.abc import Iterable, Iterator
 from typing import assert_never
 
 from hadelect.core.messages import PeerState
+from hadelect.core.queries.blockers import drained, obstacles
 from hadelect.core.queries.copies import copy_now, lag_in_words
 from hadelect.core.queries.fitness import unready_because
 from hadelect.core.queries.leases import leader_lives
 from hadelect.core.queries.misfits import blocking_misfits, misfit_leaders
-from hadelect.core.queries.obstacles import drained, obstacles
 from hadelect.core.queries.own_scheduler import is_idle
 from hadelect.core.queries.peers import electors_heard, leads, reached, reaches
 from hadelect.core.queries.ranking import best_successor, is_candidate_peer, own_turn, turn_of
