@@ -322,7 +322,7 @@ class ThisMachine:
             raise SetupError("\n".join([f"check config: {check.summary}", *check.findings()]))
         for line in check.findings():
             _say(line)
-        _require_none(self._own.recipe.hindrances(self._own.pool))
+        _require_none(self._own.recipe.required_changes(self._own.pool))
 
     def _consents(self, doubt: str) -> bool:
         if self.report.dry_run or sys.stdin is None or not sys.stdin.isatty():
@@ -460,7 +460,7 @@ class ThisMachine:
             )
         if not self._own.pid():
             return f"no scheduler runs. Repair the cause, and run `{HADELECT} activate` again"
-        changes = self._own.recipe.hindrances_without_pool(self._own.pool)
+        changes = self._own.recipe.required_changes_without_pool(self._own.pool)
         lines = [f"the old scheduler runs again. You can repeat `{HADELECT} activate`"]
         if changes:
             meanwhile = "until then, commands on this machine fail. Only if you give up, do this:"
@@ -495,7 +495,7 @@ class ThisMachine:
         _warn(sessions.at_way_back(has_rescue=bool(rescue)))
         if restore := unfinished_restore.read(self._config.state_dir):
             raise SetupError(restore.advice)
-        _require_none(own.recipe.hindrances_without_pool(own.pool))
+        _require_none(own.recipe.required_changes_without_pool(own.pool))
         if way is WayBack.STOP_POOL:
             self._deactivate_all(survey)
         self._stop_hadelect()

@@ -54,7 +54,7 @@ STALE_SECONDS = 3.0
 REFRESHES = 2  # `--watch` redraws the screen this often in a second.
 # While there is a leader, these reasons keep every standby from leading. They are no faults.
 _OF_EVERY_STANDBY = {t.value for t in (Topic.LEADER_LIVES, Topic.PROMISED, Topic.PEER_HEARS_LEADER)}
-# These lines tell nothing new about a standby that has no obstacle. Only the JSON has them then.
+# These lines tell nothing new about a standby that has no blocker. Only the JSON has them then.
 _ROUTINE = {t.value for t in (Topic.PROMISED, Topic.MAJORITY, Topic.PRIORITY)}
 
 
@@ -238,14 +238,14 @@ def _seconds_since_heard(reply: ExplainReply) -> float:
 def _explanation(reply: ExplainReply) -> RenderableType:
     colour = {"LEADER": "bold green", UNREACHABLE: "red"}.get(reply.role, "bold")
     usual = _OF_EVERY_STANDBY if reply.leader else set()
-    obstacles = [line for line in reply.lines if line.holds_back and line.topic not in usual]
-    hidden = {Topic.WOULD_LEAD_THEN.value}  # That line only repeats the obstacles.
-    if not obstacles and any(line.topic == Topic.WOULD_LEAD.value for line in reply.lines):
+    blockers = [line for line in reply.lines if line.holds_back and line.topic not in usual]
+    hidden = {Topic.WOULD_LEAD_THEN.value}  # That line only repeats the blockers.
+    if not blockers and any(line.topic == Topic.WOULD_LEAD.value for line in reply.lines):
         hidden |= _ROUTINE
     lines: list[RenderableType] = [Text(line.text, style=colour) for line in reply.lines[:1]]
     for line in reply.lines[1:]:
         if line.topic not in hidden:
-            mark, style = ("!", "yellow") if line in obstacles else ("-", "")
+            mark, style = ("!", "yellow") if line in blockers else ("-", "")
             lines.append(Text(f"  {mark} {line.text}", style=style))
     return Group(*lines)
 

@@ -405,8 +405,8 @@ def on_handshake_failed(rules: Rules, state: Draft, failed: HandshakeFailed) -> 
         return
     before, view = unverified_peer(rules, state), state.peer(failed.peer)
     state.update_peer(replace(view, unverified_because=failed.because, unverified_at=state.now))
-    if (obstacle := unverified_peer(rules, state)) and not before:
-        state.warn(Kind.PEER_UNVERIFIED, obstacle=obstacle)
+    if (blocker := unverified_peer(rules, state)) and not before:
+        state.warn(Kind.PEER_UNVERIFIED, obstacle=blocker)
 
 
 def is_refusal_news(view: PeerView, because: str, now: Millis) -> bool:

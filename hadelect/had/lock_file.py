@@ -334,7 +334,7 @@ class LockFiles:
         except FileNotFoundError:
             return  # The next listing of the directory finds out what is missing.
         except OSError as error:
-            # A full disk is no obstacle, because renaming the lock needs no free space.
+            # A full disk does not matter, because renaming the lock needs no free space.
             if error.errno not in (errno.ENOSPC, errno.EDQUOT):
                 why = f"{self.directory} takes no writes ({error.strerror})"
                 raise LockError(f"{why}: mount it writable for this user") from error

@@ -176,16 +176,16 @@ SCHEDULER_ARGS = {self._arguments}
         """Return the steps that the administrator must do before `hadelect activate`.
 
         `init` calls this on each head node, and prints the steps. The old scheduler still runs
-        while the administrator does them. The steps should include those of `hindrances`, without
+        while the administrator does them. The steps should include those of `required_changes`, without
         which `activate` refuses.
         """
-        return self.hindrances(pool)
+        return self.required_changes(pool)
 
     def preparations_everywhere(self, pool: Pool) -> list[Step]:
         """Return those `preparations` that every machine needs. `init` prints them on a witness."""
         return []
 
-    def hindrances(self, pool: Pool) -> list[Step]:
+    def required_changes(self, pool: Pool) -> list[Step]:
         """Return what must change in the scheduler's files here before hadelect can run it.
 
         `activate` calls this on each head node that is not active yet. If there is any step,
@@ -209,7 +209,7 @@ SCHEDULER_ARGS = {self._arguments}
         """
         return []
 
-    def hindrances_without_pool(self, pool: Pool) -> list[Step]:
+    def required_changes_without_pool(self, pool: Pool) -> list[Step]:
         """Return what must change in the scheduler's files before it runs here without hadelect.
 
         `deactivate` calls this on the head node that gets the scheduler back. If there is any step,

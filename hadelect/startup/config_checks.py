@@ -35,7 +35,7 @@ from hadelect.net import tls
 from hadelect.net.address_place import trouble_with
 from hadelect.schedulers.state_faults import crowded_state, scheduler_faults
 from hadelect.schedulers.table import background_warnings, program_of, service_of, wrong_module
-from hadelect.startup.start_needs import start_obstacles
+from hadelect.startup.start_needs import unmet_start_needs
 from hadelect.state_dir.ledger import Ledger
 from hadelect.state_dir.membership import Membership, in_force, proposed
 from hadelect.state_dir.record_file import Store, StoreError, preview
@@ -330,10 +330,10 @@ def obstacles_to_serving(subject: Subject) -> Iterable[str]:
     return [one.text for one in service.obstacles(leads=False, in_doubt=False)]
 
 
-def obstacles_to_start(subject: Subject) -> Iterable[str]:
+def problems_of_start(subject: Subject) -> Iterable[str]:
     """Return warnings about programs that exist, but would fail at the scheduler's start."""
     is_asked = subject.is_here and not subject.config.witness
-    return map(printable, start_obstacles(subject.config)) if is_asked else ()
+    return map(printable, unmet_start_needs(subject.config)) if is_asked else ()
 
 
 def conflicts_of_scheduler(subject: Subject) -> Iterable[str]:
@@ -402,7 +402,7 @@ CHECKS = (
     Check(_of_config(place_warnings)),
     Check(volatile_state_dir),
     Check(address_trouble),
-    Check(obstacles_to_start),
+    Check(problems_of_start),
     Check(obstacles_to_serving),
     Check(conflicts_of_scheduler),
     Check(_of_config(missing_guard)),

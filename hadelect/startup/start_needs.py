@@ -18,12 +18,12 @@ LONGEST_FIRST_LINE = 256  # The kernel reads no more of a script.
 
 def why_no_start(config: Config) -> str:
     try:
-        return printable(next(start_obstacles(config), ""))
+        return printable(next(unmet_start_needs(config), ""))
     except OSError as error:
         return printable(f"a program for the start cannot be reached: {error}")
 
 
-def start_obstacles(config: Config) -> Iterator[str]:
+def unmet_start_needs(config: Config) -> Iterator[str]:
     """Yield each reason why a start of the scheduler would fail here. Raises OSError."""
     scheduler, name = config.controllee, config.controllee.name
     needed = {name: scheduler.argv}

@@ -231,8 +231,8 @@ class ControlleeManager:
 
     def _on_retry(self) -> None:
         self._retry_is_due = False
-        if self._announced_init < 0 and (obstacle := self._pending_kill()):
-            because = f"what runs here already cannot be killed{why_not_gone(obstacle.fence)}"
+        if self._announced_init < 0 and (pending := self._pending_kill()):
+            because = f"what runs here already cannot be killed{why_not_gone(pending.fence)}"
             self.report("leftover", because=because)
         self._get_ready()
 

@@ -27,7 +27,7 @@ from hadelect.core.messages import (
     VoteRequest,
     Withdraw,
 )
-from hadelect.core.queries.blockers import obstacle
+from hadelect.core.queries.blockers import blocker
 from hadelect.core.queries.fitness import unfit_because
 from hadelect.core.queries.leases import active_promise, leader_lives
 from hadelect.core.queries.peers import reached
@@ -732,15 +732,15 @@ def test_a_leader_known_by_rumour_only_falls_silent() -> None:
 
 
 def test_a_member_that_waits_for_its_own_tree_does_not_stand() -> None:
-    """Nor one that is ending: each is its own obstacle, in words."""
+    """Nor one that is ending: each is its own blocker, in words."""
     member = leader_of(rules_of(), B, C)
     member.wait(3000)
-    assert "supervisor" in obstacle(member.rules, member.state, member.now)
+    assert "supervisor" in blocker(member.rules, member.state, member.now)
     member.feed(SupervisorReady(hash_of("thawed")))
-    assert "not verified dead" in obstacle(member.rules, member.state, member.now)
+    assert "not verified dead" in blocker(member.rules, member.state, member.now)
     ending = Member(rules_of(B))
     ending.state = replace(ending.state, ending=True)
-    assert obstacle(ending.rules, ending.state, ending.now) == "shutting down"
+    assert blocker(ending.rules, ending.state, ending.now) == "shutting down"
 
 
 def test_patience_with_a_leader_that_is_proven_over_is_over() -> None:
@@ -757,7 +757,7 @@ def test_a_member_without_memory_that_hears_nobody_does_not_stand() -> None:
     member = Member(rules_of(A), found=None)
     member.wait(20_000)
     assert member.role() is Role.PASSIVE
-    assert "learned" in obstacle(member.rules, member.state, member.now)
+    assert "learned" in blocker(member.rules, member.state, member.now)
     assert member.hear(B, AliveAck(Term(64), Millis(1), Millis(3000), peer_state())) == ()
 
 
@@ -806,7 +806,7 @@ def test_a_member_that_is_mute_for_longer_looks_again_at_that_instant() -> None:
     """An earlier life promised silence to it knows not whom, for a lease longer than ours."""
     member = Member(rules_of(A), found=Record(clean=True, embargo_until=Millis(9111)))
     member.wait(9110)
-    assert "does not count yet" in obstacle(member.rules, member.state, member.now)
+    assert "does not count yet" in blocker(member.rules, member.state, member.now)
     assert member.role() is Role.PASSIVE
     member.wait(1)
     assert member.role() is Role.ELECTION
@@ -831,7 +831,7 @@ def test_mode_none_the_end_of_a_leadership_is_no_reason_to_stand_for_who_was_fro
         else:
             member.late(8000 - member.now)
             member.hear(A, resigned)
-        assert C in obstacle(member.rules, member.state, member.now)
+        assert C in blocker(member.rules, member.state, member.now)
         member.wait(2900)
         assert member.role() is Role.PASSIVE
         member.wait(700)
@@ -845,7 +845,7 @@ def test_mode_none_a_member_stopped_right_after_its_start_has_heard_nobody() -> 
     member.late(15_000)
     member.wait(1900)
     assert member.role() is Role.PASSIVE
-    assert "just started" in obstacle(member.rules, member.state, member.now)
+    assert "just started" in blocker(member.rules, member.state, member.now)
     member.wait(3000)
     assert member.role() is Role.ELECTION
 

@@ -295,7 +295,7 @@ def test_a_candidate_in_mode_none_needs_all_it_hears() -> None:
 
 
 def test_enough_grants_hold_nothing_back() -> None:
-    """Only an objection keeps the round open: the grants are no hindrance."""
+    """Only an objection keeps the round open: the grants are no blocker."""
     member = Member(rules_of(B))
     member.hear(A, Report(peer_state()))
     member.hear(C, Report(peer_state()))

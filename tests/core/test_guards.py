@@ -9,7 +9,7 @@ from hadelect.core.events import DeathNotice, Shutdown
 from hadelect.core.frozen import replace
 from hadelect.core.member import boot
 from hadelect.core.messages import AliveAck, DeathProof, Resign
-from hadelect.core.queries.blockers import obstacle
+from hadelect.core.queries.blockers import blocker
 from hadelect.core.state import Promise
 from hadelect.core.vocabulary import Millis, Role, Term
 from tests.core.member import (
@@ -86,8 +86,8 @@ def test_who_promised_silence_does_not_stand() -> None:
     """Not even where patience is over."""
     member = Member(rules_of(C))
     state = replace(member.state, embargo_until=Millis(0), patience_until=Millis(0))
-    assert obstacle(member.rules, state, Millis(100)) == ""
+    assert blocker(member.rules, state, Millis(100)) == ""
     promised = replace(state, promise=Promise(Term(64), A, Millis(101)))
-    assert "votes for no other member" in obstacle(member.rules, promised, Millis(100))
-    assert obstacle(member.rules, promised, Millis(101)) == ""
+    assert "votes for no other member" in blocker(member.rules, promised, Millis(100))
+    assert blocker(member.rules, promised, Millis(101)) == ""
     assert member.role() is Role.PASSIVE

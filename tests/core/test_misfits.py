@@ -8,7 +8,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.messages import Hello, PreVote, PreVoteReply, Report
 from hadelect.core.queries.misfits import may_stay, might_lead, role_to_tell
 from hadelect.core.texts.explain import explain
-from hadelect.core.texts.sentences import Topic, hindrance
+from hadelect.core.texts.sentences import Topic, blocking_reason
 from hadelect.core.vocabulary import (
     Arbitration,
     ControlleeState,
@@ -102,7 +102,7 @@ def test_a_leader_explains_who_holds_failover_back() -> None:
     leader = leader_of(rules_of(A, NONE), B, C)
     leader.feed(misfit(C, NONE, Role.PASSIVE))
     told = explain(leader.rules, leader.state, leader.now)
-    assert hindrance(Topic.MISFIT, peer=C) in told
+    assert blocking_reason(Topic.MISFIT, peer=C) in told
 
 
 @pytest.mark.parametrize(

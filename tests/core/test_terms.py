@@ -14,7 +14,7 @@ from hadelect.core.messages import (
     Vote,
     VoteRequest,
 )
-from hadelect.core.queries.blockers import obstacle
+from hadelect.core.queries.blockers import blocker
 from hadelect.core.queries.terms import has_learned, known_term, next_own_term
 from hadelect.core.replication.versions import Replica, Version
 from hadelect.core.self_report import peer_state_of
@@ -138,7 +138,7 @@ def test_who_lost_its_record_learns_nothing_from_nonsense() -> None:
     member.hear(B, learned[0])
     member.hear(C, learned[1])
     assert not has_learned(member.rules, member.state, member.now)
-    assert "not yet learned" in obstacle(member.rules, member.state, Millis(LISTEN))
+    assert "not yet learned" in blocker(member.rules, member.state, Millis(LISTEN))
     member.hear(C, learned[0])
     assert has_learned(member.rules, member.state, member.now)
 
@@ -233,7 +233,7 @@ def test_where_no_term_is_left_a_member_says_so_and_does_not_stand() -> None:
     member = Member(rules_of(A), found=Record(term=MAX_TERM, vote=A, clean=True))
     member.wait(2 * LISTEN)
     assert member.role() is Role.PASSIVE
-    words = obstacle(member.rules, member.state, member.now)
+    words = blocker(member.rules, member.state, member.now)
     assert words.startswith(f"no term above {MAX_TERM} is left; stop all members, remove")
 
 

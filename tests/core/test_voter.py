@@ -20,7 +20,7 @@ from hadelect.core.messages import (
     VoteRequest,
     Withdraw,
 )
-from hadelect.core.queries.blockers import obstacle
+from hadelect.core.queries.blockers import blocker
 from hadelect.core.queries.peers import reached
 from hadelect.core.replication.versions import NO_MARK
 from hadelect.core.vocabulary import (
@@ -574,7 +574,7 @@ def test_mode_none_nobody_stands_before_it_has_heard_the_others() -> None:
     voter = Member(rules_of(C, Arbitration.NONE), found=found)
     voter.feed(DeathNotice(proof_of(A, 64)))
     assert voter.role() is Role.PASSIVE
-    assert B in obstacle(voter.rules, voter.state, voter.now)
+    assert B in blocker(voter.rules, voter.state, voter.now)
     for peer in (A, B):
         voter.hear(peer, Report(peer_state(fit=False)))
     voter.wait(600)

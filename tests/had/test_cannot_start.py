@@ -11,7 +11,7 @@ from hadelect.config.model import ActionSpec, ControlleeSpec, ExternalSpec
 from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.had import readiness
-from hadelect.startup.start_needs import start_obstacles
+from hadelect.startup.start_needs import unmet_start_needs
 from hadelect.status.takeover import failures_survived
 from tests.faults.pools import pool as pool_state
 from tests.had.members import addresses, config_of, led, pool_of, until
@@ -20,7 +20,7 @@ from tests.had.members import addresses, config_of, led, pool_of, until
 def test_what_a_start_needs(tmp_path):
     (me,) = addresses(1)
     config, gone = config_of(me, (me,), tmp_path), (str(tmp_path / "gone"),)
-    assert not list(start_obstacles(config))
+    assert not list(unmet_start_needs(config))
     hooks = ("HAD_PRE_START", "HAD_POST_STOP", "HAD_FENCE_COMMAND")
     other = ExternalSpec(gone, gone, ("true",), (), "", 1, 1, 1)
     broken = replace(
@@ -28,7 +28,7 @@ def test_what_a_start_needs(tmp_path):
         controllee=ControlleeSpec("X", gone, user="no such user", external=other),
         actions=tuple((name, ActionSpec(name, gone, 1)) for name in hooks),
     )
-    named = [text.split()[0].rstrip(":") for text in start_obstacles(broken)]
+    named = [text.split()[0].rstrip(":") for text in unmet_start_needs(broken)]
     assert named == ["X", "HAD_PRE_START", "HAD_FENCE_COMMAND", "X_START", "X_USER"]
 
 
@@ -70,7 +70,7 @@ def test_a_script_needs_its_interpreter(tmp_path, script, words):
     config = replace(
         config_of(me, (me,), tmp_path), controllee=ControlleeSpec("X", (str(program),))
     )
-    assert list(start_obstacles(config)) == [f"X: {program} {words}"] * bool(words)
+    assert list(unmet_start_needs(config)) == [f"X: {program} {words}"] * bool(words)
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can ask as another user")
@@ -79,12 +79,12 @@ def test_the_schedulers_user_must_be_allowed_to_run_it(tmp_path):
     program = shutil.copy("/bin/true", tmp_path)
     tmp_path.chmod(0o700)
 
-    def obstacles(path):
+    def unmet(path):
         spec = ControlleeSpec("X", (path,), user="nobody")
-        return list(start_obstacles(replace(config_of(me, (me,), tmp_path), controllee=spec)))
+        return list(unmet_start_needs(replace(config_of(me, (me,), tmp_path), controllee=spec)))
 
-    assert obstacles("/bin/true") == []
-    assert obstacles(program) == [f"X: the user nobody may not run {program}; see its permissions"]
+    assert unmet("/bin/true") == []
+    assert unmet(program) == [f"X: the user nobody may not run {program}; see its permissions"]
 
 
 @pytest.mark.full

@@ -53,7 +53,7 @@ async def test_shared_files_are_left_alone(tmp_path: Path, ours: str, theirs: st
             assert f"has files that {other} uses, too" in warnings(one)
         assert "give each head node a directory of its own" in standby.state.failures[0].because
         assert standby.store.held is None
-        assert not leader.daemon.setup.obstacle(replaces=True)
+        assert not leader.daemon.setup.why_unsafe(replaces=True)
 
 
 async def test_a_root_within_the_other_by_way_of_a_mount(tmp_path: Path) -> None:
@@ -85,7 +85,7 @@ async def test_it_is_remembered_until_it_is_disproved(tmp_path: Path) -> None:
     one.store.close()
     async with running(first) as one:
         assert one.state.setup == (SharesFiles((peer,)),)
-        assert one.daemon.setup.obstacle(replaces=True)
+        assert one.daemon.setup.why_unsafe(replaces=True)
         await one.daemon.setup.compare_files(peer, b"", None)  # An earlier release proves nothing.
         assert "uses, too" in warnings(one)
         async with running(replace(apart, state_dir=tmp_path)):
@@ -130,7 +130,7 @@ async def test_a_leader_goes_on_unless_the_mount_is_in_its_second_copy(tmp_path:
             assert not list((tmp_path / "server").iterdir())
 
 
-def test_an_obstacle_stops_all_that_replaces_the_live_files(tmp_path: Path) -> None:
+def test_an_unsafe_setup_stops_all_that_replaces_the_live_files(tmp_path: Path) -> None:
     """Also a version that was received before. A new leader can still mark its version."""
     source, target = Member(tmp_path / "a"), Member(tmp_path / "b")
     fill(source)
@@ -138,7 +138,7 @@ def test_an_obstacle_stops_all_that_replaces_the_live_files(tmp_path: Path) -> N
     replicate(source, target)
     store, held = target.store, target.store.held
     assert held is not None
-    store.obstacle = lambda replaces: "a mount" if replaces else ""
+    store.why_unsafe = lambda replaces: "a mount" if replaces else ""
     assert not store.catch_up()
     assert not target.spool.with_name(".spool.hadelect").exists()
     with pytest.raises(StoreError, match="a mount"):

@@ -57,8 +57,8 @@ def follow(file: Path, advised: list[Step]) -> None:
 @pytest.mark.parametrize("line", ["COLLECTOR_HOST = cm1", f"{BOTH}MASTER_HA_LIST = negotiator"])
 def test_activate_refuses_only_until_the_advice_is_followed(local: Path, line: str):
     local.write_text(line)
-    follow(local, NegotiatorRecipe().hindrances(POOL))
-    assert not NegotiatorRecipe().hindrances(POOL)
+    follow(local, NegotiatorRecipe().required_changes(POOL))
+    assert not NegotiatorRecipe().required_changes(POOL)
 
 
 def test_a_witness_is_told_its_own_files_and_prefixes(local: Path):
@@ -70,14 +70,14 @@ def test_a_witness_is_told_its_own_files_and_prefixes(local: Path):
 
 def test_a_collector_that_is_listed_by_address_is_not_added_by_name(local: Path):
     local.write_text("COLLECTOR_HOST = 10.77.0.1:9619, 10.77.0.2\n")
-    assert not NegotiatorRecipe().hindrances(POOL)
+    assert not NegotiatorRecipe().required_changes(POOL)
 
 
 def test_the_way_back_needs_hadelects_file_to_win(local: Path):
     local.write_text("DAEMON_LIST = MASTER, COLLECTOR\n")
-    follow(local, NegotiatorRecipe().hindrances_without_pool(POOL))
+    follow(local, NegotiatorRecipe().required_changes_without_pool(POOL))
     assert f"include ifexist : {local.parent}/config.d/99-hadelect.config" in local.read_text()
-    assert not NegotiatorRecipe().hindrances_without_pool(POOL)
+    assert not NegotiatorRecipe().required_changes_without_pool(POOL)
 
 
 def test_the_check_of_daemon_list_is_shown_only_by_its_advice(local: Path):
@@ -97,6 +97,6 @@ def test_htcondors_own_failover_of_a_schedd_is_named(local: Path):
     beside, access, _ = recipe.preparations(POOL)
     assert f"MASTER_HA_LIST of {local}" in beside.text
     assert lines_for(local, [access])
-    assert not recipe.hindrances(POOL)
-    follow(local, recipe.hindrances(same_queue))
-    assert not recipe.hindrances(same_queue)
+    assert not recipe.required_changes(POOL)
+    follow(local, recipe.required_changes(same_queue))
+    assert not recipe.required_changes(same_queue)

@@ -113,8 +113,8 @@ def test_slurm_conf_must_name_the_address(machine: Machine, home: Path, address,
     more = home / "more.conf"
     more.write_text(more.read_text().replace("127.0.0.1", HOST))
     recipe, pool = recipe_of(machine)
-    assert bool(recipe.hindrances(pool)) == is_advised
-    assert bool(recipe.hindrances_without_pool(pool)) != is_advised
+    assert bool(recipe.required_changes(pool)) == is_advised
+    assert bool(recipe.required_changes_without_pool(pool)) != is_advised
 
 
 def test_torque_needs_no_hooks_and_its_steps_name_each_head_node(machine: Machine, home: Path):
@@ -203,7 +203,7 @@ def test_htcondors_shared_port_primary_and_other_daemons(machine: Machine, home:
     assert config.replication.roots == (home / "Accountantnew.log",)
     recipe, pool = recipe_of(machine)
     assert "'DAEMON_LIST = MASTER, COLLECTOR, SCHEDD'" in recipe.takeover(pool)[0]
-    assert "LOCAL_CONFIG_DIR" in str(recipe.hindrances(pool))
+    assert "LOCAL_CONFIG_DIR" in str(recipe.required_changes(pool))
 
 
 def test_htcondors_port_and_configuration_are_kept(machine: Machine, home: Path):
@@ -213,7 +213,7 @@ def test_htcondors_port_and_configuration_are_kept(machine: Machine, home: Path)
     assert "COLLECTOR_HOST = 127.0.0.1:9619, 10.77.0.2:9619" in printed
     recipe, pool = recipe_of(machine)
     assert recipe.takeover(pool)[0].endswith(f" {home}/my.d/99-hadelect.config")
-    assert recipe.hindrances(pool)[0].commands == (
+    assert recipe.required_changes(pool)[0].commands == (
         "COLLECTOR_HOST = 127.0.0.1:9619, 10.77.0.2:9619",
     )
     given = load(machine.conf).controllee.environment
@@ -225,7 +225,7 @@ def test_a_new_central_manager_needs_the_pools_configuration(machine: Machine, h
         file.write(f"SPOOL = {home}/never/made\n")
     assert "copy /etc/condor from" in machine.init("--scheduler", "htcondor").stdout
     recipe, pool = recipe_of(machine)
-    assert "copy /etc/condor from" in str(recipe.hindrances(pool))
+    assert "copy /etc/condor from" in str(recipe.required_changes(pool))
 
 
 def test_the_schedd_gets_a_spool_of_its_own(machine: Machine, home: Path):

@@ -218,7 +218,7 @@ def test_a_second_cluster_does_not_get_the_options_of_the_first(slurm, tmp_path,
     monkeypatch.setenv("SLURM_CONF", str(slurm.conf))
     slurm.init()
     assert load(slurm.machine.conf).controllee.argv[1:] == ()
-    assert not slurm.ask("hindrances")
+    assert not slurm.ask("required_changes")
 
 
 # --- The way to the pool ---
@@ -242,13 +242,13 @@ def test_the_line_has_host_names(slurm: Slurm, monkeypatch, case: tuple[str, ...
     host, members, present, names = case
     monkeypatch.setattr(socket, "gethostname", lambda: host)
     slurm.write(present)
-    printed, steps = slurm.init(members), slurm.ask("hindrances")
+    printed, steps = slurm.init(members), slurm.ask("required_changes")
     lines = [f"SlurmctldHost={names}(10.0.0.100)", *TIMEOUTS.split()]
     assert pasted(steps) == lines == pasted(slurm.ask("clients"))
     assert lines[0] in printed
     assert "not known as a head node" not in printed
     slurm.obey(steps)
-    assert (slurm.ask("hindrances"), slurm.warnings()) == ([], [])
+    assert (slurm.ask("required_changes"), slurm.warnings()) == ([], [])
     assert pasted(slurm.ask("clients")) == lines
 
 
@@ -267,7 +267,7 @@ def test_the_line_has_host_names(slurm: Slurm, monkeypatch, case: tuple[str, ...
 def test_what_works_is_not_refused(slurm: Slurm, text: str):
     slurm.write(text)
     assert "MessageTimeout=30" in slurm.init()
-    assert (slurm.ask("hindrances"), slurm.warnings()) == ([], [])
+    assert (slurm.ask("required_changes"), slurm.warnings()) == ([], [])
 
 
 @pytest.mark.parametrize(
@@ -291,10 +291,10 @@ def test_a_line_in_the_way_is_named_with_its_place(slurm: Slurm, line: str, inst
     assert (
         named in slurm.machine.run("check", "config", "--config", slurm.machine.conf, code=1).stdout
     )
-    steps = slurm.ask("hindrances")
+    steps = slurm.ask("required_changes")
     assert pasted(steps) == instead
     slurm.obey(steps)
-    assert (slurm.ask("hindrances"), slurm.warnings()) == ([], [])
+    assert (slurm.ask("required_changes"), slurm.warnings()) == ([], [])
 
 
 @pytest.mark.parametrize(
@@ -319,7 +319,7 @@ def test_advice_refuses_nothing_and_is_no_warning(slurm: Slurm, line: str, words
     assert words in slurm.init()
     (advice,) = advice_on(load(slurm.machine.conf))
     assert words in advice
-    assert (slurm.ask("hindrances"), slurm.warnings()) == ([], [])
+    assert (slurm.ask("required_changes"), slurm.warnings()) == ([], [])
 
 
 @pytest.mark.parametrize(
@@ -329,7 +329,7 @@ def test_advice_refuses_nothing_and_is_no_warning(slurm: Slurm, line: str, words
 def test_a_new_head_node_lacks_something(slurm: Slurm, line: str, words: str):
     slurm.write(f"{READY}\n{line}")
     slurm.init()
-    (step,) = slurm.ask("hindrances")
+    (step,) = slurm.ask("required_changes")
     assert words in step.text
 
 
@@ -339,7 +339,7 @@ def test_each_line_goes_into_the_file_that_sets_it(slurm: Slurm):
     times.write_text("MessageTimeout=10\n")
     slurm.write("Include hosts.conf\nInclude times.conf")
     slurm.init()
-    steps = slurm.ask("hindrances")
+    steps = slurm.ask("required_changes")
     files = {re.findall(r"into (\S+)[.,]", step.text)[0]: step.commands for step in steps}
     assert files == {
         str(hosts): (MOVING,),
@@ -349,7 +349,7 @@ def test_each_line_goes_into_the_file_that_sets_it(slurm: Slurm):
     assert f"MessageTimeout=30 into {times}" in next(advice_on(load(slurm.machine.conf)))
     assert f"{hosts} and {times} and slurm.conf on" in slurm.ask("clients")[0].text
     hosts.write_text(f"{MOVING}\n")
-    assert slurm.ask("hindrances_without_pool")[0].text.startswith(f"In {hosts}, ")
+    assert slurm.ask("required_changes_without_pool")[0].text.startswith(f"In {hosts}, ")
 
 
 @pytest.mark.parametrize("question", ["clients", "clients_without_pool"])
@@ -437,17 +437,17 @@ def test_the_printed_steps_move_the_state(slurm: Slurm, tmp_path: Path, monkeypa
 def test_the_way_back(slurm: Slurm, text: str, state_is: str, is_hindered: bool):
     slurm.init(state_is=state_is)
     slurm.write(text)
-    steps = slurm.ask("hindrances_without_pool")
+    steps = slurm.ask("required_changes_without_pool")
     assert bool(steps) == is_hindered
     slurm.obey(steps)
-    assert not slurm.ask("hindrances_without_pool")
+    assert not slurm.ask("required_changes_without_pool")
     lines = pasted(slurm.ask("clients_without_pool"))
     assert re.fullmatch(r"SlurmctldHost=cm1(\(cm1-ib\))?", lines[0])
 
 
 def test_the_way_back_names_the_address_of_this_member(slurm: Slurm):
     slurm.init("cm1-ib,cm2-ib")
-    assert pasted(slurm.ask("hindrances_without_pool")) == ["SlurmctldHost=cm1(cm1-ib)"]
+    assert pasted(slurm.ask("required_changes_without_pool")) == ["SlurmctldHost=cm1(cm1-ib)"]
 
 
 def test_the_way_back_reads_the_file_of_the_unit(slurm: Slurm):
@@ -458,8 +458,8 @@ def test_the_way_back_reads_the_file_of_the_unit(slurm: Slurm):
     slurm.write("SlurmctldHost=cm2\nSlurmctldHost=cm1")
     with slurm.machine.conf.open("a") as file:
         file.write(f"HAD_SERVICE_ADDRESS =\nSLURMCTLD_ARGS = -f {own}\n")
-    assert not slurm.ask("hindrances")
-    (step,) = slurm.ask("hindrances_without_pool")
+    assert not slurm.ask("required_changes")
+    (step,) = slurm.ask("required_changes_without_pool")
     assert f"({slurm.conf}, line 3)" in step.text
 
 

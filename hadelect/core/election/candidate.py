@@ -35,7 +35,7 @@ from hadelect.core.messages import (
     Vote,
     VoteRequest,
 )
-from hadelect.core.queries.blockers import obstacle
+from hadelect.core.queries.blockers import blocker
 from hadelect.core.queries.leases import active_promise, leader_lives
 from hadelect.core.queries.peers import reached
 from hadelect.core.queries.ranking import seniors_ahead, waits_for_embargoed_senior
@@ -88,7 +88,7 @@ def start_candidacy(rules: Rules, state: Draft) -> None:
     wanted = state.wanted
     assert wanted is not None
     cold = wanted.cause is Cause.COLD_START
-    if obstacle(rules, state, state.now) or (
+    if blocker(rules, state, state.now) or (
         cold and waits_for_embargoed_senior(rules, state, state.now)
     ):
         state.stand_at = next_check_at(rules, state)
@@ -187,7 +187,7 @@ def start_vote(rules: Rules, state: Draft) -> None:
     """
     candidacy = state.candidacy
     assert candidacy is not None
-    if because := obstacle(rules, state, state.now):
+    if because := blocker(rules, state, state.now):
         to_passive(rules, state, Cause.LOST_ELECTION, logged(Kind.MAY_NOT_STAND, obstacle=because))
         schedule(rules, state, candidacy, rules.round_ms)
         return
@@ -370,7 +370,7 @@ def give_up(rules: Rules, state: Draft, candidacy: Candidacy) -> None:
     After a pre-vote, the candidate simply asks again, because nobody was bound. After a vote, it
     frees its voters and tries again later.
     """
-    if candidacy.phase is Phase.PREVOTE and not obstacle(rules, state, state.now):
+    if candidacy.phase is Phase.PREVOTE and not blocker(rules, state, state.now):
         state.candidacy = replace(candidacy, insisted=min(candidacy.insisted + 1, DOUBLINGS))
         send_prevotes(rules, state)
         return

@@ -27,7 +27,7 @@ from hadelect.core.messages import (
     VoteRequest,
     Withdraw,
 )
-from hadelect.core.queries.blockers import obstacle
+from hadelect.core.queries.blockers import blocker
 from hadelect.core.queries.leases import active_promise, is_vote_embargoed, leader_lives
 from hadelect.core.queries.ranking import outranks, own_turn, turn_of
 from hadelect.core.queries.terms import credible
@@ -77,7 +77,7 @@ def may_object_to(rules: Rules, state: State, sender: Name) -> bool:
     """
     if state.objected or own_turn(rules, state) > turn_of(rules, state.peer(sender)):
         return False
-    return not obstacle(rules, state, state.now)
+    return not blocker(rules, state, state.now)
 
 
 def on_vote_request(rules: Rules, state: Draft, sender: Name, asked: VoteRequest) -> None:

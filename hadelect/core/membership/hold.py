@@ -40,7 +40,7 @@ from hadelect.core.membership.pool_config import (
     with_config,
 )
 from hadelect.core.messages import HoldsConfig, PeerState
-from hadelect.core.queries.blockers import obstacle
+from hadelect.core.queries.blockers import blocker
 from hadelect.core.queries.leases import leader_lives, may_still_run_ms
 from hadelect.core.queries.own_scheduler import is_idle
 from hadelect.core.queries.peers import reached, reaches
@@ -231,7 +231,7 @@ def refusal_without_leader(rules: Rules, state: State, hold: Hold, absent: tuple
         if not is_at_rest(peer_state, absent) or (peer_state and peer_state.config > config.id):
             return f"{name} may still follow a leader: ask again in some seconds"
     alone = with_config(rules, replace(config, now=replace(config.now, hold=hold)))
-    return obstacle(alone, state, state.now)
+    return blocker(alone, state, state.now)
 
 
 # --- A `disable` where no leader can be elected ---

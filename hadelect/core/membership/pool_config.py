@@ -476,8 +476,8 @@ def propose_lease(own: Rules, state: Draft, proposal: LeaseProposal) -> None:
 
 def may_begin_change(rules: Rules, state: State) -> bool:
     """Return whether this leader may begin a change of the agreed configuration now."""
-    hindrance = change_under_way(rules, state) or may_be_outdated(rules, state, rules.voters)
-    return not (hindrance or upgrade_refusal(state.peers))
+    why_not = change_under_way(rules, state) or may_be_outdated(rules, state, rules.voters)
+    return not (why_not or upgrade_refusal(state.peers))
 
 
 def on_proposed_lease(rules: Rules, state: Draft, proposed: ProposesLease) -> None:

@@ -24,7 +24,7 @@ from hadelect.core.texts.sentences import (
     Reason,
     Topic,
     because,
-    hindrance,
+    blocking_reason,
 )
 from hadelect.core.vocabulary import (
     LONGEST_LEASE_MS,
@@ -40,46 +40,46 @@ from hadelect.core.vocabulary import (
 
 
 def drained(why: str) -> Reason:
-    """Return the obstacle "this member is drained", with the operator's reason `why`."""
-    return hindrance(Topic.DRAINED, because=why or "an operator asked")
+    """Return the blocker "this member is drained", with the operator's reason `why`."""
+    return blocking_reason(Topic.DRAINED, because=why or "an operator asked")
 
 
-def obstacle(rules: Rules, state: State, now: Millis) -> str:
+def blocker(rules: Rules, state: State, now: Millis) -> str:
     """Return the gravest reason why this member may not become a candidate now."""
-    first = next(obstacles(rules, state, now), None)
+    first = next(blockers(rules, state, now), None)
     return because(first) if first else ""
 
 
-def obstacles(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
+def blockers(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
     """Yield all reasons why this member may not become a candidate now, the gravest first."""
     unfit = unfit_because(rules, state)
     if state.fitness.until is not None and best_successor(rules, state, now) is None:
         # A cooldown does not hold this member back if no other head node could lead.
         unfit = barred_because(rules, state) or waits_because(rules, state)
     if unfit:
-        yield hindrance(Topic.UNFIT, because=unfit, **cooldown_left(state, now))
+        yield blocking_reason(Topic.UNFIT, because=unfit, **cooldown_left(state, now))
     if is_drained(state):
         yield drained(state.record.drained_because)
     if state.ending:
-        yield hindrance(Topic.ENDING)
+        yield blocking_reason(Topic.ENDING)
     if state.controllee.state is not ControlleeState.STOPPED:
-        yield hindrance(Topic.OWN_TREE)
+        yield blocking_reason(Topic.OWN_TREE)
     if now < state.embargo_until:
-        yield hindrance(Topic.MUTE, left_seconds=seconds(state.embargo_until - now))
+        yield blocking_reason(Topic.MUTE, left_seconds=seconds(state.embargo_until - now))
     if state.role is not Role.ELECTION and state.durable < state.promise_serial:
-        yield hindrance(Topic.DISK_BEHIND)
+        yield blocking_reason(Topic.DISK_BEHIND)
     promise = active_promise(state, now)
     if promise and promise.leader != rules.me:
         left = seconds(promise.until - now)
         to, term = promise.leader, promise.term
-        yield hindrance(Topic.PROMISED, leader=to, term=term, left_seconds=left)
+        yield blocking_reason(Topic.PROMISED, leader=to, term=term, left_seconds=left)
     if not has_learned(rules, state, now):
-        yield hindrance(Topic.TERMS_UNKNOWN)
+        yield blocking_reason(Topic.TERMS_UNKNOWN)
     if next_own_term(rules, state, now) > MAX_TERM:
-        yield hindrance(Topic.TERMS_SPENT, term=known_term(state))
+        yield blocking_reason(Topic.TERMS_SPENT, term=known_term(state))
     if unheard := unheard_at_start(rules, state, now):
         left = seconds(asks_until(rules, state) - now)
-        yield hindrance(Topic.JUST_STARTED, unheard=unheard, left_seconds=left)
+        yield blocking_reason(Topic.JUST_STARTED, unheard=unheard, left_seconds=left)
 
 
 def cooldown_left(state: State, now: Millis) -> dict[str, float]:

@@ -9,7 +9,7 @@ move back to a primary that fails whenever it leads is delayed, too.
 #
 # 1. After a leader has handed over because of its own trouble, other head nodes are preferred for a
 #    cooldown. Each relapse doubles the cooldown.
-# 2. A member in its cooldown still leads if no other member can (queries/obstacles.py).
+# 2. A member in its cooldown still leads if no other member can (queries/blockers.py).
 # 3. A leader whose scheduler runs hands over ("makes way") only to a member that is ready. If both
 #    have made way before, the trouble is probably the same on both, and the scheduler stays where
 #    it is. A member that leads without trouble for half a cooldown has shown that its trouble is

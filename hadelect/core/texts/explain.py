@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from typing import assert_never
 
 from hadelect.core.messages import PeerState
-from hadelect.core.queries.blockers import drained, obstacles
+from hadelect.core.queries.blockers import blockers, drained
 from hadelect.core.queries.copies import copy_now, lag_in_words
 from hadelect.core.queries.fitness import unready_because
 from hadelect.core.queries.leases import leader_lives
@@ -28,7 +28,7 @@ from hadelect.core.texts.sentences import (
     Reason,
     Topic,
     because,
-    hindrance,
+    blocking_reason,
     reason,
     refused,
     stranger,
@@ -107,14 +107,14 @@ def details(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
         yield from leader_lines(rules, state, state.leading, now)
         yield from successor_lines(rules, state, now)
     elif rules.me not in rules.voters:  # Nothing else matters before it is added.
-        yield hindrance(Topic.UNFIT, because=stranger(rules.me))
+        yield blocking_reason(Topic.UNFIT, because=stranger(rules.me))
     elif rules.witness:
-        yield hindrance(Topic.WITNESS)
+        yield blocking_reason(Topic.WITNESS)
     else:
-        found = tuple(obstacles(rules, state, now))
+        found = tuple(blockers(rules, state, now))
         yield from (line for line in found if not is_promise_to_leader(state, line))
         if unready := unready_because(state):
-            yield hindrance(Topic.NOT_READY, because=unready)
+            yield blocking_reason(Topic.NOT_READY, because=unready)
         yield from waiting_lines(rules, state, now)
         yield from (line for line in found if is_promise_to_leader(state, line))
         yield from voters_lines(rules, state, now)
@@ -131,13 +131,13 @@ def two_leaders(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
         leaders.append(rules.me)
     if len(leaders) > 1:
         members = ", ".join(sorted(leaders))
-        yield hindrance(Topic.TWO_LEADERS, count=len(leaders), members=members)
+        yield blocking_reason(Topic.TWO_LEADERS, count=len(leaders), members=members)
 
 
 def misfits(rules: Rules, state: State) -> Iterator[Reason]:
     """Yield a line for each incompatible peer that prevents every failover."""
     for peer in blocking_misfits(rules, state):
-        yield hindrance(Topic.MISFIT, peer=peer.name)
+        yield blocking_reason(Topic.MISFIT, peer=peer.name)
 
 
 # --- The leader ---
@@ -146,10 +146,10 @@ def misfits(rules: Rules, state: State) -> Iterator[Reason]:
 def leader_lines(rules: Rules, state: State, leading: LeaderState, now: Millis) -> Iterator[Reason]:
     name = rules.identity.controllee
     if state.controllee.state is ControlleeState.STOP_FAILED:
-        yield hindrance(Topic.STOP_FAILED, name=name)
+        yield blocking_reason(Topic.STOP_FAILED, name=name)
     if state.leaving:
         successor = state.leaving.successor or "whoever is fit"
-        yield hindrance(Topic.LEAVING, successor=successor, because=state.leaving.because)
+        yield blocking_reason(Topic.LEAVING, successor=successor, because=state.leaving.because)
     controllee = state.controllee
     yield reason(
         Topic.CONTROLLEE,
@@ -159,7 +159,7 @@ def leader_lines(rules: Rules, state: State, leading: LeaderState, now: Millis) 
         restarts=controllee.restarts,
     )
     if is_idle(state):
-        yield hindrance(Topic.LEFT_ALONE, name=name)
+        yield blocking_reason(Topic.LEFT_ALONE, name=name)
     if state.restart_at is not None:
         yield reason(Topic.RESTARTS_AT, name=name, left_seconds=seconds(state.restart_at - now))
     if count := recent_ends(rules, state, now):
@@ -198,11 +198,11 @@ def successor_lines(rules: Rules, state: State, now: Millis) -> Iterator[Reason]
     up = electors_heard(rules, state, now) - (rules.me in rules.electorates[0])
     short = rules.counts_votes and up < rules.majority
     if successor is None or short:
-        yield hindrance(Topic.NO_SUCCESSOR)
+        yield blocking_reason(Topic.NO_SUCCESSOR)
     else:
         yield reason(Topic.SUCCESSOR, successor=successor)
     if short and rules.hold is None:  # After `pause` or `disable`, more voters would not help.
-        yield hindrance(
+        yield blocking_reason(
             Topic.SURVIVORS_MISSING,
             count=up,
             voters=len(rules.voters),
@@ -218,14 +218,14 @@ def waiting_lines(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
     stands = state.candidacy or state.wanted
     if stands and stands.silent and stands.fence_failures:
         silent = stands.silent.leader
-        yield hindrance(Topic.NOT_FENCED, leader=silent, failures=stands.fence_failures)
+        yield blocking_reason(Topic.NOT_FENCED, leader=silent, failures=stands.fence_failures)
     if state.role is Role.ELECTION and state.candidacy:
         yield from candidate_lines(rules, state, state.candidacy)
         return
     if state.leader is not None and leader_lives(state, now):
         left = seconds(state.patience_until - now)
         lease = seconds(max(state.lease_ms, rules.lease_ms))
-        yield hindrance(
+        yield blocking_reason(
             Topic.LEADER_LIVES, leader=state.leader, lease_seconds=lease, left_seconds=left
         )
         if (asking_ms := state.probed_at - (state.patience_until - rules.probing_ms)) >= 0:
@@ -244,23 +244,25 @@ def candidate_lines(rules: Rules, state: State, candidacy: Candidacy) -> Iterato
     match candidacy.phase:
         case Phase.FENCE:
             silent = candidacy.silent.leader if candidacy.silent else ""
-            yield hindrance(Topic.FENCES, leader=silent)
+            yield blocking_reason(Topic.FENCES, leader=silent)
             return
         case Phase.PREVOTE:
             yield reason(Topic.ASKS)
         case Phase.VOTE:
             yield reason(Topic.ASKS_FOR_VOTES, term=candidacy.term)
             if rules.me not in candidacy.grants:
-                yield hindrance(Topic.OWN_VOTE_UNWRITTEN)
+                yield blocking_reason(Topic.OWN_VOTE_UNWRITTEN)
         case _:
             assert_never(candidacy.phase)
     needed = rules.majority if rules.counts_votes else len(reached(rules, state, state.now)) + 1
     grants = [name for name in candidacy.grants if name in rules.electorates[0]]
-    make = hindrance if len(grants) < needed else reason
+    make = blocking_reason if len(grants) < needed else reason
     members = ", ".join(grants) or "nobody"
     yield make(Topic.GRANTS, count=len(grants), needed=needed, members=members)
     for peer, refusal in candidacy.refusals:
-        yield hindrance(Topic.REFUSAL, peer=peer, refusal=REFUSALS[refusal], code=refusal.value)
+        yield blocking_reason(
+            Topic.REFUSAL, peer=peer, refusal=REFUSALS[refusal], code=refusal.value
+        )
 
 
 def first_in_turn(rules: Rules, state: State, now: Millis) -> list[Name]:
@@ -288,7 +290,7 @@ def voters_lines(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
     count = electors_heard(rules, state, now)
     facts = {"count": count, "voters": len(rules.voters), "needed": rules.majority}
     if count < rules.majority:
-        yield hindrance(Topic.MAJORITY_MISSING, **facts)
+        yield blocking_reason(Topic.MAJORITY_MISSING, **facts)
     else:
         yield reason(Topic.MAJORITY, **facts)
 
@@ -296,7 +298,7 @@ def voters_lines(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
 def what_would_help(rules: Rules, state: State, now: Millis) -> Iterator[Reason]:
     over = [
         because(line)
-        for line in obstacles(rules, state, now)
+        for line in blockers(rules, state, now)
         if not is_promise_to_leader(state, line)
     ]
     if over:
@@ -305,12 +307,12 @@ def what_would_help(rules: Rules, state: State, now: Millis) -> Iterator[Reason]
         yield reason(Topic.WOULD_LEAD, leader=state.leader, member=rules.me)
 
 
-def is_promise_to_leader(state: State, obstacle: Reason) -> bool:
-    """Return whether `obstacle` is merely this member's promise to the present leader.
+def is_promise_to_leader(state: State, blocker: Reason) -> bool:
+    """Return whether `blocker` is merely this member's promise to the present leader.
 
     That needs no remedy, because the promise ends when the leader falls silent or resigns.
     """
-    return obstacle.topic is Topic.PROMISED and dict(obstacle.facts)["leader"] == state.leader
+    return blocker.topic is Topic.PROMISED and dict(blocker.facts)["leader"] == state.leader
 
 
 # --- The configuration's part ---
@@ -372,7 +374,9 @@ def fitness_lines(rules: Rules, state: State, peer: PeerView, now: Millis) -> It
     ours = state.leader if state.role is Role.LEADER or leader_lives(state, now) else None
     if peer_state.leader not in (None, ours, rules.me, peer.name):
         hears = str(peer_state.leader)
-        yield hindrance(Topic.PEER_HEARS_LEADER, peer=peer.name, leader=hears, term=peer_state.term)
+        yield blocking_reason(
+            Topic.PEER_HEARS_LEADER, peer=peer.name, leader=hears, term=peer_state.term
+        )
     why = could_not_lead(peer_state) if peer.name in rules.identity.members else ""
     if rules.hold and peer.name != rules.hold.holder and not peer_state.fit:
         return  # After `pause` or `disable`, every standby is unfit, so that is not worth a line.
@@ -412,7 +416,7 @@ def peer_details(rules: Rules, state: State, peer: PeerView, now: Millis) -> Ite
     for line in absence_lines(rules, peer, now):
         yield Reason(line.topic, line.facts, holds_back=True)
     if peer.name in rules.identity.witnesses:
-        yield hindrance(Topic.WITNESS)
+        yield blocking_reason(Topic.WITNESS)
     for line in fitness_lines(rules, state, peer, now):
         yield Reason(line.topic, line.facts, holds_back=True)
     if state.leader not in (None, peer.name) and (
@@ -443,11 +447,11 @@ def state_lines(rules: Rules, state: State) -> Iterator[Reason]:
         )
     for name in reached(rules, state, state.now):
         if because := start_gate.no_link(rules, state, name):
-            yield hindrance(Topic.PEER_STATE_NO_LINK, peer=name, because=because)
+            yield blocking_reason(Topic.PEER_STATE_NO_LINK, peer=name, because=because)
     for peer, copy in start_gate.replicas(rules, state):
         if start_gate.too_old(rules, state, copy):
             behind = start_gate.age(copy)
-            yield hindrance(Topic.PEER_STATE_BEHIND, peer=peer.name, behind=behind)
+            yield blocking_reason(Topic.PEER_STATE_BEHIND, peer=peer.name, behind=behind)
 
 
 def leader_state_lines(rules: Rules, state: State, mine: Replica) -> Iterator[Reason]:
@@ -458,11 +462,11 @@ def leader_state_lines(rules: Rules, state: State, mine: Replica) -> Iterator[Re
     """
     run = state.gate.run
     if run is not None and run.action is ActionKind.FLUSH_STATE:
-        yield hindrance(Topic.STATE_FLUSHED, to=run.new or "another head node")
+        yield blocking_reason(Topic.STATE_FLUSHED, to=run.new or "another head node")
     elif run is not None or state.gate.awaits_mark:
         why = state.gate.because or start_gate.waits_for(rules, state, mine)
-        yield hindrance(Topic.STATE_AWAITED, name=rules.identity.controllee, because=why)
+        yield blocking_reason(Topic.STATE_AWAITED, name=rules.identity.controllee, because=why)
     if mine.problem:
-        yield hindrance(Topic.STATE_PROBLEM, because=mine.problem)
+        yield blocking_reason(Topic.STATE_PROBLEM, because=mine.problem)
     if mine.hindrance:
-        yield hindrance(Topic.STATE_HINDRANCE, because=mine.hindrance)
+        yield blocking_reason(Topic.STATE_HINDRANCE, because=mine.hindrance)

@@ -102,7 +102,7 @@ class Topic(Enum):
     STARTING = "starting"
     HEARSAY = "hearsay"  # The member did not answer: this is what another member knows of it.
     NEVER_HEARD = "never_heard"
-    # Why the member is no candidate (`queries.obstacles`).
+    # Why the member is no candidate (`queries.blockers`).
     UNFIT = "unfit"
     DRAINED = "drained"
     ENDING = "ending"
@@ -192,7 +192,7 @@ def reason(topic: Topic, **facts: Fact) -> Reason:
     return Reason(topic, tuple(facts.items()))
 
 
-def hindrance(topic: Topic, **facts: Fact) -> Reason:
+def blocking_reason(topic: Topic, **facts: Fact) -> Reason:
     """Return a line for `hadelect explain` that says what prevents leading or a failover."""
     return Reason(topic, tuple(facts.items()), holds_back=True)
 

@@ -300,7 +300,7 @@ class Daemon:
         ours = local_member_of(prepared)
         self.book = AddressBook(addresses_of(self.config), Resolver(lookup), lambda: None)
         self.setup = SetupWatch(self._setup_deps(process))
-        self.store.obstacle = self._obstacle
+        self.store.why_unsafe = self._why_unsafe
         self.peers = Peers(ours, self.book, self, self.setup)
         deps = self._transfer_deps()
         self.downloads = Downloads(ours, self.peers, deps)
@@ -347,8 +347,8 @@ class Daemon:
         # A write after the comparison must be noticed, so the watches come first.
         self._watching.add_done_callback(lambda _: self.view.before_stop(begin))
 
-    def _obstacle(self, replaces: bool) -> str:
-        return self.setup.obstacle(replaces) or self.view.obstacle(replaces)
+    def _why_unsafe(self, replaces: bool) -> str:
+        return self.setup.why_unsafe(replaces) or self.view.why_unsafe(replaces)
 
     def _on_had_event(self, event: Event) -> None:
         self.view.on_had_event()

@@ -92,7 +92,7 @@ class SetupWatch:
 
     # --- For the store, in its thread ---
 
-    def obstacle(self, replaces: bool) -> str:
+    def why_unsafe(self, replaces: bool) -> str:
         """Return why a faulty set-up makes it unsafe for the store to write now, or "".
 
         `replaces` means that the store is about to replace the live files, not to take a version.

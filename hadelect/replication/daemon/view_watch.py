@@ -219,10 +219,10 @@ class ViewWatch:
 
     # --- The saved copy ---
 
-    def obstacle(self, replaces: bool) -> str:
+    def why_unsafe(self, replaces: bool) -> str:
         """Return why the store must not overwrite the shadow now, or "" if it may.
 
-        `replaces` is as in `SetupWatch.obstacle`. This is called in the store's thread.
+        `replaces` is as in `SetupWatch.why_unsafe`. This is called in the store's thread.
         """
         if any(file.is_second_copy for file in self._unsaved):
             return "the second copy of STATE_FILE has writes of the scheduler that are not saved"

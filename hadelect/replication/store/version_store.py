@@ -245,7 +245,7 @@ class Store:
     # Returns why nothing may be written now, with the path and the remedy, or "" if nothing is in
     # the way. Its argument is True for work that serves to replace the live files, and False for
     # work that takes a version of them.
-    obstacle: Callable[[bool], str]
+    why_unsafe: Callable[[bool], str]
 
     @classmethod
     def open(cls, directory: Path, roots: Sequence[Path], options: Options) -> Self:
@@ -270,7 +270,7 @@ class Store:
         self.warnings = ()
         self._parts, self._lock, self._options = parts, lock, options
         self.keep = options.keep
-        self.obstacle = lambda _: ""
+        self.why_unsafe = lambda _: ""
         self.provenance_file = ProvenanceFile(directory, parts.roots)
         self._copies = parts.copies
         self._saver = Saver(parts)
@@ -364,7 +364,7 @@ class Store:
 
     def _is_shadow_in_the_way(self) -> bool:
         is_in_the_way = self._incoming is None and self._parts.room.is_shadow_in_the_way()
-        return is_in_the_way and self.is_in_use() and not self.obstacle(True)
+        return is_in_the_way and self.is_in_use() and not self.why_unsafe(True)
 
     def _is_held_version_expendable(self) -> bool:
         """Return whether a snapshot would replace the held version without saving a copy of it.
@@ -391,8 +391,8 @@ class Store:
         self._parts.room.give_up_shadow()
         self._read_held()
 
-    def _refuse_obstacle(self, *, replaces: bool) -> None:
-        if because := self.obstacle(replaces):
+    def _refuse_if_unsafe(self, *, replaces: bool) -> None:
+        if because := self.why_unsafe(replaces):
             raise StoreError(because)
 
     def _read_held(self) -> None:
@@ -486,7 +486,7 @@ class Store:
 
         Raises UnstableError if the files change faster than they can be read.
         """
-        self._refuse_obstacle(replaces=False)
+        self._refuse_if_unsafe(replaces=False)
         self._end_unfinished_work()
         with (
             store_errors("STATE_FILE or its second copy"),
@@ -596,7 +596,7 @@ class Store:
         is_lost = self._lost == self._parts.catalog.live_number
         if not behind or is_lost or self._parts.room.is_shadow_stopped:
             return False
-        if self.obstacle(True):  # This raises no error, because a new leader's mark() must go on.
+        if self.why_unsafe(True):  # This raises no error, because a new leader's mark() must go on.
             return False
         more = False
         try:
@@ -674,7 +674,7 @@ class Store:
         Raises GoneError if `base` is not stored here. Raises Refused if the version is older than
         the held version or has no digest.
         """
-        self._refuse_obstacle(replaces=True)
+        self._refuse_if_unsafe(replaces=True)
         self._end_unfinished_work()
         held = self.held.version if self.held is not None else None
         # Compare versions and not lineages, because an earlier release may have stored the held
@@ -707,7 +707,7 @@ class Store:
 
         Raises LockedError if a scheduler runs. The call can then be repeated later.
         """
-        self._refuse_obstacle(replaces=True)
+        self._refuse_if_unsafe(replaces=True)
         self._end_unfinished_work()
         self._doubt_received()
         if lineage not in {self.received, self.held}:
@@ -796,7 +796,7 @@ class Store:
         is raised, unless `unsaved` is true. Raises GoneError if content of `source` is lost, and
         LockedError if a scheduler runs.
         """
-        self._refuse_obstacle(replaces=True)
+        self._refuse_if_unsafe(replaces=True)
         self._end_unfinished_work()
         parts = self._parts
         wanted = self.saved_copy(source) if isinstance(source, str) else parts.catalog.need(source)
@@ -822,7 +822,7 @@ class Store:
         Raises EmptyStateError if all files are empty, LockedError if a scheduler runs, and
         UnstableError if the files keep changing.
         """
-        self._refuse_obstacle(replaces=False)
+        self._refuse_if_unsafe(replaces=False)
         self._end_unfinished_work()
         with (
             store_errors("STATE_FILE or its second copy"),

@@ -113,7 +113,7 @@ class CondorRecipe(Recipe):
         is_later = source.parent == ours.parent and source.name > name
         return is_later or source in map(Path, self._list("LOCAL_CONFIG_FILE"))
 
-    def hindrances(self, pool: Pool) -> list[Step]:
+    def required_changes(self, pool: Pool) -> list[Step]:
         if self._list("LOCAL_CONFIG_DIR"):
             return []
         source = self._definition("LOCAL_CONFIG_DIR").source or self._tools.first_file()
@@ -182,7 +182,7 @@ NEGOTIATOR_ARGS = -f
         check = (f"condor_config_val -verbose {names}", "condor_reconfig")
         return [*steps, Step(text, check)] if steps else []
 
-    def hindrances(self, pool: Pool) -> list[Step]:
+    def required_changes(self, pool: Pool) -> list[Step]:
         collectors = self._on_every_machine(self._collector_line(pool))
         return [*self._central_manager(pool), *self._own_failover(), *collectors]
 
@@ -217,7 +217,7 @@ NEGOTIATOR_ARGS = -f
         HTCondor makes that directory at its first start.
         """
         if not pool.replicates or pool.state[0].parent.is_dir():
-            return super().hindrances(pool)
+            return super().required_changes(pool)
         text = (
             "HTCondor has never run on this machine. It needs the pool's CONDOR_HOST, key and"
             " token: copy /etc/condor from the present central manager. Then type the following,"
@@ -225,7 +225,7 @@ NEGOTIATOR_ARGS = -f
         )
         show = "condor_config_val -verbose DAEMON_LIST"
         start = (self._install_command(FOR_THE_MASTER), show, "systemctl enable --now condor")
-        return [*super().hindrances(pool), Step(text, start)]
+        return [*super().required_changes(pool), Step(text, start)]
 
     def clients(self, pool: Pool) -> list[Step]:
         text = "Check that every machine of HTCondor's pool knows all central managers:"
@@ -254,7 +254,7 @@ NEGOTIATOR_ARGS = -f
             Step(restart, ("condor_restart -schedd",)),
         ]
 
-    def hindrances_without_pool(self, pool: Pool) -> list[Step]:
+    def required_changes_without_pool(self, pool: Pool) -> list[Step]:
         line = self._definition("DAEMON_LIST", "MASTER")
         return [] if line.among("NEGOTIATOR") else self._read_ours_last(line)
 
@@ -392,12 +392,12 @@ SCHEDD_STOP_TIMEOUT = 120
             f" and UDP. Also let the execute nodes reach {shadows}, because each running job"
             " transfers its files through one of them."
         )
-        others = self.hindrances(pool) or self._beside_own_failover()
+        others = self.required_changes(pool) or self._beside_own_failover()
         return [*others, *self._access_of_users(), Step(text)]
 
-    def hindrances(self, pool: Pool) -> list[Step]:
+    def required_changes(self, pool: Pool) -> list[Step]:
         """Refuse the queue and the name of a schedd that condor_master fails over."""
-        steps, line = super().hindrances(pool), self._definition("MASTER_HA_LIST", "MASTER")
+        steps, line = super().required_changes(pool), self._definition("MASTER_HA_LIST", "MASTER")
         if not line.among("SCHEDD"):
             return steps
         is_same_queue = Path(self._settings["SPOOL"]).resolve() in map(Path.resolve, pool.state)

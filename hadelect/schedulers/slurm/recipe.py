@@ -129,13 +129,13 @@ SLURMCTLD_START_GRACE  = 120
     def preparations(self, pool: Pool) -> list[Step]:
         conf, ip = self._conf, _ip_of(pool)
         advice = [*conflicts.doubtful_settings(conf), *self._advice_on_unit_settings()]
-        steps = [*(Step(f"Advice: {text}.") for text in advice), *self.hindrances(pool)]
+        steps = [*(Step(f"Advice: {text}.") for text in advice), *self.required_changes(pool)]
         if ip is not None and self._names_the_pool(ip):
             steps += self._edit(self._missing_names(pool, ip))
         return steps
 
-    def hindrances(self, pool: Pool) -> list[Step]:
-        """A short MessageTimeout or UnkillableStepTimeout alone is no hindrance."""
+    def required_changes(self, pool: Pool) -> list[Step]:
+        """A short MessageTimeout or UnkillableStepTimeout alone requires no change."""
         conf, ip = self._conf, _ip_of(pool)
         steps = list(conflicts.missing_prerequisites(conf, self.environ))
         steps += conflicts.parse_errors(conf, self.program, self.environ, self.user)
@@ -275,7 +275,7 @@ SLURMCTLD_START_GRACE  = 120
                 return other
         return self._conf
 
-    def hindrances_without_pool(self, pool: Pool) -> list[Step]:
+    def required_changes_without_pool(self, pool: Pool) -> list[Step]:
         conf, ip = self._conf_without_pool(), _ip_of(pool)
         steps = []
         named = conf.values.get("slurmctldaddr")

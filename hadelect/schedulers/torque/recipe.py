@@ -102,7 +102,7 @@ PBS_SERVER_START_GRACE  = 120
             *self._server_name_of_heads(pool),
         ]
 
-    def hindrances(self, pool: Pool) -> list[Step]:
+    def required_changes(self, pool: Pool) -> list[Step]:
         """Check the file server_name, and that root at the service address may start jobs.
 
         The second point is checked only on the machine where pbs_server runs.
@@ -119,7 +119,7 @@ PBS_SERVER_START_GRACE  = 120
         text = "When hadelect runs pbs_server, tell the clients on every other machine:"
         return [Step(text, (self._name_servers(self._wanted_servers(pool)), RESTART_TRQAUTHD))]
 
-    def hindrances_without_pool(self, pool: Pool) -> list[Step]:
+    def required_changes_without_pool(self, pool: Pool) -> list[Step]:
         first = host_in(self._servers[0]) if self._servers else ""
         addresses = resolve_within_limit([first]).get(first, frozenset())
         moving = {str(pool.address.interface.ip)} if pool.address else set()
