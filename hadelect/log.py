@@ -107,7 +107,7 @@ class Sink(logging.Handler):
         """Make the written lines outlast a power cut, if they are worth that."""
 
 
-class Writer(threading.Thread):
+class LogWriter(threading.Thread):
     """A thread that writes the queued log lines to a sink, and closes the sink at the end.
 
     It is a daemon thread, so the process can exit even if the disk hangs. If a line cannot be
@@ -340,7 +340,7 @@ class Log:
     """
 
     def __init__(self, spec: LogSpec, member: str) -> None:
-        self._writer = Writer(opened(spec), self._recovered)
+        self._writer = LogWriter(opened(spec), self._recovered)
         self._logger = logging.Logger(member, logging.DEBUG)  # noqa: LOG001 - not shared
         # Not a logging level, because a logger that is not shared caches its first level.
         self._debug = spec.debug

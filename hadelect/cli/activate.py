@@ -39,7 +39,7 @@ from hadelect.pb.control_pb2 import (
     StatusReply,
     StatusRequest,
 )
-from hadelect.schedulers.recipe import Check, SetupError, Step
+from hadelect.schedulers.recipe import CheckCommand, Instruction, SetupError
 from hadelect.schedulers.unit_files import UnitFiles
 from hadelect.setup import dependents, steps
 from hadelect.setup.cutover import (
@@ -69,19 +69,19 @@ class Report:
     changed: bool = False
     stage: str = ""  # The value of the Stage that this member has afterwards.
     text: str = ""
-    steps: list[Step] = field(default_factory=list)  # What the administrator must still do.
+    steps: list[Instruction] = field(default_factory=list)  # What the administrator must still do.
     # Users' sessions that cannot follow the scheduler of this machine. None if they are not known.
     sessions: list[str] | None = field(default_factory=list)
 
 
-def _require_none(changes: Sequence[Step]) -> None:
+def _require_none(changes: Sequence[Instruction]) -> None:
     """Raise SetupError if the scheduler's own configuration still needs any `changes`."""
     if changes:
         first = "the scheduler's own configuration must be changed first."
         raise SetupError("\n".join([first, *_in_lines(changes)]))
 
 
-def _in_lines(changes: Sequence[Step]) -> Iterator[str]:
+def _in_lines(changes: Sequence[Instruction]) -> Iterator[str]:
     for step in changes:
         yield step.text
         yield from (f"    {line}" for line in step.commands)
@@ -213,9 +213,9 @@ def _say(text: str) -> None:
         print_line(text, err=True)
 
 
-def _warn(warnings: Iterable[Step]) -> None:
+def _warn(warnings: Iterable[Instruction]) -> None:
     for step in warnings:
-        for line in _in_lines([Step(f"warning: {step.text}", step.commands)]):
+        for line in _in_lines([Instruction(f"warning: {step.text}", step.commands)]):
             _say(line)
 
 
@@ -308,7 +308,7 @@ class ThisMachine:
             return
         move = f"with HAD_USE_PRIMARY, the scheduler moves to {primary.name} after the cut-over"
         if sessions.names == []:
-            _warn([Step(f"{move}, so change the clients at once")])
+            _warn([Instruction(f"{move}, so change the clients at once")])
             return
         raise SetupError(
             f"{move}, which breaks the sessions. Let them end first. Or write HAD_USE_PRIMARY ="
@@ -507,7 +507,9 @@ class ThisMachine:
         self.report.steps = [
             *rescue[:1],
             *own.recipe.clients_without_pool(own.pool),
-            Step("On every other machine of the pool, stop hadelect:", (f"{HADELECT} deactivate",)),
+            Instruction(
+                "On every other machine of the pool, stop hadelect:", (f"{HADELECT} deactivate",)
+            ),
             *steps.for_lost(sorted(survey.lost), "hadelect may start a scheduler"),
             *rescue[1:],
         ]
@@ -543,7 +545,7 @@ class ThisMachine:
         is_unclaimed = not any(one.home or one.runs_own_scheduler for one in voters)
         if is_unclaimed and survey.me.state_changed and (commands := self._own.handback()):
             how = "Only if the scheduler runs nowhere, and this machine has its state, start it:"
-            self.report.steps = [Step(how, tuple(commands))]
+            self.report.steps = [Instruction(how, tuple(commands))]
         text = f"hadelect is stopped on {self._me}"
         if not survey.me.is_witness and not survey.me.runs_own_scheduler:
             text += ". The scheduler's own start stays disabled here"
@@ -591,7 +593,7 @@ class ThisMachine:
             if not self.report.dry_run:
                 with _uninterrupted():
                     self._own.run([command])
-            elif not isinstance(command, Check):
+            elif not isinstance(command, CheckCommand):
                 _say(f"would run: {command}")
 
     def _do(self, what: str, act: Callable[[], None]) -> None:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from hadelect.cli.client import ask_here, ask_member, credentials_of
 from hadelect.cli.output import Failure
 from hadelect.config import values
-from hadelect.config.errors import Refused
+from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address, PoolView
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.pb.control_pb2 import StatusReply, StatusRequest
@@ -161,5 +161,5 @@ def _add(entries: list[Address], entry: Address) -> None:
 
 def _entries(names: Iterable[str]) -> Iterator[Address]:
     for name in names:
-        with contextlib.suppress(Refused):  # A field that is not set is empty.
+        with contextlib.suppress(InvalidValue):  # A field that is not set is empty.
             yield values.address(name)

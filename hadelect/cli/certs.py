@@ -33,7 +33,7 @@ from hadelect.core.texts import pool_name
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.net.tls import DAY, WARNED
 from hadelect.pb.control_pb2 import ReloadRequest
-from hadelect.schedulers.recipe import SetupError, Step
+from hadelect.schedulers.recipe import Instruction, SetupError
 from hadelect.setup.carried_file import CarriedFile, Purpose, read_carried_file
 from hadelect.setup.certificates import (
     DAYS,
@@ -388,7 +388,9 @@ def _tell_of_others(site: Site, census: Census, others: list[Machine]) -> None:
                 f" pool, do not carry its file; delete it and {site.layout.record_of(machine.host)}"
             )
     if hosts := [machine.host for machine in others]:
-        check = Step("See that every member uses its new certificate:", (f"{HADELECT} certs",))
+        check = Instruction(
+            "See that every member uses its new certificate:", (f"{HADELECT} certs",)
+        )
         print_steps([carry(site.layout, hosts, f"{HADELECT} certs install"), check])
 
 

@@ -25,7 +25,7 @@ from hadelect.config.shared_place import place_advice
 from hadelect.core.frozen import replace as changed
 from hadelect.core.texts.sentences import promise_in_words
 from hadelect.schedulers.table import advice_on
-from hadelect.startup.config_checks import CHECKS, Check, Refusal, Subject, findings
+from hadelect.startup.config_checks import CHECKS, ConfigCheck, Refusal, Subject, findings
 from hadelect.state_dir.membership import rules_of
 from hadelect.supervisor.linux import lacks
 from hadelect.system.text import printable
@@ -125,7 +125,7 @@ def config_command(source: ConfigSource, port: int | None, member: str | None, f
 
 
 def report_for(
-    source: ConfigSource, port: int | None = None, checks: Sequence[Check] = CHECKS
+    source: ConfigSource, port: int | None = None, checks: Sequence[ConfigCheck] = CHECKS
 ) -> ConfigReport:
     """Load and check the configuration. Errors are not raised, but become part of the report."""
     try:
@@ -157,7 +157,7 @@ def load_for_check(source: ConfigSource, port: int | None) -> Subject:
         return Subject(changed(config, warnings=(warning, *config.warnings)), is_here=False)
 
 
-def checked(subject: Subject, checks: Sequence[Check] = CHECKS) -> ConfigReport:
+def checked(subject: Subject, checks: Sequence[ConfigCheck] = CHECKS) -> ConfigReport:
     """Run `checks` on a loaded configuration. Raises OSError."""
     found = [(str(one.error), one.refusal) for one in findings(subject, checks)]
     errors = [(printable(text), refusal) for text, refusal in found if refusal is not None]

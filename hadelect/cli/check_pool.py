@@ -20,11 +20,11 @@ from hadelect.cli.targets import pool_of
 from hadelect.config.model import PoolView
 from hadelect.core.fault_names import FaultName
 from hadelect.core.queries.copies import lag_in_words
-from hadelect.faults.fault import Severity
+from hadelect.faults.fault import FaultSeverity
 from hadelect.faults.health import judge_pool
 from hadelect.faults.notices import notices_of, put_notices, warnings
 from hadelect.pb.control_pb2 import MemberStatus, Notice, StatusReply, StatusRequest
-from hadelect.schedulers.interface import Findings
+from hadelect.schedulers.interface import ClusterFindings
 from hadelect.schedulers.table import check_machines
 
 NOTABLE_LAG = 1.0  # A lag of this many seconds or more is shown.
@@ -87,14 +87,16 @@ async def _check(pool: PoolView, within: float) -> PoolReport:
     return report_of(merge_answers(answers), found if answers.replies else [], htcondor)
 
 
-def report_of(view: StatusReply, found: list[Notice], htcondor: Findings) -> PoolReport:
+def report_of(view: StatusReply, found: list[Notice], htcondor: ClusterFindings) -> PoolReport:
     """Add what this command has `found` itself to `view`, and judge the pool."""
     found = [*notices_of(view), *found]
     found += warnings(FaultName.HTCONDOR_MISCONFIGURED, htcondor.critical)
     put_notices(view, [*found, *warnings(FaultName.HTCONDOR_WARNING, htcondor.warnings)])
     health = judge_pool(view)
-    critical = [str(fault) for fault in health.all if fault.severity is Severity.CRITICAL]
-    milder = [str(one) for one in health.all if Severity.NOTE < one.severity < Severity.CRITICAL]
+    critical = [str(fault) for fault in health.all if fault.severity is FaultSeverity.CRITICAL]
+    milder = [
+        str(one) for one in health.all if FaultSeverity.NOTE < one.severity < FaultSeverity.CRITICAL
+    ]
     heads = [row for row in view.members if row.reachable and not row.witness]
     return PoolReport(
         status="critical" if critical else "warning" if milder else "ok",

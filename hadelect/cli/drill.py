@@ -27,7 +27,7 @@ from hadelect.cli.tables import Table
 from hadelect.cli.targets import pool_to_change
 from hadelect.config.model import PoolView
 from hadelect.core.texts.pool_name import HADELECT
-from hadelect.faults.health import Verdict, judge_pool
+from hadelect.faults.health import HealthCode, judge_pool
 from hadelect.faults.rows import RUNNING, is_held_back
 from hadelect.pb.control_pb2 import (
     CommandReply,
@@ -134,7 +134,7 @@ async def _healthy(pool: PoolView) -> StatusReply:
     member answers here.
     """
     began, is_told = boottime(), False
-    while (health := judge_pool(view := await _status(pool))).code is not Verdict.OK:
+    while (health := judge_pool(view := await _status(pool))).code is not HealthCode.OK:
         faults = "; ".join(health.faults or (health.line,))
         is_starting = any(row.mute or row.unready_because for row in view.members)
         if boottime() - began > (START_SECONDS if is_starting else SETTLE_SECONDS):

@@ -127,7 +127,7 @@ def reset(source: ConfigSource, port: int | None) -> None:
     from hadelect.config.errors import ConfigError  # noqa: PLC0415 - no start needs it
     from hadelect.config.load import load  # noqa: PLC0415 - no start needs it
     from hadelect.state_dir import membership  # noqa: PLC0415 - no start needs it
-    from hadelect.state_dir.record_file import StoreError  # noqa: PLC0415 - no start needs it
+    from hadelect.state_dir.record_file import StateDirError  # noqa: PLC0415 - no start needs it
 
     try:
         config = load(source.path, source.settings, port=port, member=source.member)
@@ -135,7 +135,7 @@ def reset(source: ConfigSource, port: int | None) -> None:
     except ConfigError as error:
         code = Exit.TEMPORARY if error.passing else Exit.CONFIG
         raise Failure("\n".join(error.lines), code) from error
-    except StoreError as error:
+    except StateDirError as error:
         from hadelect.startup.startup_checks import is_passing  # noqa: PLC0415 - It loads gRPC.
 
         raise Failure(str(error), Exit.TEMPORARY if is_passing(error) else Exit.CONFIG) from error

@@ -37,7 +37,7 @@ from hadelect.faults.rows import RUNNING
 from hadelect.history.history_file import FILE, Excerpt, for_anybody, for_operator
 from hadelect.history.history_file import entry_of as change_of
 from hadelect.history.leaders import Answers, in_order
-from hadelect.history.milestones import Milestone, Source, milestone_of
+from hadelect.history.milestones import MemberSource, Milestone, milestone_of
 from hadelect.pb.control_pb2 import HistoryReply, HistoryRequest, StatusReply, StatusRequest
 from hadelect.system.clock import seconds_of
 
@@ -177,7 +177,11 @@ async def _moves(pool: PoolView, sources: "Sequence[HistorySource]", since: str)
         return [
             one
             async for entry in source.new_entries(since)
-            if (one := milestone_of(entry, Source(source.name, time.time(), source.ahead or 0.0)))
+            if (
+                one := milestone_of(
+                    entry, MemberSource(source.name, time.time(), source.ahead or 0.0)
+                )
+            )
         ]
 
     now = time.time()  # A run that has no end in what we read has lasted at least until now.

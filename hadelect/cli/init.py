@@ -18,13 +18,13 @@ from hadelect.cli.options import ConfigSource, Setting, format_option
 from hadelect.cli.output import Exit, Failure, PluginStatus, print_line
 from hadelect.cli.pool_option import OPTION, follow_file
 from hadelect.config import service_address, values
-from hadelect.config.errors import Refused
+from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address, ServiceAddress
 from hadelect.config.places import conf_of
 from hadelect.config.replication import daemons_of
 from hadelect.config.values import Settings
 from hadelect.core.texts import pool_name
-from hadelect.schedulers.recipe import SetupError, Step
+from hadelect.schedulers.recipe import Instruction, SetupError
 from hadelect.schedulers.table import NAMES, recipe_named
 from hadelect.setup.carried_file import read_carried_file
 from hadelect.setup.conf import InitRequest, choose, require_as_meant, text_of
@@ -36,7 +36,7 @@ from hadelect.setup.pool import HAD_PORT, entry_of, has_port, settings_in
 from hadelect.startup.config_checks import INIT_CHECKS
 
 UNITS = "etc/systemd/system"
-CORRECT_FIRST = Step(
+CORRECT_FIRST = Instruction(
     "Do not start the pool yet. Correct the errors above and run `init` again, with --force if you"
     " change its options. It then prints the remaining steps."
 )
@@ -51,7 +51,7 @@ class Report:
     choices: list[str] = field(default_factory=list)
     files: dict[str, str] = field(default_factory=dict)
     check: ConfigReport | None = None
-    steps: list[Step] = field(default_factory=list)
+    steps: list[Instruction] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
 
 
@@ -332,7 +332,7 @@ def _require_different(members: tuple[Address, ...], witnesses: tuple[Address, .
 def _address(text: str) -> ServiceAddress | None:
     try:
         return service_address.parse(text) if text else None
-    except Refused as refused:
+    except InvalidValue as refused:
         raise SetupError(f"{text}: {refused}; {refused.remedy}") from refused
 
 
@@ -373,7 +373,7 @@ def _print(report: Report, form: str) -> None:
     print_steps(report.steps)
 
 
-def print_steps(steps: list[Step]) -> None:
+def print_steps(steps: list[Instruction]) -> None:
     for number, step in enumerate(steps, start=1):
         print_line(f"{number}. {step.text}")
         for command in step.commands:

@@ -47,7 +47,7 @@ from hadelect.cli.status import console
 from hadelect.cli.tables import Table
 from hadelect.cli.targets import entry_named, loaded, pool_of, pool_to_change
 from hadelect.config import values
-from hadelect.config.errors import Refused
+from hadelect.config.errors import InvalidValue
 from hadelect.config.load import load_lease
 from hadelect.config.model import Address, PoolView
 from hadelect.core.frozen import replace as changed
@@ -511,7 +511,7 @@ def _new_entry(given: str, now: PoolProposal) -> str:
 def _address(name: str) -> Address:
     try:
         return values.address(name)
-    except Refused as refused:
+    except InvalidValue as refused:
         text = f"{refused}; {refused.remedy}" if refused.remedy else str(refused)
         raise Failure(printable(text), Exit.REFUSED) from refused
 

@@ -29,7 +29,7 @@ from hadelect.faults.finder import faults_of
 from hadelect.faults.notices import hold_warning
 from hadelect.faults.rows import RUNNING
 from hadelect.history.history_file import Excerpt, entry_of
-from hadelect.history.milestones import Milestone, Source, milestone_of
+from hadelect.history.milestones import MemberSource, Milestone, milestone_of
 from hadelect.monitor import memory as remembering
 from hadelect.monitor.announcing import Announcement, NotSent, announce
 from hadelect.monitor.failures import (
@@ -191,7 +191,7 @@ class Reader(RemoteHistory):
         """
         ahead = self.ahead or 0.0
         doubt = abs(ahead - self.last.ahead) if self.last.ahead is not None else 0.0
-        source = Source(self.name, now, ahead, doubt if doubt >= NOTABLE_DOUBT else 0.0)
+        source = MemberSource(self.name, now, ahead, doubt if doubt >= NOTABLE_DOUBT else 0.0)
         for entry in map(entry_of, lines):
             event = milestone_of(entry, source) if entry else None
             # Old events come back if somebody restores the history file from a backup.

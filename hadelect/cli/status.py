@@ -40,9 +40,9 @@ from hadelect.config.values import address
 from hadelect.core.queries.copies import UNKNOWN_LAG_SECONDS
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import Topic, survives
-from hadelect.faults.fault import Severity
+from hadelect.faults.fault import FaultSeverity
 from hadelect.faults.finder import scheduler_state, scheduler_words
-from hadelect.faults.health import Health, TakesOver, Verdict, judge_pool, standbys
+from hadelect.faults.health import Health, HealthCode, TakesOver, judge_pool, standbys
 from hadelect.faults.rows import RUNNING, UNREACHABLE, leaders
 from hadelect.pb.control_pb2 import ExplainReply, ExplainRequest, MemberStatus, StatusReply
 from hadelect.status.explanation import explain_dict
@@ -260,10 +260,10 @@ _DISPENSABLE = ("PRIO", "TERM")
 PIPE_WIDTH = 100_000  # Lines in a pipe are not wrapped, so that grep finds them whole.
 
 _COLOURS = {
-    Verdict.OK: "green",
-    Verdict.DEGRADED: "yellow",
-    Verdict.NO_LEADER: "bold red",
-    Verdict.NO_ANSWER: "bold red",
+    HealthCode.OK: "green",
+    HealthCode.DEGRADED: "yellow",
+    HealthCode.NO_LEADER: "bold red",
+    HealthCode.NO_ANSWER: "bold red",
 }
 _ROLE_COLOURS = {
     "LEADER": "bold green",
@@ -310,9 +310,11 @@ def pool_table(view: StatusReply, health: Health, *, local: bool = True) -> Rend
     if view.service_address:
         parts.append(Text(f"service address: {view.service_address}, on the leader"))
     problems = [Text(line, style=colour) for line in health.fault_lines()]
-    problems += [Text(f"warning: {one}", style="yellow") for one in health.of(Severity.WARNING)]
-    problems += [Text(f"note: {one}") for one in health.of(Severity.NOTE)]
-    if health.code is not Verdict.OK:
+    problems += [
+        Text(f"warning: {one}", style="yellow") for one in health.of(FaultSeverity.WARNING)
+    ]
+    problems += [Text(f"note: {one}") for one in health.of(FaultSeverity.NOTE)]
+    if health.code is not HealthCode.OK:
         example = health.all[0].name
         problems.append(Text(f"For more on a fault, type its name: `{HADELECT} help {example}`"))
     return Group(*parts, Text(), *problems) if problems else Group(*parts)
@@ -464,7 +466,7 @@ def _copy(row: MemberStatus) -> Text:
 
 
 def _takes_over(row: MemberStatus, health: Health) -> Text:
-    if health.code is Verdict.NO_ANSWER:
+    if health.code is HealthCode.NO_ANSWER:
         return Text("-")
     answer, name = health.takeover(row)
     style = {TakesOver.NO: "red", TakesOver.LAST_RESORT: "yellow"}.get(answer, "")

@@ -10,7 +10,7 @@ from typing import Any, ParamSpec, TypeVar
 
 from hadelect.cli.options import ConfigSource
 from hadelect.cli.output import Exit, Failure, print_line
-from hadelect.config.errors import ConfigError, Refused
+from hadelect.config.errors import ConfigError, InvalidValue
 from hadelect.config.load import load_in_spite_of_errors, load_pool
 from hadelect.config.model import Address, PoolView
 from hadelect.config.own_entry import find, this_host
@@ -107,7 +107,7 @@ def own_entry_of(pool: PoolView) -> str:
     """Return the name of the only member that has an address of this machine, or else ""."""
     try:
         return find(pool.members + pool.witnesses, None, this_host()).name
-    except Refused:
+    except InvalidValue:
         return ""
 
 

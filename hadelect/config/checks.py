@@ -10,11 +10,11 @@ from collections import Counter
 from pathlib import Path
 
 from hadelect.config import commands, replication, service_address, values
-from hadelect.config.errors import Finding, Refused
+from hadelect.config.errors import Finding, InvalidValue
 from hadelect.config.model import Address, Config, survives
 from hadelect.config.own_entry import is_loopback
 from hadelect.config.parser import TRUE, Definition
-from hadelect.config.schema import Kind
+from hadelect.config.schema import ValueKind
 from hadelect.config.values import MOST_VOTERS, Settings, timing_written
 from hadelect.core.texts.pool_name import SUFFIX
 
@@ -296,12 +296,12 @@ def _check_comments(settings: Settings) -> None:
     """Warn about a `# comment` after a value, because the comment becomes part of the value."""
     for name, row in settings.variables:
         text = settings.text(name)
-        if row.kind is Kind.ARGUMENTS:
+        if row.kind is ValueKind.ARGUMENTS:
             found = any(word.startswith("#") for word in settings.arguments(name))
-        elif row.kind is Kind.ENVIRONMENT and text.startswith('"'):
+        elif row.kind is ValueKind.ENVIRONMENT and text.startswith('"'):
             continue  # Inside the quotes, a # is intended. After them, it is an error anyway.
         else:
-            found = row.kind in {Kind.TEXT, Kind.ENVIRONMENT} and values.has_comment(text)
+            found = row.kind in {ValueKind.TEXT, ValueKind.ENVIRONMENT} and values.has_comment(text)
         if found:
             message = "# and what follows are part of the value"
             settings.warn(name, message, values.COMMENT_REMEDY)
@@ -332,7 +332,7 @@ def _started_by_master(settings: Settings, variable: str, found: Definition) -> 
         ours.add(settings.controllee.upper())
     try:
         listed = values.entries(settings.macros.expand(found.text).upper())
-    except Refused:
+    except InvalidValue:
         return
     if named := [name for name in listed if name in ours]:
         text = f"{variable}: condor_master starts {' and '.join(named)} beside hadelect"
@@ -354,7 +354,7 @@ def _check_encoding(settings: Settings) -> None:
         elif row.private and re.search(r"[^\S \t\n]", found.text):
             text = "has a space that separates no words, such as a web page's"
             settings.warn(name, text, "type the spaces again")
-        elif row.kind is Kind.ARGUMENTS and re.search(
+        elif row.kind is ValueKind.ARGUMENTS and re.search(
             r"(^|[\s\"])[\u2010-\u2015\u2212]", found.text
         ):
             text = "an argument begins with a dash that is no minus, such as a web page's"

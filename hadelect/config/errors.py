@@ -70,7 +70,7 @@ class Finding:
         return printable(line)
 
 
-class Refused(ValueError):
+class InvalidValue(ValueError):
     """A variable has an invalid value."""
 
     def __init__(self, allowed: str, remedy: str = "") -> None:
@@ -79,7 +79,7 @@ class Refused(ValueError):
         self.remedy = remedy
 
 
-class Unresolved(Refused):
+class Unresolved(InvalidValue):
     """This host's entry in a list such as HAD_LIST cannot be found at the moment.
 
     A name does not resolve, or the host has no address yet. The configuration itself may be right.

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from hadelect.config import checks, commands, own_entry, parser, replication, values
-from hadelect.config.errors import ConfigError, Place, Refused, Unresolved
+from hadelect.config.errors import ConfigError, InvalidValue, Place, Unresolved
 from hadelect.config.model import (
     Address,
     Config,
@@ -284,7 +284,7 @@ def _own_entry(
     source = "HAD_MEMBER" if not member and wanted else "HAD_LIST"
     try:
         written = values.port_of(settings.text("HAD_ARGS"))
-    except Refused as refused:
+    except InvalidValue as refused:
         ports = {str(entry.port) for entry in listed}
         remedy = refused.remedy.replace("PORT", ports.pop() if len(ports) == 1 else "PORT")
         settings.error("HAD_ARGS", refused.allowed, remedy)
@@ -295,7 +295,7 @@ def _own_entry(
         if wanted:
             return _named(listed, wanted, port)
         return own_entry.find(listed, port or written, host)
-    except Refused as refused:
+    except InvalidValue as refused:
         settings.unresolved = isinstance(refused, Unresolved)
         elsewhere = written and any(own_entry.is_local(entry.host, host) for entry in listed)
         # If this host has an entry with another port, the host is a member and its configuration
@@ -309,10 +309,12 @@ def _named(listed: tuple[Address, ...], wanted: str, port: int | None) -> Addres
     for entry in listed:
         if entry.name.lower() == wanted.lower():
             if port is not None and port != entry.port:
-                raise Refused(f"{entry.name} has another port than -p {port}", "make the two agree")
+                raise InvalidValue(
+                    f"{entry.name} has another port than -p {port}", "make the two agree"
+                )
             return entry
     names = ", ".join(entry.name for entry in listed)
-    raise Refused(f"{wanted} is not among the members ({names})", "name one of them")
+    raise InvalidValue(f"{wanted} is not among the members ({names})", "name one of them")
 
 
 def _compose(settings: Settings, me: Address | None) -> Config:
@@ -429,7 +431,7 @@ def _lock_variables(macros: Macros, controllee: str) -> dict[str, tuple[str, Pla
             continue
         try:
             text = macros.expand(theirs.text).strip()
-        except Refused:
+        except InvalidValue:
             continue  # HTCondor's own tools report this mistake.
         if end == "LOCK_URL":
             text = f"{text.removeprefix('file:').rstrip('/')}/{controllee}.lock"

@@ -15,7 +15,7 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
-from hadelect.config.errors import Refused, Unresolved
+from hadelect.config.errors import InvalidValue, Unresolved
 from hadelect.config.model import Address
 from hadelect.config.values import is_literal
 from hadelect.core.frozen import frozen_struct
@@ -44,8 +44,8 @@ def this_host() -> Host:
 def find(entries: tuple[Address, ...], port: int | None, host: Host) -> Address:
     """Return the entry that has an address of this host and, if `port` is given, that port.
 
-    Raises Refused if no entry or several entries match, and Unresolved if a later attempt may find
-    the entry.
+    Raises InvalidValue if no entry or several entries match, and Unresolved if a later attempt may
+    find the entry.
     """
     silent: set[str] = set()
     asked = [entry for entry in entries if port is None or entry.port == port]
@@ -69,7 +69,7 @@ def find(entries: tuple[Address, ...], port: int | None, host: Host) -> Address:
         return ours[0]
     if not ours:
         raise _no_entry_error(asked, port, host, silent)
-    raise Refused(
+    raise InvalidValue(
         f"{' and '.join(entry.name for entry in ours)} could both be this member",
         "say which: HAD_ARGS = -p PORT, --member ENTRY or HAD_MEMBER = ENTRY",
     )
@@ -115,7 +115,7 @@ def same_member(
 
 def _no_entry_error(
     asked: list[Address], port: int | None, host: Host, silent: set[str]
-) -> Refused:
+) -> InvalidValue:
     """Return the error that no entry is this host's: Unresolved if a later attempt may succeed.
 
     `silent` has the host names that could not be resolved.
@@ -130,7 +130,7 @@ def _no_entry_error(
             f"correct the name, look after the name server, or {name_it}",
         )
     namesake = any(_short(entry.host) == _short(host.name) for entry in asked)
-    kind = Unresolved if host.waits or namesake else Refused
+    kind = Unresolved if host.waits or namesake else InvalidValue
     return kind(words, f"add this host's entry, or {name_it}")
 
 

@@ -15,7 +15,7 @@ from enum import Enum
 from pathlib import Path
 
 from hadelect.config import places, schema
-from hadelect.config.errors import ConfigError, Finding, Place, Refused
+from hadelect.config.errors import ConfigError, Finding, InvalidValue, Place
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.texts import pool_name
 from hadelect.system.text import printable
@@ -56,7 +56,7 @@ class Macros:
     _own: dict[str, Definition] = dataclasses.field(default_factory=dict)
 
     def define(self, name: str, text: str, place: Place) -> None:
-        """Store `name = text`. Raises Refused if the value grows beyond LONGEST_VALUE.
+        """Store `name = text`. Raises InvalidValue if the value grows beyond LONGEST_VALUE.
 
         If `text` refers to `name` itself, as in `A = $(A) x`, that reference is replaced at once by
         the previous value. The same applies to $(NAME) in a definition of HAD.NAME.
@@ -66,7 +66,7 @@ class Macros:
         if "$(" in text:
             text = self._replace_self_references(key, text)
         if len(text) > LONGEST_VALUE:
-            raise Refused(f"longer than {LONGEST_VALUE} characters", "shorten it")
+            raise InvalidValue(f"longer than {LONGEST_VALUE} characters", "shorten it")
         if key in schema.MOVED_BY:
             self.builtin |= schema.MOVED_BY[key]
         self._own[key] = Definition(name, text, place)
@@ -120,7 +120,7 @@ class Macros:
         return self.find(name) is not None or bool(self.default(name))
 
     def expand(self, text: str) -> str:
-        """Replace every $(NAME) and $ENV(NAME) in the text by its value. Raises Refused."""
+        """Replace every $(NAME) and $ENV(NAME) in the text by its value. Raises InvalidValue."""
         return (_Expansion(self).expand(text, ()) if "$" in text else text).strip()
 
     def undefined_in(self, text: str) -> tuple[str, ...]:
@@ -132,7 +132,7 @@ class Macros:
     def comment_in(self, text: str) -> Definition | None:
         """Return the first definition that the text uses and that has a `# comment`, or None.
 
-        Raises Refused if the text cannot be expanded.
+        Raises InvalidValue if the text cannot be expanded.
         """
         expansion = _Expansion(self)
         expansion.expand(text, ())
@@ -164,21 +164,27 @@ class _Expansion:
         result = "".join(out)
         self.length += len(result)
         if self.length > 16 * LONGEST_VALUE:
-            raise Refused("expands to more than can be meant", "look for $(NAME) used many times")
+            raise InvalidValue(
+                "expands to more than can be meant", "look for $(NAME) used many times"
+            )
         return result
 
     def _value(self, function: str, body: str, trail: tuple[str, ...]) -> str:
         self.steps += 1
         if self.steps > 5_000:
-            raise Refused("expands to more than can be meant", "look for $(NAME) used many times")
+            raise InvalidValue(
+                "expands to more than can be meant", "look for $(NAME) used many times"
+            )
         name, colon, default = body.partition(":")
         name = name.strip()
         if function == "ENV":
             return self._environment(name, self.expand(default, trail) if colon else None)
         if function:
-            raise Refused(f"${function}() is not understood", "write the value that it stands for")
+            raise InvalidValue(
+                f"${function}() is not understood", "write the value that it stands for"
+            )
         if not NAME.fullmatch(name):
-            raise Refused("$(…) names no variable", "write $(NAME) or $(NAME:default)")
+            raise InvalidValue("$(…) names no variable", "write $(NAME) or $(NAME:default)")
         return self._variable(name, default if colon else None, trail)
 
     def _environment(self, name: str, default: str | None) -> str:
@@ -186,7 +192,7 @@ class _Expansion:
             return self.macros.environ[name]
         if default is not None:
             return default
-        raise Refused(
+        raise InvalidValue(
             f"the environment has no {name}", f"set {name}, or write $ENV({name}:a default)"
         )
 
@@ -195,7 +201,7 @@ class _Expansion:
         if key == "dollar":
             return "$"
         if key in trail:
-            raise Refused(f"$({name}) leads back to itself", "break the loop")
+            raise InvalidValue(f"$({name}) leads back to itself", "break the loop")
         found = self.macros.find(name)
         if found is not None:
             self.used.append(found)
@@ -209,13 +215,13 @@ class _Expansion:
 
 
 def _closing(text: str, start: int) -> int:
-    """Return the index after the `)` that matches the `(` before `start`, or raise Refused."""
+    """Return the index after the `)` that matches the `(` before `start`, or raise InvalidValue."""
     depth = 1
     for index in range(start, len(text)):
         depth += {"(": 1, ")": -1}.get(text[index], 0)
         if depth == 0:
             return index + 1
-    raise Refused("a bracket of $( is not closed", "write $(NAME)")
+    raise InvalidValue("a bracket of $( is not closed", "write $(NAME)")
 
 
 # --- The lines of a file ---
@@ -372,7 +378,7 @@ class Language:
                     self._line(stack, line, place, depth)
                 elif _is_read(stack):
                     self.macros.define(match[1], match[2], place)
-            except Refused as refused:
+            except InvalidValue as refused:
                 message = f"{_short(line)}: {refused.allowed}"
                 public = f"{_public(line)}{refused.allowed}"
                 self.errors.append(Finding(place, message, refused.remedy, public))
@@ -383,13 +389,13 @@ class Language:
         self.errors += [Finding(block.place, "if without endif", "add endif") for block in stack]
 
     def _line(self, stack: list[_If], line: str, place: Place, depth: int) -> None:
-        """Carry out a line that is not a plain `NAME = value`. Raises Refused if it is invalid."""
+        """Carry out a line that is not a plain `NAME = value`. Raises InvalidValue."""
         if line[0] == ":" and (stack or _CONDITIONAL.match(line, 1)):
             line = line[1:].lstrip()  # The colon hides the line from old versions of HTCondor.
         if match := _BLOCK.fullmatch(line):  # The end of the block is missing.
-            raise Refused(f"there is no line @{match[2]}", "add it after the last line")
+            raise InvalidValue(f"there is no line @{match[2]}", "add it after the last line")
         if _MISSPELT.fullmatch(line):
-            raise Refused("is not understood", "write elif CONDITION")
+            raise InvalidValue("is not understood", "write elif CONDITION")
         if match := _CONDITIONAL.fullmatch(line):
             self._conditional(stack, match[1].lower(), match[2].strip(), place)
         elif _is_read(stack):
@@ -404,10 +410,10 @@ class Language:
             finding = Finding(place, f"{match[1].lower()}: {self.macros.expand(match[2])}")
             (self.errors if match[1].lower() == "error" else self.warnings).append(finding)
         elif _NO_INCLUDE.fullmatch(line) or self._is_wrong_include(line, place):
-            raise Refused("reads no file", "write include : FILE")
+            raise InvalidValue("reads no file", "write include : FILE")
         elif not self._definition(line, place) and not line.startswith("["):
             # HTCondor skips a line that begins with [, too.
-            raise Refused(
+            raise InvalidValue(
                 "this line is not understood",
                 "write NAME = value, or \\ at the end of the line above",
             )
@@ -447,12 +453,12 @@ class Language:
     def _use(self, category: str, templates: str, place: Place) -> None:
         """Carry out `use CATEGORY : TEMPLATES`, which defines a ready-made group of variables.
 
-        Only those variables of a template that hadelect reads are defined. Raises Refused for an
-        unknown category.
+        Only those variables of a template that hadelect reads are defined. Raises InvalidValue for
+        an unknown category.
         """
         if category.lower() not in schema.CATEGORIES:
             wanted = f"{category}:{templates}"
-            raise Refused(
+            raise InvalidValue(
                 "these templates are not understood",
                 f"write out what it sets (`condor_config_val use {wanted}` prints it)",
             )
@@ -479,22 +485,26 @@ class Language:
             self._refuse_command(place, f"include {' '.join(how)} : {target}")
             return
         if depth >= DEEPEST_INCLUDE:
-            raise Refused(
+            raise InvalidValue(
                 f"more than {DEEPEST_INCLUDE} files include each other", "look for a circle"
             )
         if not self.macros.expand(target):
-            raise Refused("names no file", "write include : FILE")
+            raise InvalidValue("names no file", "write include : FILE")
         path = self._path(target, place)
         try:
             self.htcondors.add(str(path))
             self.read(path, depth + 1)
         except FileNotFoundError as error:
             if not optional:
-                raise Refused(f"{path} does not exist", "or say include ifexist : FILE") from error
+                raise InvalidValue(
+                    f"{path} does not exist", "or say include ifexist : FILE"
+                ) from error
         except (OSError, ValueError) as error:
-            if isinstance(error, Refused):
+            if isinstance(error, InvalidValue):
                 raise
-            raise Refused(f"{path} cannot be read ({_reason(error)})", "mend the file") from error
+            raise InvalidValue(
+                f"{path} cannot be read ({_reason(error)})", "mend the file"
+            ) from error
 
     def _path(self, name: str, place: Place) -> Path:
         return Path(place.source).parent / self.macros.expand(name)
@@ -502,12 +512,12 @@ class Language:
     def _refuse_command(self, place: Place, line: str) -> None:
         """Report an `include` line that would run a command, which hadelect never does.
 
-        This raises Refused. In HTCondor's local files it only adds a warning, because such a line
-        usually concerns other daemons.
+        This raises InvalidValue. In HTCondor's local files it only adds a warning, because such a
+        line usually concerns other daemons.
         """
         remedy = "write the command's output to a file and include that"
         if not self._follows:
-            raise Refused("commands are not run", remedy)
+            raise InvalidValue("commands are not run", remedy)
         text = "commands are not run"
         self.warnings.append(Finding(place, f"{_short(line)}: {text}", remedy, f"include: {text}"))
 
@@ -539,7 +549,7 @@ class Language:
         found = self.macros.find(name)
         try:
             text = self.macros.expand(found.text) if found else ""
-        except Refused as refused:
+        except InvalidValue as refused:
             assert found is not None
             message = f"{name} = {found.text}: {refused.allowed}"
             self._warn_once(Finding(found.place, message, refused.remedy))
@@ -605,27 +615,27 @@ class Language:
         rest = COMMENT.split(rest, maxsplit=1)[0].strip()
         if word == "if":
             if len(stack) >= DEEPEST_IF:
-                raise Refused(f"more than {DEEPEST_IF} ifs within each other", "add endif")
+                raise InvalidValue(f"more than {DEEPEST_IF} ifs within each other", "add endif")
             outer = _is_read(stack)
             stack.append(_If(place, _Branch.OVER))
             if outer:
                 stack[-1].branch = self._decide(rest)
             return
         if not stack:
-            raise Refused(f"{word} without if", "remove it, or add the if before it")
+            raise InvalidValue(f"{word} without if", "remove it, or add the if before it")
         if word != "elif" and rest:
-            raise Refused(f"nothing may follow {word}", "remove it, or write elif CONDITION")
+            raise InvalidValue(f"nothing may follow {word}", "remove it, or write elif CONDITION")
         block = stack[-1]
         if word == "endif":
             stack.pop()
             return
         if block.has_else:
-            raise Refused(f"{word} after else", "else is the last branch before endif")
+            raise InvalidValue(f"{word} after else", "else is the last branch before endif")
         block.has_else = word == "else"
         if block.branch is _Branch.TAKEN:
             block.branch = _Branch.OVER
         elif block.branch is _Branch.WAITING:
-            block.branch = _Branch.OVER  # This value stays if the next line raises Refused.
+            block.branch = _Branch.OVER  # This value stays if the next line raises InvalidValue.
             block.branch = _Branch.TAKEN if word == "else" else self._decide(rest)
 
     def _decide(self, condition: str) -> _Branch:
@@ -640,7 +650,7 @@ class Language:
             if len(names) > 1 and names[0].lower() == "use":
                 return names[1].lower().partition(":")[0] in schema.CATEGORIES
             if not rest or len(names) > 1:
-                raise Refused("defined takes one name", "write if defined NAME")
+                raise InvalidValue("defined takes one name", "write if defined NAME")
             return bool(names) and (
                 self.macros.is_defined(names[0]) or bool(_ALWAYS_DEFINED.fullmatch(names[0]))
             )
@@ -649,7 +659,7 @@ class Language:
             return _is_version(value)
         found = _constant(value)
         if found is None and value:
-            raise Refused(
+            raise InvalidValue(
                 f"{value} is neither true nor false",
                 "conditions are: defined NAME, version >= X.Y, true, false, $(NAME), each with !"
                 " before it",
@@ -676,7 +686,7 @@ def _is_version(condition: str) -> bool:
     """
     match = _VERSION.fullmatch(condition)
     if match is None:
-        raise Refused("the version is not understood", "write if version >= 23.10.0")
+        raise InvalidValue("the version is not understood", "write if version >= 23.10.0")
     asked = [int(part) for part in match.groups()[3:] if part]
     ours = list(schema.HTCONDOR_VERSION[: len(asked)])
     sign = (ours > asked) - (ours < asked)
@@ -888,9 +898,9 @@ def _sets(language: Language, sets: Sequence[str]) -> None:
 def _define(language: Language, name: str, value: str, place: Place) -> None:
     try:
         if not NAME.fullmatch(name):
-            raise Refused("the name has letters, digits, _ and .", "correct the name")
+            raise InvalidValue("the name has letters, digits, _ and .", "correct the name")
         language.macros.define(name, value, place)
-    except Refused as refused:
+    except InvalidValue as refused:
         text = f"{name} = {value[:80]}: {refused.allowed}"
         public = f"{name}: {refused.allowed}"
         language.errors.append(Finding(place, text, refused.remedy, public))

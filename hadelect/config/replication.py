@@ -11,7 +11,7 @@ from pathlib import Path
 
 from hadelect.config import own_entry, values
 from hadelect.config.commands import check_runnable
-from hadelect.config.errors import Refused, Unresolved
+from hadelect.config.errors import InvalidValue, Unresolved
 from hadelect.config.model import ActionSpec, Address, Config, LogSpec, ReplicationSpec
 from hadelect.config.own_entry import is_loopback
 from hadelect.config.values import Settings
@@ -75,7 +75,7 @@ def member_of(settings: Settings, port: int | None, host: own_entry.Host) -> str
         return members[daemons.index(own_entry.find(daemons, asked, host))].name
     except IndexError:
         return None  # `check` reports that the lists have different lengths.
-    except Refused as refused:
+    except InvalidValue as refused:
         settings.unresolved = isinstance(refused, Unresolved)
         settings.error(LIST, refused.allowed, refused.remedy)
         return None

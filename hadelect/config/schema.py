@@ -18,7 +18,7 @@ from hadelect.core.frozen import frozen_struct
 from hadelect.core.texts import pool_name
 
 
-class Kind(Enum):
+class ValueKind(Enum):
     BOOLEAN = "true or false"
     SECONDS = "seconds"
     COUNT = "number"
@@ -35,7 +35,7 @@ class Kind(Enum):
 
 
 # Values of these kinds may contain passwords.
-PRIVATE = frozenset({Kind.ARGUMENTS, Kind.ENVIRONMENT})
+PRIVATE = frozenset({ValueKind.ARGUMENTS, ValueKind.ENVIRONMENT})
 
 
 class Change(Enum):
@@ -51,12 +51,12 @@ class Change(Enum):
 @frozen_struct
 class Variable:
     name: str
-    kind: Kind
+    kind: ValueKind
     default: str
     help: str
     low: float | None = None
     high: float | None = None
-    words: tuple[str, ...] = ()  # The allowed values of a Kind.WORD.
+    words: tuple[str, ...] = ()  # The allowed values of a ValueKind.WORD.
     change: Change = Change.RESTART
     equal: bool = False  # The value should be the same on all members, and is part of the digest.
     # With this flag, `NAME =` means no value. Otherwise it means the default, as in HTCondor.
@@ -74,7 +74,7 @@ class Variable:
     @property
     def allowed(self) -> str:
         """Return a description of the allowed values, for the manual."""
-        if self.kind is Kind.WORD:
+        if self.kind is ValueKind.WORD:
             return ", ".join(f"`{word}`" for word in self.words)
         if self.low is not None and self.high is not None:
             return f"{self.kind.value}, {self.low:g} to {self.high:g}"
@@ -84,9 +84,10 @@ class Variable:
 LIVE, MEMBERSHIP, NEVER = Change.LIVE, Change.MEMBERSHIP, Change.NEVER
 NEXT_START = Change.NEXT_START
 BOOLEAN, SECONDS, COUNT, SIZE, PATH, WORD = (
-    Kind.BOOLEAN, Kind.SECONDS, Kind.COUNT, Kind.SIZE, Kind.PATH, Kind.WORD,
+    ValueKind.BOOLEAN, ValueKind.SECONDS, ValueKind.COUNT, ValueKind.SIZE, ValueKind.PATH,
+    ValueKind.WORD,
 )  # fmt: skip
-TEXT, MEMBERS, ARGUMENTS = Kind.TEXT, Kind.MEMBERS, Kind.ARGUMENTS
+TEXT, MEMBERS, ARGUMENTS = ValueKind.TEXT, ValueKind.MEMBERS, ValueKind.ARGUMENTS
 DAY = 86_400.0
 
 # fmt: off
@@ -112,9 +113,9 @@ VARIABLES: tuple[Variable, ...] = (
     Variable("HAD_CONTROLLEE", TEXT, "NEGOTIATOR", "This is the name of the scheduler, for example SLURMCTLD. It replaces `<X>` in the names of the following variables.", change=NEVER, equal=True),
     Variable("<X>", TEXT, "", "This is the absolute path of the scheduler's program. The default for NEGOTIATOR is `$(SBIN)/condor_negotiator`.", change=NEXT_START),
     Variable("<X>_ARGS", ARGUMENTS, "", "These are the arguments of the scheduler's program, in the syntax of HTCondor's condor_master. Include the option that makes the scheduler stay in the foreground, such as `-D` for slurmctld.", change=NEXT_START),
-    Variable("<X>_ENVIRONMENT", Kind.ENVIRONMENT, "", "These variables are added to the scheduler's environment. Write them as `A=1;B=2`.", change=NEXT_START),
+    Variable("<X>_ENVIRONMENT", ValueKind.ENVIRONMENT, "", "These variables are added to the scheduler's environment. Write them as `A=1;B=2`.", change=NEXT_START),
     Variable("<X>_USER", TEXT, "", "The scheduler runs as this user. By default, it runs as the same user as HAD.", change=NEXT_START),
-    Variable("<X>_STOP_SIGNAL", Kind.SIGNAL, "TERM", "hadelect sends this signal to ask the scheduler to stop.", change=LIVE),
+    Variable("<X>_STOP_SIGNAL", ValueKind.SIGNAL, "TERM", "hadelect sends this signal to ask the scheduler to stop.", change=LIVE),
     Variable("<X>_STOP_TIMEOUT", SECONDS, "10", "If the scheduler still runs this long after hadelect has asked it to stop, hadelect kills it with SIGKILL.", 0, DAY, change=LIVE),
     Variable("<X>_START_GRACE", SECONDS, "30", "This is the time that the scheduler gets to start up. During this time, failed probes are ignored until one probe has succeeded. Also during this time, the scheduler may go into the background: its first process may exit with 0 and leave other processes running.", 0, DAY, change=LIVE),
     Variable("<X>_CHECK", ARGUMENTS, "", "This is the probe, a command that checks whether the scheduler works. It runs on the leader as `<X>_USER`. Exit code 0 means that the scheduler works. The result is unknown if the exit code is 3, 126 or 127, or if the command cannot be run. An unknown result never causes a restart. Any other exit code is a failure. For condor_negotiator, hadelect has a built-in probe.", change=LIVE),
@@ -145,7 +146,7 @@ VARIABLES: tuple[Variable, ...] = (
     # Files, addresses, security.
     Variable("HAD_STATE_DIR", PATH, "/var/lib/hadelect", "hadelect stores its own files in this directory, such as this member's vote, the list of members and the history. It must be on a local disk. It is not the directory of the scheduler's state, which STATE_FILE names. With `--pool-name NAME`, the default is `/var/lib/hadelect-pools/NAME`."),
     Variable("HAD_CONTROL_SOCKET", PATH, "$(HAD_STATE_DIR)/control.sock", "Commands such as `hadelect status` reach the HAD of their own machine through this Unix socket. The socket has the permissions 0660."),
-    Variable("HAD_HTTP_ADDRESS", Kind.HTTP, ":9460", "HAD serves its status page and the paths /metrics, /leader, /health and /ready at this address. `off` turns HTTP off. With port 0, HAD chooses a free port and writes it to the log. With `--pool-name`, the default is `off`."),
+    Variable("HAD_HTTP_ADDRESS", ValueKind.HTTP, ":9460", "HAD serves its status page and the paths /metrics, /leader, /health and /ready at this address. `off` turns HTTP off. With port 0, HAD chooses a free port and writes it to the log. With `--pool-name`, the default is `off`."),
     Variable("HAD_SERVICE_ADDRESS", TEXT, "", "This is the service address, an extra IPv4 or IPv6 address that only the leader has. Write `10.0.0.100/24`, or `10.0.0.100/24 dev eth0` to choose the network device. The address must be the same on all members."),
     Variable("HAD_TLS_CERT", PATH, "", "This file contains the TLS certificate of this member. If HAD_TLS_CERT, HAD_TLS_KEY and HAD_TLS_CA are all set, the members use TLS and check each other's certificates. A reload reads the files again.", change=LIVE),
     Variable("HAD_TLS_KEY", PATH, "", "This file contains the private key for HAD_TLS_CERT.", change=LIVE),
@@ -171,7 +172,7 @@ VARIABLES: tuple[Variable, ...] = (
     Variable("HAD_USE_REPLICATION", BOOLEAN, "false", "If this is true, the state is copied from the leader to the standbys. Every head node must then also run the replication daemon, `hadelect replication`.", equal=True),
     Variable("REPLICATION_LIST", MEMBERS, "", "This lists the replication daemons as `HOST:PORT`, one for each head node, in the order of HAD_LIST. If you change an entry, only the head node of that entry needs a restart. It tells the other head nodes its new address.", change=LIVE, equal=True),
     Variable("REPLICATION_ARGS", ARGUMENTS, "", "`-p PORT` gives the port of this head node's replication daemon. The daemon uses this port and the addresses of its machine to find its own entry in REPLICATION_LIST."),
-    Variable("STATE_FILE", Kind.PATHS, "$(SPOOL)/Accountantnew.log", "This lists the files and directories of the scheduler's state, separated by commas or spaces. They are copied together, as one version. Every head node must list the same number of paths, in the same order. Without replication, it names the state on the shared disk. In mode `lock` after `hadelect disable`, a head node that finds neither these paths nor the lock does not start the scheduler."),
+    Variable("STATE_FILE", ValueKind.PATHS, "$(SPOOL)/Accountantnew.log", "This lists the files and directories of the scheduler's state, separated by commas or spaces. They are copied together, as one version. Every head node must list the same number of paths, in the same order. Without replication, it names the state on the shared disk. In mode `lock` after `hadelect disable`, a head node that finds neither these paths nor the lock does not start the scheduler."),
     Variable("REPLICATION_INTERVAL", SECONDS, "300", "The replication daemon checks all files of the state at least this often, even if the kernel has reported no change.", 1, DAY, change=LIVE, equal=True),
     Variable("REPLICATION_SETTLE", SECONDS, "0.05", "After a change of the state, the replication daemon waits until the files have been unchanged for this long, and then records a version. If the changes go on, it waits at most five times this long, and at most 1 s. With HAD_SCHEDULER, it does not wait after a new line in a file to which the scheduler only appends, such as HTCondor's job_queue.log.", 0, 60, change=LIVE),
     Variable("REPLICATION_MAX_LAG", SECONDS, "300", "If a new leader cannot get the newest version of the state, it may start the scheduler on an older copy. It does so only if at most this many seconds of changes are lost. To accept a larger loss, run `hadelect state accept --accept-loss`.", 0, 7 * DAY, change=LIVE, equal=True),
@@ -182,7 +183,7 @@ VARIABLES: tuple[Variable, ...] = (
     Variable("REPLICATION_COMPRESSION", WORD, "none", "This selects how the replication daemon compresses the data that it sends.", words=("none", "zstd"), change=LIVE),
     Variable("REPLICATION_KEY_FILE", PATH, "", "This file contains a secret with which the replication daemons authenticate each version. It must have at least 16 bytes and the permissions 0600, and must be the same on all head nodes. Without this file, the key is derived from HAD_POOL. That key detects damaged data, but not forged data."),
     Variable("REPLICATION_SNAPSHOT_COMMAND", ARGUMENTS, "", "The leader runs this command before it records each version, for example to make the scheduler write its state to disk. If the command does not exit with 0, that version is postponed.", change=LIVE),
-    Variable("REPLICATION_HTTP_ADDRESS", Kind.HTTP, "off", "The replication daemon serves the paths /metrics and /health at this address. `off` turns HTTP off. With port 0, the daemon chooses a free port."),
+    Variable("REPLICATION_HTTP_ADDRESS", ValueKind.HTTP, "off", "The replication daemon serves the paths /metrics and /health at this address. `off` turns HTTP off. With port 0, the daemon chooses a free port."),
     Variable("REPLICATION_LOG", PATH, "", "The replication daemon writes its log to this file. By default, the log goes to standard error.", change=LIVE),
     Variable("MAX_REPLICATION_LOG", SIZE, "10 MB", "REPLICATION_LOG is rotated when it reaches this size. With 0, it is never rotated.", change=LIVE),
     Variable("REPLICATION_DEBUG", TEXT, "", "Set this to D_FULLDEBUG to get more details in the log of the replication daemon.", change=LIVE),

@@ -4,7 +4,7 @@ import ipaddress
 import re
 from collections.abc import Iterable, Mapping
 
-from hadelect.config.errors import Refused
+from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Config, ServiceAddress
 from hadelect.config.values import Settings, is_literal, usual_remedy
 
@@ -16,17 +16,17 @@ Ip = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
 def parse(text: str) -> ServiceAddress:
-    """Parse keepalived's form, such as `10.0.0.100/24 dev eth0`, or raise Refused."""
+    """Parse keepalived's form, such as `10.0.0.100/24 dev eth0`, or raise InvalidValue."""
     found = re.fullmatch(r"([0-9a-f:.]+/[0-9]+)(?:\s+dev\s+([\w.-]{1,15}))?", text, re.IGNORECASE)
     try:
         interface = ipaddress.ip_interface(found[1] if found else "")
     except ValueError:
         remedy = usual_remedy(text) or "write 10.0.0.100/24, or 10.0.0.100/24 dev eth0"
-        raise Refused("must be one address with the length of its prefix", remedy) from None
+        raise InvalidValue("must be one address with the length of its prefix", remedy) from None
     ip, network = interface.ip, interface.network
     ends = (network.network_address, network.broadcast_address) if network.num_addresses > 2 else ()
     if ip.is_multicast or ip.is_loopback or ip.is_unspecified or ip in ends:
-        raise Refused(
+        raise InvalidValue(
             "is no address of a machine", "choose a free address in the head nodes' subnet"
         )
     return ServiceAddress(interface, (found and found[2]) or "")
@@ -36,7 +36,7 @@ def service_address_of(settings: Settings) -> ServiceAddress | None:
     text = settings.text(NAME)
     try:
         return parse(text) if text else None
-    except Refused as refused:
+    except InvalidValue as refused:
         settings.error(NAME, refused.allowed, refused.remedy)
         return None
 

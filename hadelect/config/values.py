@@ -1,7 +1,7 @@
 """Turns the text of configuration variables into typed values.
 
 There is one parser for each kind of value. The class Settings applies these parsers as the schema
-says. A parser raises Refused for an invalid text, and the error says what is allowed.
+says. A parser raises InvalidValue for an invalid text, and the error says what is allowed.
 
 Numbers and booleans may be expressions of constants, such as `10 * 60` or `(True)`. Sizes may have
 a unit. The entries of a list are separated by commas or spaces. The parsers do not depend on the
@@ -21,14 +21,14 @@ from pathlib import Path
 from typing import TypeVar
 
 from hadelect.config import places
-from hadelect.config.errors import Finding, Place, Refused
+from hadelect.config.errors import Finding, InvalidValue, Place
 from hadelect.config.model import RECORD_FILE, Address
 from hadelect.config.parser import COMMENT, FALSE, TRUE, Language, Macros
 from hadelect.config.schema import (
     PRESETS,
     VARIABLES,
     WITHOUT_EFFECT,
-    Kind,
+    ValueKind,
     Variable,
     builtins,
 )
@@ -64,16 +64,16 @@ def boolean(text: str) -> bool:
         return word in TRUE
     value = _evaluated(text)
     if value is None:
-        raise Refused("must be true or false", usual_remedy(text))
+        raise InvalidValue("must be true or false", usual_remedy(text))
     return bool(value)
 
 
 def number(text: str) -> float:
     value = _evaluated(text)
     if value is None or isinstance(value, bool):
-        raise Refused("must be a number", usual_remedy(text))
+        raise InvalidValue("must be a number", usual_remedy(text))
     if not abs(value) <= 1e15:
-        raise Refused("must be a number", "write a smaller one")
+        raise InvalidValue("must be a number", "write a smaller one")
     return value
 
 
@@ -120,15 +120,15 @@ def size(text: str) -> int:
         if found < 0:
             raise ValueError("no size")
         return int(found)
-    except (Refused, ValueError) as error:
-        raise Refused("must be bytes, such as 640000 or 10 MB", usual_remedy(text)) from error
+    except (InvalidValue, ValueError) as error:
+        raise InvalidValue("must be bytes, such as 640000 or 10 MB", usual_remedy(text)) from error
 
 
 def path(text: str) -> Path:
     if not text.startswith("/"):
-        raise Refused("must be an absolute path", usual_remedy(text) or "begin it with /")
+        raise InvalidValue("must be an absolute path", usual_remedy(text) or "begin it with /")
     if has_comment(text):
-        raise Refused("must be a path alone", usual_remedy(text))
+        raise InvalidValue("must be a path alone", usual_remedy(text))
     return Path(text)
 
 
@@ -145,7 +145,7 @@ def signal_number(text: str) -> int:
     if word in numbers:
         return numbers[word]
     names = "write TERM, INT, QUIT, HUP, USR1, …"
-    raise Refused("must be the name of a signal", usual_remedy(text) or names)
+    raise InvalidValue("must be the name of a signal", usual_remedy(text) or names)
 
 
 def entries(text: str) -> tuple[str, ...]:
@@ -157,30 +157,30 @@ def address(entry: str) -> Address:
     """Parse one entry of a list such as HAD_LIST: HOST:PORT, perhaps enclosed in `<>`."""
     bare = entry.removeprefix("<").removesuffix(">")
     if "?" in bare:
-        raise Refused(
+        raise InvalidValue(
             f"{entry} names a shared port",
             "give each HAD a port of its own: HOST:PORT in HAD_LIST, HAD_ARGS = -p PORT there",
         )
     match = _V6.fullmatch(bare) or _HOST.fullmatch(bare)
     if match is None and bare.count(":") > 1:
-        raise Refused(f"{entry} is not {_ENTRY}", "put an IPv6 address in []")
+        raise InvalidValue(f"{entry} is not {_ENTRY}", "put an IPv6 address in []")
     if match is None and re.fullmatch(r"[\w.-]+", bare):
-        raise Refused(f"{entry} is not {_ENTRY}", f"add the port: {bare}:51450")
+        raise InvalidValue(f"{entry} is not {_ENTRY}", f"add the port: {bare}:51450")
     if match is None and bare.strip(";|") != bare:
-        raise Refused(f"{entry} is not {_ENTRY}", "separate entries by commas")
+        raise InvalidValue(f"{entry} is not {_ENTRY}", "separate entries by commas")
     if match is None or not 1 <= int(match[2][:6]) <= 65535:
-        raise Refused(f"{entry} is not {_ENTRY}", usual_remedy(entry) or "correct the entry")
+        raise InvalidValue(f"{entry} is not {_ENTRY}", usual_remedy(entry) or "correct the entry")
     if (bare[0] == "[" or re.fullmatch(r"[0-9.]+", match[1])) and not is_literal(match[1]):
-        raise Refused(f"{entry}: {match[1]} is no IP address", "correct the address")
+        raise InvalidValue(f"{entry}: {match[1]} is no IP address", "correct the address")
     return Address(name=bare, host=match[1], port=int(match[2]))
 
 
-def shared_port(name: str, listed: Iterable[str]) -> Refused:
+def shared_port(name: str, listed: Iterable[str]) -> InvalidValue:
     """Return the error for the list `name`, whose entries use HTCondor's condor_shared_port."""
     port, argument = (41450, "REPLICATION") if name == "REPLICATION_LIST" else (51450, "HAD")
     hosts = [entry.strip("<>").partition("?")[0].rpartition(":")[0] for entry in listed]
     line = ", ".join(f"{host}:{port}" for host in hosts)
-    return Refused(
+    return InvalidValue(
         "names a shared port; each daemon needs a port of its own, TCP and UDP",
         f"write {name} = {line} and {argument}_ARGS = -p {port}",
     )
@@ -202,7 +202,7 @@ def http_address(text: str) -> tuple[str, int] | None:
     host, colon, port = text.rpartition(":")
     if not colon or not (port.isascii() and port.isdigit()) or int(port[:6]) > 65535:
         remedy = usual_remedy(text) or "write :9460, or off for none"
-        raise Refused("must be :PORT, HOST:PORT, [V6]:PORT or off", remedy)
+        raise InvalidValue("must be :PORT, HOST:PORT, [V6]:PORT or off", remedy)
     return host.removeprefix("[").removesuffix("]").removeprefix("*"), int(port)
 
 
@@ -242,7 +242,9 @@ def arguments(text: str) -> tuple[str, ...]:
     try:
         return tuple(word.replace("\0", '"').replace("\1", "'") for word in words)
     except ValueError:
-        raise Refused("a quote is not closed", "close it, or write \\' for an apostrophe") from None
+        raise InvalidValue(
+            "a quote is not closed", "close it, or write \\' for an apostrophe"
+        ) from None
 
 
 def environment(text: str) -> tuple[tuple[str, str], ...]:
@@ -256,7 +258,7 @@ def environment(text: str) -> tuple[tuple[str, str], ...]:
         # The error does not quote the entry, because it may be part of a password.
         if not equals or not name:
             remedy = "write A=1;B=2, or \"A=1 B='two words'\""
-            raise Refused(f"entry {number} is not NAME=value", remedy)
+            raise InvalidValue(f"entry {number} is not NAME=value", remedy)
         pairs.append((name, value))
     return tuple(pairs)
 
@@ -264,10 +266,10 @@ def environment(text: str) -> tuple[tuple[str, str], ...]:
 def _new_syntax(text: str) -> tuple[str, ...]:
     if len(text) < 2 or not text.endswith('"'):
         remedy = COMMENT_REMEDY if has_comment(text) else "add it"
-        raise Refused("the closing double quote is missing", remedy)
+        raise InvalidValue("the closing double quote is missing", remedy)
     inner = text[1:-1].replace('""', "\0")
     if '"' in inner:
-        raise Refused("a double quote inside", 'double it: ""')
+        raise InvalidValue("a double quote inside", 'double it: ""')
     words: list[str] = []
     word: list[str] | None = None
     quoted = False
@@ -288,7 +290,7 @@ def _new_syntax(text: str) -> tuple[str, ...]:
             word = [*(word or []), char]
         position += 1
     if quoted:
-        raise Refused("the closing single quote is missing", "add it")
+        raise InvalidValue("the closing single quote is missing", "add it")
     if word is not None:
         words.append("".join(word))
     return tuple(item.replace("\0", '"') for item in words)
@@ -303,15 +305,15 @@ def port_of(text: str) -> int | None:
         if word in {"-f", "-t"}:
             continue  # These mean foreground and logging to the terminal, and are ignored.
         if word == "-sock":
-            raise Refused(
+            raise InvalidValue(
                 "a shared port is not understood",
                 "give this HAD a port of its own: HAD_ARGS = -p PORT",
             )
         if word != "-p" and not word.startswith("-p="):
-            raise Refused(f"{word} is not understood", "write -p PORT")
+            raise InvalidValue(f"{word} is not understood", "write -p PORT")
         value = next(expected, "") if word == "-p" else word.removeprefix("-p=")
         if not (value.isascii() and value.isdigit()) or not 1 <= int(value[:6]) <= 65535:
-            raise Refused("-p takes a port of 1 to 65535", "write -p PORT")
+            raise InvalidValue("-p takes a port of 1 to 65535", "write -p PORT")
         port = int(value)
     return port
 
@@ -386,7 +388,7 @@ class Settings:
         def parse(text: str) -> str:
             if text.lower() in allowed:
                 return text.lower()
-            raise Refused(f"must be {' or '.join(allowed)}", usual_remedy(text))
+            raise InvalidValue(f"must be {' or '.join(allowed)}", usual_remedy(text))
 
         return self._parsed(name, parse)
 
@@ -413,11 +415,11 @@ class Settings:
         found = []
         listed, comment, _ = self.text(name).partition("#")
         if comment:
-            self._refuse(name, Refused("has a comment", COMMENT_REMEDY))
+            self._refuse(name, InvalidValue("has a comment", COMMENT_REMEDY))
         texts = entries(listed)
         if len(texts) > MOST_VOTERS:
             allowed = f"must be at most {MOST_VOTERS} head nodes and witnesses"
-            self._refuse(name, Refused(allowed, "list fewer"))
+            self._refuse(name, InvalidValue(allowed, "list fewer"))
             return ()
         is_shared = self._names_shared_port(texts)
         # Release 0.1.0 accepted this port, so an existing pool may go on using it.
@@ -431,7 +433,7 @@ class Settings:
         for entry in texts:
             try:
                 found.append(address(entry))
-            except Refused as refused:
+            except InvalidValue as refused:
                 self._refuse(name, refused)
         return tuple(found)
 
@@ -447,7 +449,7 @@ class Settings:
             return False
         try:
             port = self.macros.expand("$(SHARED_PORT_PORT)")
-        except Refused:
+        except InvalidValue:
             port = "9618"
         return any(entry.strip("<>").endswith(f":{port}") for entry in texts)
 
@@ -463,7 +465,7 @@ class Settings:
         """Return the undefined names that this variable's value uses as $(NAME)."""
         try:
             return self.macros.undefined_in(self._raw(name)[0])
-        except Refused:
+        except InvalidValue:
             return ()
 
     # --- Reporting ---
@@ -487,7 +489,7 @@ class Settings:
         raw, place = self._raw(name)
         try:
             shown, commented = self.macros.expand(raw), self.macros.comment_in(raw)
-        except Refused:
+        except InvalidValue:
             shown, commented = raw, None
         shown = shown if len(shown) <= 200 else shown[:197] + "…"
         setting = f"{name} = {shown}"
@@ -520,7 +522,7 @@ class Settings:
         is_program = row.name == "<X>" and self.is_set(name)
         return " ".join(setting.split()[:3]) if is_program else setting
 
-    def _refuse(self, name: str, refused: Refused) -> None:
+    def _refuse(self, name: str, refused: InvalidValue) -> None:
         """Add an error for an invalid value, and name any undefined $(NAME), the usual cause."""
         raw, place = self._raw(name)
         if place is DEFAULT and any(f"$({other})" in raw for other in self.refused):
@@ -544,20 +546,20 @@ class Settings:
         """Return the variable's value in the type that `row` gives, or None if it is empty."""
         if not self.text(name):
             return None
-        ask: dict[Kind, Callable[[str], object]] = {
-            Kind.BOOLEAN: self.boolean,
-            Kind.SECONDS: self.seconds,
-            Kind.COUNT: self.count,
-            Kind.SIZE: self.size,
-            Kind.PATH: self.path,
-            Kind.PATHS: self.paths,
-            Kind.WORD: self.word,
-            Kind.TEXT: self.text,
-            Kind.MEMBERS: self.members,
-            Kind.ARGUMENTS: self.arguments,
-            Kind.ENVIRONMENT: self.environment,
-            Kind.SIGNAL: self.signal,
-            Kind.HTTP: self.http,
+        ask: dict[ValueKind, Callable[[str], object]] = {
+            ValueKind.BOOLEAN: self.boolean,
+            ValueKind.SECONDS: self.seconds,
+            ValueKind.COUNT: self.count,
+            ValueKind.SIZE: self.size,
+            ValueKind.PATH: self.path,
+            ValueKind.PATHS: self.paths,
+            ValueKind.WORD: self.word,
+            ValueKind.TEXT: self.text,
+            ValueKind.MEMBERS: self.members,
+            ValueKind.ARGUMENTS: self.arguments,
+            ValueKind.ENVIRONMENT: self.environment,
+            ValueKind.SIGNAL: self.signal,
+            ValueKind.HTTP: self.http,
         }
         return ask[row.kind](name)
 
@@ -609,13 +611,13 @@ class Settings:
     def _expanded(self, name: str) -> str:
         value = self.macros.expand(self._raw(name)[0])
         if any(ord(char) < 32 and char not in "\t\n" for char in value):
-            raise Refused("no control characters", "remove them")
+            raise InvalidValue("no control characters", "remove them")
         return value
 
     def _parsed(self, name: str, parse: Callable[[str], T]) -> T:
         try:
             return parse(self._expanded(name))
-        except Refused as refused:
+        except InvalidValue as refused:
             self._refuse(name, refused)
             pristine = Macros({}, builtins("localhost"))
             default = self._rows[name].default
@@ -633,10 +635,10 @@ class Settings:
             allowed = f"must be {'a whole number' if whole else 'seconds'} from {low:g} to {high:g}"
             try:
                 value = number(text)
-            except Refused as refused:
-                raise Refused(allowed, refused.remedy) from refused
+            except InvalidValue as refused:
+                raise InvalidValue(allowed, refused.remedy) from refused
             if not low <= value <= high or (whole and value != int(value)):
-                raise Refused(allowed)
+                raise InvalidValue(allowed)
             return value
 
         return parse
@@ -669,7 +671,7 @@ def _controllee_name(text: str) -> str:
         r"(HAD|REPLICATION)(_|$)", text, re.IGNORECASE
     ):
         return text
-    raise Refused(
+    raise InvalidValue(
         "must be letters, digits and _, and not HAD or REPLICATION",
         usual_remedy(text) or "write the name, such as NEGOTIATOR",
     )

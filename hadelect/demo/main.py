@@ -36,7 +36,7 @@ from hadelect.demo.journal import (
     recent,
 )
 from hadelect.demo.pool import DemoPool
-from hadelect.faults.health import Verdict, judge_pool
+from hadelect.faults.health import HealthCode, judge_pool
 
 START_SECONDS = 20.0  # Even on the slowest machine, the first leader is elected within this time.
 TAKE_OVER_SECONDS = 10.0  # If no member has taken over by then, none will.
@@ -216,7 +216,9 @@ class Demonstration:
     async def _wait_for_all(self) -> None:
         """Wait until the pool is healthy. After RECOVERY_SECONDS, log a warning and return."""
         deadline = time.monotonic() + RECOVERY_SECONDS
-        while (health := judge_pool(merge_answers(await ask_all(self.config)))).code != Verdict.OK:
+        while (
+            health := judge_pool(merge_answers(await ask_all(self.config)))
+        ).code != HealthCode.OK:
             if time.monotonic() > deadline:
                 faults = "; ".join(health.faults) or health.line
                 self.log(f"not all members are back: {faults}", "yellow")

@@ -7,7 +7,7 @@ from itertools import chain, combinations, repeat
 from hadelect.core.fault_names import FaultName
 from hadelect.core.queries.copies import CRASH_LAG_MS, UNKNOWN_LAG_SECONDS
 from hadelect.core.texts.pool_name import HADELECT, REPLICATION_UNIT
-from hadelect.faults.fault import Effect, Fault, Severity
+from hadelect.faults.fault import Effect, Fault, FaultSeverity
 from hadelect.faults.rows import could_lead, is_held_back, leaders, named
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply
 
@@ -23,12 +23,14 @@ def _others(view: StatusReply) -> Iterator[Fault]:
         for name in (row.member for row in heads if not row.HasField("replica")):
             text = f"{name} replicates no state: HAD_USE_REPLICATION is not true there"
             yield Fault(
-                FaultName.REPLICATION_OFF, Severity.DEGRADED, text, name, Effect.NO_TAKEOVER
+                FaultName.REPLICATION_OFF, FaultSeverity.DEGRADED, text, name, Effect.NO_TAKEOVER
             )
     for row in heads:
         for name, subject, text in named(row.replica.warnings, row.replica.warning_names):
             facts = {"because": text, "subject": subject}
-            yield Fault(name, Severity.DEGRADED, f"{row.member}: {text}", row.member, facts=facts)
+            yield Fault(
+                name, FaultSeverity.DEGRADED, f"{row.member}: {text}", row.member, facts=facts
+            )
 
 
 def _waiting_moves(view: StatusReply) -> Iterator[Fault]:
@@ -51,7 +53,7 @@ def _waiting_moves(view: StatusReply) -> Iterator[Fault]:
         " of its changes; let that copy catch up, or accept the loss:"
         f" `{HADELECT} handover --to {best.member} --force --reason WHY`"
     )
-    severity = Severity.DEGRADED if must_go else Severity.WARNING
+    severity = FaultSeverity.DEGRADED if must_go else FaultSeverity.WARNING
     yield Fault(FaultName.MOVE_WOULD_LOSE, severity, text, best.member)
 
 
@@ -64,7 +66,11 @@ def warned_too(view: StatusReply) -> Iterator[Fault]:
             text = f"the changes of the leader {name} reach no standby: {copy.problem}"
             facts = {"because": copy.problem}
             yield Fault(
-                copy.problem_name or FaultName.UNNAMED, Severity.DEGRADED, text, name, facts=facts
+                copy.problem_name or FaultName.UNNAMED,
+                FaultSeverity.DEGRADED,
+                text,
+                name,
+                facts=facts,
             )
     yield from _broken_links(heads)
     for row in heads:
@@ -80,7 +86,9 @@ def warned_too(view: StatusReply) -> Iterator[Fault]:
                 f" `{HADELECT} state list` on both"
             )
             facts = {"subject": other.member}
-            yield Fault(FaultName.COPIES_CONFLICT, Severity.CRITICAL, text, one.member, facts=facts)
+            yield Fault(
+                FaultName.COPIES_CONFLICT, FaultSeverity.CRITICAL, text, one.member, facts=facts
+            )
 
 
 def _heads(view: StatusReply) -> list[MemberStatus]:
@@ -102,7 +110,9 @@ def _unusable(row: MemberStatus) -> Fault:
     why = f"{name}'s copy is {lag:.0f} s behind, which is too much for REPLICATION_MAX_LAG"
     if row.replica.version and not lag:
         text = f"REPLICATION_MAX_LAG is shorter than a failover to {name} would take; raise it"
-        return Fault(FaultName.COPY_UNUSABLE, Severity.DEGRADED, text, name, Effect.NO_TAKEOVER)
+        return Fault(
+            FaultName.COPY_UNUSABLE, FaultSeverity.DEGRADED, text, name, Effect.NO_TAKEOVER
+        )
     if not row.replica.version:
         why = f"{name} has no copy of the state"
     elif lag >= UNKNOWN_LAG_SECONDS:
@@ -111,7 +121,7 @@ def _unusable(row: MemberStatus) -> Fault:
         f"{why}, so it could not take over; if no transfer is under way, see"
         f" `journalctl -u {REPLICATION_UNIT}` there"
     )
-    return Fault(FaultName.COPY_UNUSABLE, Severity.DEGRADED, text, name, Effect.NO_TAKEOVER)
+    return Fault(FaultName.COPY_UNUSABLE, FaultSeverity.DEGRADED, text, name, Effect.NO_TAKEOVER)
 
 
 def _broken_links(heads: list[MemberStatus]) -> Iterator[Fault]:
@@ -126,4 +136,4 @@ def _broken_links(heads: list[MemberStatus]) -> Iterator[Fault]:
     for (one, other), why in causes.items():
         text = f"the replication daemons of {one} and {other} cannot talk{why and f': {why}'}"
         facts = {"subject": other, "because": why}
-        yield Fault(FaultName.REPLICATION_CUT, Severity.DEGRADED, text, one, facts=facts)
+        yield Fault(FaultName.REPLICATION_CUT, FaultSeverity.DEGRADED, text, one, facts=facts)

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from enum import IntEnum, StrEnum, auto
 
 
-class Severity(IntEnum):
+class FaultSeverity(IntEnum):
     NOTE = auto()  # Something has happened, and is over.
     WARNING = auto()  # `check pool` exits with 1.
     DEGRADED = auto()  # `status` does not exit with 0 either.
@@ -34,7 +34,7 @@ class Fault:
     """
 
     name: str  # A FaultName, unless a later release has sent it.
-    severity: Severity
+    severity: FaultSeverity
     text: str
     member: str = ""  # Empty if the fault is about the whole pool.
     effect: Effect = Effect.NONE
@@ -42,7 +42,7 @@ class Fault:
 
     @property
     def degrades(self) -> bool:
-        return self.severity >= Severity.DEGRADED
+        return self.severity >= FaultSeverity.DEGRADED
 
     def fact(self, key: str) -> str:
         return self.facts.get(key, "")

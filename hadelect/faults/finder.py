@@ -10,7 +10,7 @@ from hadelect.core.fault_names import NO_START, FaultName
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
 from hadelect.core.vocabulary import Arbitration
 from hadelect.faults.copies import copy_faults
-from hadelect.faults.fault import Effect, Fault, Severity
+from hadelect.faults.fault import Effect, Fault, FaultSeverity
 from hadelect.faults.leadership import leadership_fault
 from hadelect.faults.notices import HOLDS, hold_name, hold_warning, notices_of
 from hadelect.faults.rows import RUNNING, could_lead, is_held_back, leaders, named
@@ -48,7 +48,7 @@ def _reported(view: StatusReply) -> Iterator[Fault]:
             if name in WHY_DOWN:
                 yield Fault(
                     name,
-                    Severity.CRITICAL,
+                    FaultSeverity.CRITICAL,
                     text + _how_it_starts(view, row),
                     row.member,
                     Effect.OUTAGE,
@@ -57,7 +57,7 @@ def _reported(view: StatusReply) -> Iterator[Fault]:
                 effect = Effect.OUTAGE if name in OUTAGES else Effect.NONE
                 yield Fault(
                     name,
-                    Severity.DEGRADED,
+                    FaultSeverity.DEGRADED,
                     text,
                     row.member,
                     effect,
@@ -68,7 +68,7 @@ def _reported(view: StatusReply) -> Iterator[Fault]:
 def _scheduler(view: StatusReply, leader: MemberStatus) -> Iterator[Fault]:
     state = leader.controllee.state
     if state != RUNNING and not set(WHY_DOWN).intersection(leader.fault_names):
-        severity = Severity.CRITICAL if state == "stopped" else Severity.DEGRADED
+        severity = FaultSeverity.CRITICAL if state == "stopped" else FaultSeverity.DEGRADED
         advice = _how_it_starts(view, leader)
         name, text = DOWN.get(state, FaultName.SCHEDULER_STOPPED), scheduler_words(leader) + advice
         yield Fault(name, severity, text, leader.member, Effect.OUTAGE, {"advice": advice})
@@ -101,7 +101,7 @@ def _how_it_starts(view: StatusReply, leader: MemberStatus) -> str:
 def _hold(view: StatusReply) -> Iterator[Fault]:
     if view.HasField("paused"):
         text = "; ".join(["nobody takes over", *hold_warning(view)])
-        yield Fault(hold_name(view), Severity.DEGRADED, text)
+        yield Fault(hold_name(view), FaultSeverity.DEGRADED, text)
 
 
 def _unreachable(view: StatusReply, row: MemberStatus) -> Iterator[Fault]:
@@ -110,7 +110,12 @@ def _unreachable(view: StatusReply, row: MemberStatus) -> Iterator[Fault]:
     why = next((one.because for one in links if one.member == name), "")
     text = f"{name} is unreachable{why and f' ({why})'}; see `systemctl status {HAD_UNIT}` there"
     yield Fault(
-        FaultName.UNREACHABLE, Severity.DEGRADED, text, name, Effect.NO_TAKEOVER, {"because": why}
+        FaultName.UNREACHABLE,
+        FaultSeverity.DEGRADED,
+        text,
+        name,
+        Effect.NO_TAKEOVER,
+        {"because": why},
     )
     yield from _drained(row)
     may_lead = not (row.witness or row.drained or is_held_back(view, row))
@@ -119,7 +124,7 @@ def _unreachable(view: StatusReply, row: MemberStatus) -> Iterator[Fault]:
             f"in mode none, {name} may be running a second scheduler if only the network is"
             " broken; look at that machine"
         )
-        yield Fault(FaultName.POSSIBLE_SPLIT_BRAIN, Severity.WARNING, text, name)
+        yield Fault(FaultName.POSSIBLE_SPLIT_BRAIN, FaultSeverity.WARNING, text, name)
 
 
 def _drained(row: MemberStatus) -> Iterator[Fault]:
@@ -127,7 +132,12 @@ def _drained(row: MemberStatus) -> Iterator[Fault]:
         name, why = row.member, row.drained_because
         text = f"{name} is drained{why and f': {why}'}; `{HADELECT} undrain {name}` ends this"
         yield Fault(
-            FaultName.DRAINED, Severity.DEGRADED, text, name, Effect.NO_TAKEOVER, {"because": why}
+            FaultName.DRAINED,
+            FaultSeverity.DEGRADED,
+            text,
+            name,
+            Effect.NO_TAKEOVER,
+            {"because": why},
         )
 
 
@@ -139,7 +149,7 @@ def _of_member(
     def fault(name: str, words: str, why: str = "", effect: Effect = Effect.NO_TAKEOVER) -> Fault:
         text = f"{row.member} {words}{why and f': {why}'}"
         name = name or FaultName.UNNAMED
-        return Fault(name, Severity.DEGRADED, text, row.member, effect, {"because": why})
+        return Fault(name, FaultSeverity.DEGRADED, text, row.member, effect, {"because": why})
 
     is_unfit = not (row.fit or row.witness or is_held_back(view, row))
     if row.role == "PRE":
@@ -185,7 +195,7 @@ def _noticed(view: StatusReply) -> Iterator[Fault]:
     for one in notices_of(view):
         if one.name in told or (one.name == FaultName.NO_DIRECT_LINK and one.member in away):
             continue
-        severity = Severity.NOTE if one.is_note else Severity.WARNING
+        severity = FaultSeverity.NOTE if one.is_note else FaultSeverity.WARNING
         if one.name == FaultName.HTCONDOR_MISCONFIGURED:
-            severity = Severity.CRITICAL
+            severity = FaultSeverity.CRITICAL
         yield Fault(one.name, severity, one.text, one.member, facts={"because": one.because})

@@ -4,14 +4,14 @@ from dataclasses import dataclass
 from enum import IntEnum, StrEnum
 
 from hadelect.core.fault_names import FaultName
-from hadelect.faults.fault import Effect, Fault, Severity
+from hadelect.faults.fault import Effect, Fault, FaultSeverity
 from hadelect.faults.finder import faults_of, scheduler_words
 from hadelect.faults.notices import HOLDS
 from hadelect.faults.rows import leaders
 from hadelect.pb.control_pb2 import MemberStatus, StatusReply
 
 
-class Verdict(IntEnum):
+class HealthCode(IntEnum):
     """The exit code of `hadelect status`."""
 
     OK = 0
@@ -21,13 +21,13 @@ class Verdict(IntEnum):
 
 
 # Such a fault is the first line of `status`.
-HEADLINES: dict[str, Verdict] = {
-    FaultName.NOBODY_ANSWERS: Verdict.NO_ANSWER,
-    FaultName.TWO_LEADERS: Verdict.NO_LEADER,
-    FaultName.NO_LEADER: Verdict.NO_LEADER,
-    FaultName.TOO_FEW_MEMBERS: Verdict.NO_LEADER,
-    FaultName.NOBODY_MAY_LEAD: Verdict.NO_LEADER,
-    FaultName.LEADER_OUT_OF_REACH: Verdict.DEGRADED,
+HEADLINES: dict[str, HealthCode] = {
+    FaultName.NOBODY_ANSWERS: HealthCode.NO_ANSWER,
+    FaultName.TWO_LEADERS: HealthCode.NO_LEADER,
+    FaultName.NO_LEADER: HealthCode.NO_LEADER,
+    FaultName.TOO_FEW_MEMBERS: HealthCode.NO_LEADER,
+    FaultName.NOBODY_MAY_LEAD: HealthCode.NO_LEADER,
+    FaultName.LEADER_OUT_OF_REACH: HealthCode.DEGRADED,
 }
 
 
@@ -41,7 +41,7 @@ class TakesOver(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    code: Verdict
+    code: HealthCode
     line: str  # Names the leader and its term, or says why there is no single leader.
     headline: Fault | None  # The fault that `line` states.
     others: tuple[Fault, ...]
@@ -55,7 +55,7 @@ class Health:
         """Return the faults below the headline that keep `status` from exiting with 0."""
         return [fault for fault in self.others if fault.degrades]
 
-    def of(self, severity: Severity) -> list[Fault]:
+    def of(self, severity: FaultSeverity) -> list[Fault]:
         return [fault for fault in self.others if fault.severity is severity]
 
     @property
@@ -74,7 +74,7 @@ class Health:
 
     def fault_lines(self) -> list[str]:
         """Return the lines of `status` with the advice, and with each degrading fault."""
-        label = "degraded" if self.code is Verdict.DEGRADED else "problem"
+        label = "degraded" if self.code is HealthCode.DEGRADED else "problem"
         lines = [f"what to do: {text}" for text in self.advice]
         return lines + [f"{label}: {fault}" for fault in self.degrading]
 
@@ -101,7 +101,7 @@ def judge_pool(view: StatusReply) -> Health:
     (leader,) = leaders(view)
     line = f"{leader.member} leads in term {leader.term}, {scheduler_words(leader)}"
     is_degraded = any(fault.degrades for fault in faults)
-    return Health(Verdict.DEGRADED if is_degraded else Verdict.OK, line, None, faults)
+    return Health(HealthCode.DEGRADED if is_degraded else HealthCode.OK, line, None, faults)
 
 
 def standbys(view: StatusReply) -> list[MemberStatus]:

@@ -4,7 +4,7 @@ from hadelect.core.fault_names import FaultName
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.texts.sentences import force_without
 from hadelect.core.vocabulary import Arbitration
-from hadelect.faults.fault import Effect, Fault, Severity
+from hadelect.faults.fault import Effect, Fault, FaultSeverity
 from hadelect.faults.rows import could_lead, leaders
 from hadelect.pb.control_pb2 import StatusReply
 
@@ -13,15 +13,17 @@ def leadership_fault(view: StatusReply) -> Fault | None:
     found = leaders(view)
     if not view.answered_by:
         text = f"NOBODY ANSWERED: none of {len(view.members)} members"
-        return Fault(FaultName.NOBODY_ANSWERS, Severity.CRITICAL, text)
+        return Fault(FaultName.NOBODY_ANSWERS, FaultSeverity.CRITICAL, text)
     if len(found) > 1:
         named = " and ".join(f"{row.member} (term {row.term or 'unknown'})" for row in found)
-        return Fault(FaultName.TWO_LEADERS, Severity.CRITICAL, f"{len(found)} LEADERS: {named}")
+        return Fault(
+            FaultName.TWO_LEADERS, FaultSeverity.CRITICAL, f"{len(found)} LEADERS: {named}"
+        )
     if found:
         return None
     if view.leader:
         text = f"{view.leader} leads in term {view.term}, but is not reachable from here"
-        return Fault(FaultName.LEADER_OUT_OF_REACH, Severity.DEGRADED, text, view.leader)
+        return Fault(FaultName.LEADER_OUT_OF_REACH, FaultSeverity.DEGRADED, text, view.leader)
     reached = sum(row.reachable for row in view.members)
     name, text = (
         FaultName.NO_LEADER,
@@ -31,7 +33,7 @@ def leadership_fault(view: StatusReply) -> Fault | None:
         name, text = FaultName.TOO_FEW_MEMBERS, f"{text}, and {needed} must be"
     elif reached and not any(map(could_lead, view.members)):
         name, text = FaultName.NOBODY_MAY_LEAD, f"{text}, and none of them may lead"
-    return Fault(name, Severity.CRITICAL, text, "", Effect.OUTAGE, {"advice": _way_out(view)})
+    return Fault(name, FaultSeverity.CRITICAL, text, "", Effect.OUTAGE, {"advice": _way_out(view)})
 
 
 def _way_out(view: StatusReply) -> str:

@@ -20,7 +20,7 @@ from hadelect.had.telemetry.metrics import Metrics
 from hadelect.log import Log
 from hadelect.net.tls import Credentials
 from hadelect.net.wire import Wire
-from hadelect.startup.reload import Found, Outcome, differences, with_agreed_lists
+from hadelect.startup.reload import NewConfig, ReloadResult, differences, with_agreed_lists
 from hadelect.startup.startup_checks import Prepared
 from hadelect.state_dir.membership import file_of, own_rules, warning_if_lists_differ
 from hadelect.state_dir.record_codec import Voters
@@ -171,7 +171,7 @@ class ReloadHandler:
         if self._driver.state.role is not Role.PRE:
             self._targets.systemd.reloading()
 
-    def refuse_reload(self, outcome: Outcome) -> None:
+    def refuse_reload(self, outcome: ReloadResult) -> None:
         """Report that the reload was refused. The old configuration stays in force."""
         self._targets.metrics.reload_failed.set(1)
         self._in_force.refused_reload = outcome.text
@@ -179,7 +179,7 @@ class ReloadHandler:
         self._driver.reloaded(event, outcome.operator)
         self._tell_systemd_ready()
 
-    def adopt(self, found: Found, outcome: Outcome) -> Outcome:
+    def adopt(self, found: NewConfig, outcome: ReloadResult) -> ReloadResult:
         """Make HAD use the configuration, the certificate and the log file that a reload has read.
 
         `outcome` lists the changed variables for the operator. Return it with the configuration's

@@ -30,7 +30,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.state import State
 from hadelect.core.vocabulary import Name
 from hadelect.had.driver import Observer
-from hadelect.schedulers.instance import PoolScheduler, Process
+from hadelect.schedulers.instance import PoolScheduler, SchedulerProcess
 from hadelect.schedulers.owners import is_started_by
 from hadelect.schedulers.table import program_of
 from hadelect.supervisor.linux import start_time
@@ -54,7 +54,7 @@ def find_foreign(spec: ControlleeSpec, state: Sequence[Path], supervisor: int) -
     # A witness's configuration may have any text as the scheduler's command.
     if not spec.argv or not spec.argv[0].startswith("/"):
         return 0, 0
-    program = Program(PoolScheduler(spec, state))
+    program = ProcessMatcher(PoolScheduler(spec, state))
     found = [
         (start_time(int(name)), int(name))
         for name in os.listdir("/proc")
@@ -63,7 +63,7 @@ def find_foreign(spec: ControlleeSpec, state: Sequence[Path], supervisor: int) -
     return min((one for one in found if one[0]), default=(0, 0))
 
 
-class Program:
+class ProcessMatcher:
     """Recognises the processes that run this pool's scheduler.
 
     It caches paths and users, so create a new one for each search of /proc.
@@ -123,7 +123,7 @@ class Program:
         """
         return [word for word in argv[1:3] if os.path.basename(word) in self._names]
 
-    def _has_script(self, process: Process) -> bool:
+    def _has_script(self, process: SchedulerProcess) -> bool:
         """Return whether the process runs the scheduler's script, and not another one of that name.
 
         A shell keeps its script open, so this works even after the script has
@@ -137,7 +137,7 @@ class Program:
         return Path(self._path) in process.open_files or self._path in named
 
 
-def _process(pid: str) -> Process:
+def _process(pid: str) -> SchedulerProcess:
     """Read a process's details from /proc. Raises OSError."""
     pairs = (word.partition("=") for word in proc.words(pid, "environ"))
     environ = {name: value for name, _, value in pairs}
@@ -147,7 +147,7 @@ def _process(pid: str) -> Process:
     for number in os.listdir(f"/proc/{pid}/fd"):
         with contextlib.suppress(FileNotFoundError):
             files.append(Path(os.readlink(f"/proc/{pid}/fd/{number}")))
-    return Process(
+    return SchedulerProcess(
         proc.words(pid, "cmdline"),
         environ,
         tuple(map(Path, filter(None, directories))),

@@ -35,7 +35,7 @@ from hadelect.had.driver import Driver, Pulse, SupervisorPort, World
 from hadelect.had.foreign import ForeignWatch, RivalWarner
 from hadelect.had.lock_file import LockPort, lock_port
 from hadelect.had.network.datagrams import Datagrams
-from hadelect.had.network.grpc_server import Server
+from hadelect.had.network.grpc_server import GrpcServer
 from hadelect.had.network.peers import Peers
 from hadelect.had.network.session import LocalMember
 from hadelect.had.readiness import Readiness, keep_asking, keep_checking_disk, keep_checking_start
@@ -159,7 +159,7 @@ class Member:
             commands, self.watchers, self._history_reader, self._reloads.reload
         )
         self._pool_history = PoolHistory(deps, self._history_reader)
-        self._server = Server(self.peers, commands, control, self.metrics)
+        self._server = GrpcServer(self.peers, commands, control, self.metrics)
         self._http: HttpServer | None = None
         lingers = self._readiness.add_source(FaultName.REPLICATION_DOWN)
         self._stand_in = (

@@ -34,7 +34,7 @@ from hadelect.had.voter_addresses import VoterAddresses
 from hadelect.net import neighbours
 from hadelect.net.address_place import (
     FIXED,
-    Place,
+    AddressPlace,
     PlaceError,
     in_words,
     place_of,
@@ -80,7 +80,7 @@ class KernelAddress:
         self._read_at = 0  # When the network device is next read again.
         self._expires_at = 0
         self._announce_at: list[int] = []
-        self.place: Place | None = None
+        self.place: AddressPlace | None = None
         self.trouble = ""  # Why the last renewal or announcement failed, or "".
 
     def renew(self, authority: tuple[int, int], owner: str) -> None:
@@ -136,7 +136,7 @@ class KernelAddress:
     def _is_place_old(self) -> bool:
         return boottime_ms() >= self._read_at
 
-    def _move_to(self, place: Place) -> None:
+    def _move_to(self, place: AddressPlace) -> None:
         before = self.place
         if before is None or before.identity != place.identity:
             if before is not None and before.device.index != place.device.index:
@@ -151,7 +151,7 @@ class KernelAddress:
             netlink.remove(self._address.packed)
             self.place = None
 
-    def _extend(self, place: Place, authority: tuple[int, int]) -> None:
+    def _extend(self, place: AddressPlace, authority: tuple[int, int]) -> None:
         """Add the service address at `place`, or extend its lifetime.
 
         Raises OSError if that fails, for example because too little of the lease is left.
@@ -213,7 +213,7 @@ class AddressHolder:
         return self._wanted is not None
 
     @property
-    def place(self) -> Place | None:
+    def place(self) -> AddressPlace | None:
         return self._wanted.place if self._wanted else None
 
     @property
@@ -455,7 +455,7 @@ class AddressKeeper(Observer):
 
 
 def rivals_for(
-    address: ServiceAddress, place: Place, leader: frozenset[Ip] | None
+    address: ServiceAddress, place: AddressPlace, leader: frozenset[Ip] | None
 ) -> tuple[str, ...]:
     """Ask the network who has the service address, and return the cards if several machines do.
 

@@ -19,7 +19,7 @@ from hadelect.core.effects import Emit
 from hadelect.core.frozen import frozen_struct, replace
 from hadelect.core.vocabulary import Role
 from hadelect.history import private_lines
-from hadelect.log import RotatingFile, Writer, ends_a_line, old_name
+from hadelect.log import LogWriter, RotatingFile, ends_a_line, old_name
 from hadelect.system.files import sync_file
 
 FILE = "history"  # In HAD_STATE_DIR.
@@ -82,7 +82,7 @@ class History:
         if not ends_a_line(path):
             with contextlib.suppress(OSError), path.open("ab") as file:  # The disk may be full.
                 file.write(b"\n")
-        self._writer = Writer(sink, lambda _: None)
+        self._writer = LogWriter(sink, lambda _: None)
         self._writer.start()
 
     def tell(self, recovered: Callable[[str], None]) -> None:
@@ -126,7 +126,7 @@ WAITING = 8  # At most this many readers may wait for the thread.
 ROLES = frozenset(role.value for role in Role)
 
 
-class Busy(Exception):
+class HistoryBusy(Exception):
     """Too many clients are reading the history at the same time."""
 
 
@@ -283,10 +283,10 @@ class HistoryReader:
     async def read(self, cursor: str, since: str, *, whole: bool = False) -> Excerpt:
         """Return the next `excerpt` of the history, with its private fields if `whole` is true.
 
-        Raises Busy if too many readers wait already, and OSError if the file cannot be read.
+        Raises HistoryBusy if too many readers wait already, and OSError if the file cannot be read.
         """
         if self._waiting >= WAITING:
-            raise Busy("too many are reading the history; try again")
+            raise HistoryBusy("too many are reading the history; try again")
         read = for_operator if whole else for_anybody
         self._waiting += 1
         loop = asyncio.get_running_loop()

@@ -116,7 +116,7 @@ class Milestone:
 
 
 @frozen_struct
-class Source:
+class MemberSource:
     """The member whose history was read, and how its clock differs from this machine's clock."""
 
     member: str
@@ -133,7 +133,7 @@ def event_of(entry: Mapping[str, Any]) -> tuple[Kind | None, Mapping[str, object
     return Kind.__members__.get(str(event.get("kind")).upper()), event
 
 
-def milestone_of(entry: Mapping[str, Any], source: Source) -> Milestone | None:
+def milestone_of(entry: Mapping[str, Any], source: MemberSource) -> Milestone | None:
     """Convert an entry of the history into a milestone, with its time on this machine's clock.
 
     Return None if the entry is no milestone, or if its time is invalid.

@@ -25,7 +25,7 @@ class PlaceError(OSError):
 
 
 @frozen_struct
-class Place:
+class AddressPlace:
     """The network device and the prefix length with which the service address is added."""
 
     device: netlink.Device
@@ -42,7 +42,9 @@ class Place:
         return self.device.index, self.device.hardware, self.is_fixed
 
 
-def place_of(address: ServiceAddress, held: Place | None = None, owner: str = "") -> Place:
+def place_of(
+    address: ServiceAddress, held: AddressPlace | None = None, owner: str = ""
+) -> AddressPlace:
     """Find the place for the service address on this machine.
 
     `held` is the earlier result, if this machine has the address at present. Its device is
@@ -53,7 +55,7 @@ def place_of(address: ServiceAddress, held: Place | None = None, owner: str = ""
     assigned = [one for one in netlink.addresses() if one.ip and one.device in devices]
     for one in assigned:
         if one.ip == address.packed and one.is_fixed:
-            return Place(_if_up(devices[one.device]), one.prefix, is_fixed=True)
+            return AddressPlace(_if_up(devices[one.device]), one.prefix, is_fixed=True)
     if owner:
         raise PlaceError(f"it is the address of {owner}, so it is not taken: choose a free one")
     near = [(devices[one.device], one.prefix) for one in assigned if _is_in_subnet(address, one)]
@@ -64,14 +66,14 @@ def place_of(address: ServiceAddress, held: Place | None = None, owner: str = ""
     if _capabilities() & NET_ADMIN_AND_RAW != NET_ADMIN_AND_RAW:
         raise PlaceError("run hadelect as root, or with CAP_NET_ADMIN and CAP_NET_RAW")
     if held is not None and held.device.name == device.name and not held.is_fixed:
-        return Place(device, held.prefix)
+        return AddressPlace(device, held.prefix)
     # Another pool's service address is ignored, because it may leave and take the route along.
     fixed = [one for one in assigned if one.is_fixed and one.device == device.index]
     has_subnet = any(_is_in_subnet(address, one) for one in fixed)
-    return Place(device, address.interface.max_prefixlen if has_subnet else address.prefix)
+    return AddressPlace(device, address.interface.max_prefixlen if has_subnet else address.prefix)
 
 
-def _best_of(near: list[tuple[netlink.Device, int]], held: Place | None) -> netlink.Device:
+def _best_of(near: list[tuple[netlink.Device, int]], held: AddressPlace | None) -> netlink.Device:
     """Choose among the devices in the address's subnet, each given with its prefix length.
 
     The address stays on its present device (`held`) while that device is up. Otherwise the
@@ -100,7 +102,7 @@ def _capabilities() -> int:
     return int(proc.status("self", "CapEff")[0], 16)
 
 
-def protect_later_addresses(address: ServiceAddress, place: Place) -> None:
+def protect_later_addresses(address: ServiceAddress, place: AddressPlace) -> None:
     """Make sure that removing the service address removes no other address from the device.
 
     Linux removes the later IPv4 addresses of a subnet together with the first one, unless the

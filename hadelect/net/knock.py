@@ -25,7 +25,7 @@ HTTP2 = "h2"
 OPTIONS = (("grpc.enable_http_proxy", 0), ("grpc.use_local_subchannel_pool", 1))
 
 
-class Found(Enum):
+class PortAnswer(Enum):
     """What answers at a member's port."""
 
     NOBODY = auto()  # The port is closed or silent, or another program uses it.
@@ -35,7 +35,7 @@ class Found(Enum):
     OTHER_AUTHORITY = auto()
 
 
-def knock(endpoint: Endpoint, authority: bytes | None, seconds: float) -> Found:
+def knock(endpoint: Endpoint, authority: bytes | None, seconds: float) -> PortAnswer:
     """Find out what answers at a member's port.
 
     `authority` is the content of HAD_TLS_CA, or None if this member uses no TLS. The call blocks
@@ -44,16 +44,16 @@ def knock(endpoint: Endpoint, authority: bytes | None, seconds: float) -> Found:
     try:
         if _speaks_grpc_with_tls(endpoint, None, seconds):
             if authority is None:
-                return Found.OTHER_AUTHORITY
+                return PortAnswer.OTHER_AUTHORITY
             is_there = _speaks_grpc_with_tls(endpoint, authority, seconds)
             # The server answered the first attempt. If it does not answer again, it may be going
             # down.
-            return Found.OUR_AUTHORITY if is_there else Found.NOBODY
+            return PortAnswer.OUR_AUTHORITY if is_there else PortAnswer.NOBODY
     except ssl.SSLCertVerificationError:
-        return Found.OTHER_AUTHORITY
+        return PortAnswer.OTHER_AUTHORITY
     except OSError:
-        return Found.NOBODY
-    return Found.WITHOUT_TLS if _serves_election(endpoint, seconds) else Found.NOBODY
+        return PortAnswer.NOBODY
+    return PortAnswer.WITHOUT_TLS if _serves_election(endpoint, seconds) else PortAnswer.NOBODY
 
 
 def _speaks_grpc_with_tls(endpoint: Endpoint, authority: bytes | None, seconds: float) -> bool:

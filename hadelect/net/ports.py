@@ -39,7 +39,7 @@ class PortError(Exception):
 
 
 @frozen_struct
-class Place:
+class ListenAddress:
     """An IP address and a port on which a daemon listens."""
 
     ip: str
@@ -51,23 +51,25 @@ class Place:
         return f"[{self.ip}]:{self.port}" if ":" in self.ip else f"{self.ip}:{self.port}"
 
 
-def place_of(me: Address) -> Place:
+def place_of(me: Address) -> ListenAddress:
     """Return where this member must listen, given its entry `me` in HAD_LIST."""
     if is_literal(me.host):
-        return Place(me.host if _is_local_address(me.host) else _wildcard_address(), me.port)
+        return ListenAddress(
+            me.host if _is_local_address(me.host) else _wildcard_address(), me.port
+        )
     if is_loopback(me.host):
         with contextlib.suppress(OSError):
-            return Place(lookup(me.host)[0], me.port)
-        return Place("127.0.0.1", me.port)
-    return Place(_wildcard_address(), me.port)
+            return ListenAddress(lookup(me.host)[0], me.port)
+        return ListenAddress("127.0.0.1", me.port)
+    return ListenAddress(_wildcard_address(), me.port)
 
 
-def udp_socket(place: Place) -> socket.socket:
+def udp_socket(place: ListenAddress) -> socket.socket:
     """Return a bound, non-blocking UDP socket, or raise PortError."""
     return _bind_with_retries(place, socket.SOCK_DGRAM)
 
 
-def check_tcp(place: Place) -> None:
+def check_tcp(place: ListenAddress) -> None:
     """Raise PortError if the TCP port of `place` cannot be bound.
 
     Call this before gRPC opens the port, because gRPC's own error gives no reason.
@@ -75,7 +77,7 @@ def check_tcp(place: Place) -> None:
     _bind_with_retries(place, socket.SOCK_STREAM).close()
 
 
-def add_port(server: grpc.aio.Server, place: Place, tls: Credentials | None) -> None:
+def add_port(server: grpc.aio.Server, place: ListenAddress, tls: Credentials | None) -> None:
     """Make the gRPC server listen at `place`, with TLS unless `tls` is None. Raises PortError."""
     try:
         if tls is None:
@@ -110,7 +112,7 @@ def _somebody_listens(path: Path) -> bool:
         return knock.connect_ex(str(path)) in (0, errno.EAGAIN)
 
 
-def _bind_with_retries(place: Place, kind: socket.SocketKind) -> socket.socket:
+def _bind_with_retries(place: ListenAddress, kind: socket.SocketKind) -> socket.socket:
     """Return a socket that is bound to `place`, and retry for TRY_SECONDS while the port is in use.
 
     Raises PortError if the socket cannot be bound. That error has a `__cause__` only if no server
@@ -141,7 +143,7 @@ def _has_listener(port: int, protocol: str) -> bool:
     return any(row[1].endswith(f":{port:04X}") and row[3] in {LISTEN, UNCONNECTED} for row in found)
 
 
-def _bind(place: Place, kind: socket.SocketKind) -> socket.socket:
+def _bind(place: ListenAddress, kind: socket.SocketKind) -> socket.socket:
     family = socket.AF_INET6 if ":" in place.ip else socket.AF_INET
     sock = socket.socket(family, kind | socket.SOCK_CLOEXEC)
     try:
@@ -157,7 +159,7 @@ def _bind(place: Place, kind: socket.SocketKind) -> socket.socket:
     return sock
 
 
-def _in_use(place: Place, protocol: str, why: str) -> PortError:
+def _in_use(place: ListenAddress, protocol: str, why: str) -> PortError:
     return PortError(
         f"{place.variable}: {protocol} port {place.port} ({place.text}): {why.lower()}; stop what"
         f" uses it (ss -lnp | grep {place.port}), or give this member another port in"
@@ -167,7 +169,7 @@ def _in_use(place: Place, protocol: str, why: str) -> PortError:
 
 def _is_local_address(ip: str) -> bool:
     try:
-        _bind(Place(ip, 0), socket.SOCK_DGRAM).close()
+        _bind(ListenAddress(ip, 0), socket.SOCK_DGRAM).close()
     except OSError:
         return False
     return True
@@ -176,7 +178,7 @@ def _is_local_address(ip: str) -> bool:
 def _wildcard_address() -> str:
     """Return the IP address that makes a socket listen on every address of this host."""
     try:
-        _bind(Place(ANY, 0), socket.SOCK_DGRAM).close()
+        _bind(ListenAddress(ANY, 0), socket.SOCK_DGRAM).close()
     except OSError:  # The kernel has no IPv6.
         return "0.0.0.0"
     return ANY

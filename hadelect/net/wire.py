@@ -23,7 +23,7 @@ from typing import TypeVar, assert_never
 from google.protobuf.message import DecodeError
 
 from hadelect.config import values
-from hadelect.config.errors import Refused
+from hadelect.config.errors import InvalidValue
 from hadelect.core import messages as core
 from hadelect.core.frozen import asdict, frozen_struct
 from hadelect.core.replication.versions import Replica, StateMark, Version, is_state_id
@@ -765,7 +765,7 @@ def take_daemon(address: str) -> str:
     """
     try:
         return values.address(text(address, "replication", least=0)).name
-    except Refused:
+    except InvalidValue:
         return ""
 
 

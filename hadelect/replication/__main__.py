@@ -32,7 +32,13 @@ from hadelect.core.replication import policy
 from hadelect.core.texts import pool_name
 from hadelect.net.ports import PortError
 from hadelect.replication.daemon import turns
-from hadelect.replication.daemon.daemon import DIRECTORY, Daemon, MemberDeps, Prepared, prepare
+from hadelect.replication.daemon.daemon import (
+    DIRECTORY,
+    Daemon,
+    MemberDeps,
+    PreparedConfig,
+    prepare,
+)
 from hadelect.replication.files.disk import EmptyStateError, LockedError, StoreError
 from hadelect.schedulers.table import habits_of
 from hadelect.startup.arguments import HAD_PID, Arguments, UsageError, parse
@@ -130,7 +136,7 @@ def tune_malloc() -> None:
 class Process:
     """Connects one replication daemon with signals, systemd and the exit code."""
 
-    def __init__(self, prepared: Prepared, arguments: Arguments) -> None:
+    def __init__(self, prepared: PreparedConfig, arguments: Arguments) -> None:
         self._prepared = prepared
         self._read = lambda: read(arguments)
         self._read_scheduler = lambda: load_scheduler(arguments.config, arguments.sets)

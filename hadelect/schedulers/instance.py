@@ -19,7 +19,7 @@ from hadelect.schedulers.table import program_of
 
 
 @frozen_struct
-class Process:
+class SchedulerProcess:
     """A running process of the scheduler's program, as /proc shows it."""
 
     argv: tuple[str, ...]
@@ -47,7 +47,7 @@ class PoolScheduler:
                 found.add(int(name) if name.isdecimal() else pwd.getpwnam(name).pw_uid)
         return found
 
-    def is_run_by(self, process: Process) -> bool:
+    def is_run_by(self, process: SchedulerProcess) -> bool:
         """Return whether this process is this pool's scheduler.
 
         It is, unless it both names another configuration and does not use this pool's state.

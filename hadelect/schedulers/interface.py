@@ -42,7 +42,7 @@ class StatePlace:
 
 
 @dataclass(frozen=True, slots=True)
-class Findings:
+class ClusterFindings:
     """The sentences that `hadelect check pool` prints about the cluster's machines."""
 
     critical: tuple[str, ...] = ()
@@ -280,17 +280,18 @@ class Program:
     # --- Other machines ---
 
     @staticmethod
-    async def check_machines(pool: PoolView, seconds: float) -> Findings:
+    async def check_machines(pool: PoolView, seconds: float) -> ClusterFindings:
         """Return what is wrong in the scheduler's configuration on the cluster's machines.
 
         An example is an HTCondor machine whose COLLECTOR_HOST lacks a head node. The check must end
-        within `seconds`. Return an empty `Findings()` if the pool runs another kind of scheduler.
-        Every `Program` class is asked, and the first answer that is not empty is printed.
+        within `seconds`. Return an empty `ClusterFindings()` if the pool runs another kind of
+        scheduler. Every `Program` class is asked, and the first answer that is not empty is
+        printed.
 
         `hadelect check pool` awaits this on the machine where the command is typed, so the method
         must not block that event loop.
         """
-        return Findings()
+        return ClusterFindings()
 
     @staticmethod
     async def rival_at(ip: str, port: int, seconds: float) -> str:

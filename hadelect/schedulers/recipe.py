@@ -38,7 +38,7 @@ class SetupError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
+class Instruction:
     """One numbered instruction that a command prints for the administrator."""
 
     text: str
@@ -47,7 +47,7 @@ class Step:
     commands: tuple[str, ...] = ()
 
 
-class Check(str):
+class CheckCommand(str):
     """A shell command that changes nothing. Only its output is shown, and only if it fails."""
 
     __slots__ = ()
@@ -172,20 +172,20 @@ SCHEDULER_ARGS = {self._arguments}
         """
         return []
 
-    def preparations(self, pool: Pool) -> list[Step]:
+    def preparations(self, pool: Pool) -> list[Instruction]:
         """Return the steps that the administrator must do before `hadelect activate`.
 
         `init` calls this on each head node, and prints the steps. The old scheduler still runs
-        while the administrator does them. The steps should include those of `required_changes`, without
-        which `activate` refuses.
+        while the administrator does them. The steps should include those of `required_changes`,
+        without which `activate` refuses.
         """
         return self.required_changes(pool)
 
-    def preparations_everywhere(self, pool: Pool) -> list[Step]:
+    def preparations_everywhere(self, pool: Pool) -> list[Instruction]:
         """Return those `preparations` that every machine needs. `init` prints them on a witness."""
         return []
 
-    def required_changes(self, pool: Pool) -> list[Step]:
+    def required_changes(self, pool: Pool) -> list[Instruction]:
         """Return what must change in the scheduler's files here before hadelect can run it.
 
         `activate` calls this on each head node that is not active yet. If there is any step,
@@ -193,7 +193,7 @@ SCHEDULER_ARGS = {self._arguments}
         """
         return []
 
-    def clients(self, pool: Pool) -> list[Step]:
+    def clients(self, pool: Pool) -> list[Instruction]:
         """Return what must change on the cluster's other machines after the cut-over.
 
         `init` prints these steps on each head node. `activate` prints them again on the head node
@@ -209,7 +209,7 @@ SCHEDULER_ARGS = {self._arguments}
         """
         return []
 
-    def required_changes_without_pool(self, pool: Pool) -> list[Step]:
+    def required_changes_without_pool(self, pool: Pool) -> list[Instruction]:
         """Return what must change in the scheduler's files before it runs here without hadelect.
 
         `deactivate` calls this on the head node that gets the scheduler back. If there is any step,
@@ -217,7 +217,7 @@ SCHEDULER_ARGS = {self._arguments}
         """
         return []
 
-    def clients_without_pool(self, pool: Pool) -> list[Step]:
+    def clients_without_pool(self, pool: Pool) -> list[Instruction]:
         """Return what must change on the other machines when the scheduler runs without hadelect.
 
         `deactivate` prints these steps at its end, on the head node that has got the scheduler

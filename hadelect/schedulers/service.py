@@ -35,7 +35,7 @@ from hadelect.core.vocabulary import Outcome
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class QueryResult:
     """The result of one query to the scheduler, such as `squeue`."""
 
     # DONE means that the scheduler has answered. FAILED means that the scheduler does not answer.
@@ -196,7 +196,7 @@ class Service(ABC):
         """
 
     @abstractmethod
-    def ask(self, *, leads: bool) -> Answer:
+    def ask(self, *, leads: bool) -> QueryResult:
         """Query the scheduler as a user would, such as with `squeue`.
 
         A raised error is taken for UNKNOWN. Give up after `self._config().check.timeout`, which is
@@ -316,7 +316,7 @@ class Service(ABC):
 
         The leader waits 10 s for each call, and logs an error. It calls this in a planned stop,
         after `before_stop`, and sends <X>_STOP_SIGNAL when the attempts are over, or after 10 s at
-        the latest. It also calls this after a probe with `Answer.is_ending`.
+        the latest. It also calls this after a probe with `QueryResult.is_ending`.
         """
         return True
 

@@ -12,7 +12,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import ActionKind
 from hadelect.schedulers import htcondor, slurm, torque
 from hadelect.schedulers.habits import NO_HABITS, Habits
-from hadelect.schedulers.interface import Advertiser, Findings, Module, Program
+from hadelect.schedulers.interface import Advertiser, ClusterFindings, Module, Program
 from hadelect.schedulers.recipe import Recipe, SetupError
 from hadelect.schedulers.service import Service
 
@@ -141,16 +141,16 @@ def recipe_for(spec: ControlleeSpec) -> Recipe:
     return module.recipe(spec) if module else Recipe(program, spec)
 
 
-async def check_machines(pool: PoolView, seconds: float) -> Findings:
+async def check_machines(pool: PoolView, seconds: float) -> ClusterFindings:
     """Return what is wrong in the scheduler's configuration on the cluster's machines.
 
     `hadelect check pool` may run on a machine that does not know the pool's scheduler. So each
     module is asked in turn, for at most `seconds`.
     """
     for module in MODULES:
-        if (found := await module.program.check_machines(pool, seconds)) != Findings():
+        if (found := await module.program.check_machines(pool, seconds)) != ClusterFindings():
             return found
-    return Findings()
+    return ClusterFindings()
 
 
 async def rival_at(ip: str, port: int, seconds: float) -> str:

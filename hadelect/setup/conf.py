@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from hadelect.config.errors import Refused
+from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address, ServiceAddress
 from hadelect.config.parser import NAME
 from hadelect.config.shared_place import (
@@ -165,7 +165,7 @@ def require_as_meant(text: str, path: Path) -> None:
     macros = settings_with_config_d(text, path).macros
     for one in settings.macros.definitions():
         # A line that cannot be expanded is unused. Otherwise the check above would have failed.
-        with contextlib.suppress(Refused):
+        with contextlib.suppress(InvalidValue):
             for name in macros.undefined_in(one.text):
                 raise SetupError(
                     f"{one.name} = {one.text}: hadelect.conf has no variable {name}, so"

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from hadelect.schedulers.recipe import Step
+from hadelect.schedulers.recipe import Instruction
 from hadelect.schedulers.unit_files import Setting, UnitFiles, full_name
 from hadelect.system.commands import run_command
 
@@ -26,7 +26,7 @@ ANSWER_SECONDS = 30
 
 @dataclass(frozen=True, slots=True)
 class Advice:
-    step: Step
+    step: Instruction
     is_required: bool  # True if going on without the step would break something that works today.
 
 
@@ -63,7 +63,7 @@ def _advice(unit: str, files: UnitFiles, kinds: tuple[str, ...], harm: str) -> I
     else:
         text += "remove their dependency if a file still has it. Then let systemd read the files:"
     commands = dict.fromkeys(command for one in edits.values() for command in one)
-    yield Advice(Step(text, (*commands, RELOAD)), is_required=bool(loaded))
+    yield Advice(Instruction(text, (*commands, RELOAD)), is_required=bool(loaded))
 
 
 def _loaded_dependents(unit: str, files: UnitFiles) -> list[str]:

@@ -9,13 +9,13 @@ from ipaddress import ip_address
 from pathlib import Path
 
 from hadelect.config import own_entry
-from hadelect.config.errors import Refused
+from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address, ServiceAddress, TlsSpec
 from hadelect.config.service_address import ips_of, owned_by
 from hadelect.config.values import Settings
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
-from hadelect.net.knock import Found
-from hadelect.schedulers.recipe import Pool, Recipe, SetupError, Step
+from hadelect.net.knock import PortAnswer
+from hadelect.schedulers.recipe import Instruction, Pool, Recipe, SetupError
 from hadelect.schedulers.state_faults import files_of_others
 from hadelect.schedulers.table import recipe_for
 from hadelect.schedulers.unit_files import UnitFiles
@@ -45,19 +45,19 @@ class Installation:
     """The plan of `hadelect init` for one machine."""
 
     files: list[File]  # The first file is always hadelect.conf.
-    next_steps: list[Step] = field(default_factory=list)
+    next_steps: list[Instruction] = field(default_factory=list)
     member: Address | None = None  # This machine's entry, or None on a client.
     tls: TlsSpec | None = None  # Where a member's certificate files are written.
     running: Running = field(default_factory=Running)
     warnings: list[str] = field(default_factory=list)
-    backup: Step | None = None  # Only the machine with the authority's key has this step.
+    backup: Instruction | None = None  # Only the machine with the authority's key has this step.
 
     @property
-    def steps(self) -> list[Step]:
+    def steps(self) -> list[Instruction]:
         return [*steps.stop(self.running), *self.next_steps, *filter(None, [self.backup])]
 
     @property
-    def precautions(self) -> list[Step]:
+    def precautions(self) -> list[Instruction]:
         """Return the steps that are needed even if the new files have a mistake."""
         return [*steps.stop(self.running), *filter(None, [self.backup])]
 
@@ -106,12 +106,12 @@ def _require_no_other_pool(running: Running) -> None:
     is accepted if this machine's HAD runs, too, because `init` then only adds TLS to that pool.
     """
     for daemon in running.conflicting:
-        if daemon.found is Found.OTHER_AUTHORITY:
+        if daemon.found is PortAnswer.OTHER_AUTHORITY:
             join = (
                 f"run `{HADELECT} certs issue` with this machine's name where the first init ran,"
                 f" and `{HADELECT} init --from FILE` here"
             )
-        elif daemon.found is Found.WITHOUT_TLS and running.here is None:
+        elif daemon.found is PortAnswer.WITHOUT_TLS and running.here is None:
             join = "copy hadelect.conf from one of its members"
         else:
             continue
@@ -171,7 +171,7 @@ def own_entry_among(entries: tuple[Address, ...]) -> Address:
     """Return the entry that stands for this machine. Raises SetupError if there is none."""
     try:
         return own_entry.find(entries, None, own_entry.this_host())
-    except Refused as refused:
+    except InvalidValue as refused:
         hosts = " or ".join(entry.host for entry in entries)
         raise SetupError(
             f"this machine is not {hosts}; correct the names, or run this there ({refused})"

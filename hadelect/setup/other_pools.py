@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from hadelect.config import own_entry, parser, places, replication
-from hadelect.config.errors import ConfigError, Refused, Unresolved
+from hadelect.config.errors import ConfigError, InvalidValue, Unresolved
 from hadelect.config.load import controllee_of
 from hadelect.config.model import Address
 from hadelect.config.schema import builtins
@@ -140,7 +140,7 @@ def _local_entries(settings: Settings, entries: Sequence[Address]) -> list[Addre
             found.append(own_entry.find((entry,), None, host))
         except Unresolved:
             found.append(entry)
-        except Refused:
+        except InvalidValue:
             continue
     return found
 

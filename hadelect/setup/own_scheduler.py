@@ -16,7 +16,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.texts.pool_name import HAD_UNIT, REPLICATION_UNIT
 from hadelect.had.foreign import find_foreign, scheduler_of
 from hadelect.schedulers.machine import listening_ports, run_tool
-from hadelect.schedulers.recipe import SYSTEM_PATH, Check, Pool, Recipe, SetupError
+from hadelect.schedulers.recipe import SYSTEM_PATH, CheckCommand, Pool, Recipe, SetupError
 from hadelect.schedulers.table import recipe_for
 from hadelect.schedulers.unit_files import UnitFiles, values_of
 
@@ -166,7 +166,7 @@ class OwnScheduler:
         if self._spec.user:  # That user may own the scheduler's programs and libraries.
             environ = {**os.environ, "PATH": f"{SYSTEM_PATH}:/sbin:/bin"}
         for command in commands:
-            if not isinstance(command, Check):
+            if not isinstance(command, CheckCommand):
                 self._say(f"+ {command}")
             done = subprocess.run(
                 ("/bin/sh", "-ec", command),
@@ -181,7 +181,7 @@ class OwnScheduler:
             )
             if done.returncode != 0:
                 said = done.stdout.strip()[-2000:] or f"exit code {done.returncode}"
-                failed = "" if isinstance(command, Check) else f"`{command}` has failed:\n"
+                failed = "" if isinstance(command, CheckCommand) else f"`{command}` has failed:\n"
                 raise SetupError(failed + said)
 
     def wait_for_end(self) -> None:

@@ -5,7 +5,7 @@ import re
 from pathlib import Path
 
 from hadelect.config import values
-from hadelect.config.errors import Refused
+from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address
 from hadelect.config.own_entry import this_host
 from hadelect.config.parser import Language, Macros
@@ -57,7 +57,7 @@ def entry_of(text: str, port: int = HAD_PORT) -> Address:
         text = f"[{text}]"
     try:
         return values.address(text if has_port(text) else f"{text}:{port}")
-    except Refused as refused:
+    except InvalidValue as refused:
         raise SetupError(f"{refused}; {refused.remedy}") from refused
 
 

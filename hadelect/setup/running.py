@@ -14,11 +14,11 @@ from pathlib import Path
 
 from hadelect.config import own_entry, values
 from hadelect.config.checks import LONGEST_SOCKET_PATH
-from hadelect.config.errors import Refused
+from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address
 from hadelect.config.shared_place import unmounted
 from hadelect.config.values import Settings
-from hadelect.net.knock import Found, InForce, ask_at, ask_with_tls, knock
+from hadelect.net.knock import InForce, PortAnswer, ask_at, ask_with_tls, knock
 from hadelect.net.tls import KeyPair
 from hadelect.net.transport import Endpoint
 from hadelect.schedulers.recipe import Pool
@@ -36,7 +36,9 @@ class Daemon:
     """A running HAD that `init` has found on one member."""
 
     name: str
-    found: Found  # Who answers at the member's port. NOBODY if only the control socket answers.
+    found: (
+        PortAnswer  # Who answers at the member's port. NOBODY if only the control socket answers.
+    )
     conflict: str  # Why this HAD cannot run beside a member with the new files, or "".
     replicates: bool | None = None  # None if this HAD has not told us, or is on a witness.
 
@@ -113,14 +115,14 @@ class DaemonFinder:
         """Return the HAD that answers at the entry's port on one of these IP addresses, or None."""
         for endpoint in (Endpoint(ip, entry.port) for ip in addresses):
             found = knock(endpoint, self._pair.ca if self._pair else None, KNOCK_SECONDS)
-            if found is Found.WITHOUT_TLS and not self._pair:
+            if found is PortAnswer.WITHOUT_TLS and not self._pair:
                 return self._daemon_from_answer(
                     entry, found, ask_at(endpoint.target, ANSWER_SECONDS)
                 )
-            if found is Found.OUR_AUTHORITY and self._pair:
+            if found is PortAnswer.OUR_AUTHORITY and self._pair:
                 says = ask_with_tls(endpoint, entry.host, self._pair, ANSWER_SECONDS)
                 return self._daemon_from_answer(entry, found, says)
-            if found is not Found.NOBODY:
+            if found is not PortAnswer.NOBODY:
                 return Daemon(entry.name, found, self._other_tls(found))
         return None
 
@@ -131,19 +133,21 @@ class DaemonFinder:
         HAD hangs, or still listens at its old entry.
         """
         if says := ask_at(f"unix:{path}", ANSWER_SECONDS):
-            with suppress(Refused):
+            with suppress(InvalidValue):
                 entry = values.address(says.member)
                 addresses = own_entry.resolve_within_limit([entry.host]).get(entry.host, ())
                 if daemon := self.at_port(entry, sorted(addresses)):
                     return daemon
-        return Daemon(me.name, Found.NOBODY, "does not say with which settings it runs")
+        return Daemon(me.name, PortAnswer.NOBODY, "does not say with which settings it runs")
 
-    def _other_tls(self, found: Found) -> str:
-        if found is Found.WITHOUT_TLS:
+    def _other_tls(self, found: PortAnswer) -> str:
+        if found is PortAnswer.WITHOUT_TLS:
             return "runs without TLS"
         return "runs with a certificate of another authority" if self._pair else "runs with TLS"
 
-    def _daemon_from_answer(self, entry: Address, found: Found, says: InForce | None) -> Daemon:
+    def _daemon_from_answer(
+        self, entry: Address, found: PortAnswer, says: InForce | None
+    ) -> Daemon:
         if says is None:
             return Daemon(entry.name, found, "does not answer a member that has the new files")
         is_witness = entry in self._witnesses

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Self
 
 from hadelect.config.model import ServiceAddress
-from hadelect.schedulers.recipe import Pool, Recipe, SetupError, Step
+from hadelect.schedulers.recipe import Instruction, Pool, Recipe, SetupError
 from hadelect.supervisor import netlink
 
 MOST_NAMED = 20
@@ -31,19 +31,19 @@ class Sessions:
         more = len(self.names) - MOST_NAMED
         return ", ".join(self.names[:MOST_NAMED]) + f", and {more} more" * (more > 0)
 
-    def at_first_move(self) -> list[Step]:
+    def at_first_move(self) -> list[Instruction]:
         text = (
             f"users' sessions survive the cut-over, but break at the first move: {self}. Leave the"
             " scheduler on this machine until they have ended"
         )
-        return [] if self.names == [] else [Step(text)]
+        return [] if self.names == [] else [Instruction(text)]
 
-    def at_way_back(self, *, has_rescue: bool) -> list[Step]:
+    def at_way_back(self, *, has_rescue: bool) -> list[Instruction]:
         text = f"users' sessions keep the address with which they began, and may break: {self}."
         text += " Let them end first" + ", or do the first of the next steps at once" * has_rescue
-        return [] if self.names == [] else [Step(text)]
+        return [] if self.names == [] else [Instruction(text)]
 
-    def keep_address(self, address: ServiceAddress | None) -> list[Step]:
+    def keep_address(self, address: ServiceAddress | None) -> list[Instruction]:
         """Return a step that adds the service address by hand, and one that removes it again.
 
         Call this while hadelect still has the address here, because that shows the device.
@@ -53,7 +53,10 @@ class Sessions:
         where = f"{address.interface} dev {shlex.quote(device)}"
         add = "At once, give this machine the service address, which the sessions still use:"
         remove = f"When these sessions have ended, remove the service address: {self}."
-        return [Step(add, (f"ip address add {where}",)), Step(remove, (f"ip address del {where}",))]
+        return [
+            Instruction(add, (f"ip address add {where}",)),
+            Instruction(remove, (f"ip address del {where}",)),
+        ]
 
 
 def _device_of(address: ServiceAddress) -> str:

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from hadelect.config.model import ControlleeSpec
 from hadelect.core.texts.pool_name import HAD_UNIT
-from hadelect.schedulers.recipe import Recipe, SetupError, Step, quoted_list
+from hadelect.schedulers.recipe import Instruction, Recipe, SetupError, quoted_list
 from hadelect.schedulers.unit_files import (
     Setting,
     UnitFiles,
@@ -110,7 +110,7 @@ class SiteSettings:
             text += " A unit in Wants= then also runs while this machine is a standby."
         text += " Type this here, and on each other head node that does not print this step:"
         commands = (*self._for_conf(lacks, conf), *self._for_unit(lacks))
-        yield Advice(Step(text, commands), any(one.is_required for one in lacks))
+        yield Advice(Instruction(text, commands), any(one.is_required for one in lacks))
 
     # --- What hadelect lacks ---
 

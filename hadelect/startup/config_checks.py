@@ -38,7 +38,7 @@ from hadelect.schedulers.table import background_warnings, program_of, service_o
 from hadelect.startup.start_needs import unmet_start_needs
 from hadelect.state_dir.ledger import Ledger
 from hadelect.state_dir.membership import Membership, in_force, proposed
-from hadelect.state_dir.record_file import Store, StoreError, preview
+from hadelect.state_dir.record_file import RecordFile, StateDirError, preview
 from hadelect.system.text import printable
 
 
@@ -63,7 +63,9 @@ class Subject:
     Later checks and the starting daemon need not read the key pairs and the list of members again.
     """
 
-    def __init__(self, config: Config, store: Store | None = None, *, is_here: bool = True) -> None:
+    def __init__(
+        self, config: Config, store: RecordFile | None = None, *, is_here: bool = True
+    ) -> None:
         """Prepare `config` for the checks.
 
         `store` is the open file with this member's record. If it is None, the checks read that file
@@ -89,44 +91,44 @@ class Subject:
     def read_membership(self) -> None:
         """Read the pool's head nodes and witnesses from this member's disk into `self.membership`.
 
-        Raises StoreError if the file is damaged, or if this member must not start with the stored
-        list, for example because the list seems to come from an old backup.
+        Raises StateDirError if the file is damaged, or if this member must not start with the
+        stored list, for example because the list seems to come from an old backup.
         """
         config = self.config
         store = self._store or preview(config.state_dir, proposed(config))
         self.membership = in_force(config, store)
 
 
-# Returns the problems that it has found. It may also raise CheckError, StoreError or TlsError.
+# Returns the problems that it has found. It may also raise CheckError, StateDirError or TlsError.
 Find = Callable[[Subject], Iterable[str]]
 
 
 @frozen_struct
-class Check:
+class ConfigCheck:
     find: Find
     refusal: Refusal | None = None  # None if the findings are only warnings.
 
 
 @frozen_struct
-class Finding:
+class CheckFinding:
     error: Exception  # The cause of `error` tells whether the problem is temporary.
     refusal: Refusal | None  # None for a warning.
 
 
-def findings(subject: Subject, among: Iterable[Check]) -> list[Finding]:
+def findings(subject: Subject, among: Iterable[ConfigCheck]) -> list[CheckFinding]:
     """Run the checks in `among`, and return the problems that they find. Raises OSError.
 
     If two checks find the same problem, only the first one reports it. The checks read files and
     resolve names, so do not call this on the event loop.
     """
-    found: dict[str, Finding] = {}
+    found: dict[str, CheckFinding] = {}
     for check in among:
         try:
             errors: list[Exception] = [CheckError(text) for text in check.find(subject)]
-        except (CheckError, StoreError, tls.TlsError) as error:
+        except (CheckError, StateDirError, tls.TlsError) as error:
             errors = [error]
         for one in errors:
-            found.setdefault(str(one), Finding(one, check.refusal))
+            found.setdefault(str(one), CheckFinding(one, check.refusal))
     return list(found.values())
 
 
@@ -136,7 +138,7 @@ def findings(subject: Subject, among: Iterable[Check]) -> list[Finding]:
 def record(subject: Subject) -> Iterable[str]:
     """Check that this member can start with the record and the list of members on its disk.
 
-    A problem is raised as StoreError, so the result is always empty. After a success,
+    A problem is raised as StateDirError, so the result is always empty. After a success,
     `subject.membership` has the list of members.
     """
     if subject.is_here:
@@ -380,34 +382,36 @@ def _of_config(find: Callable[[Config], Iterable[str]]) -> Find:
 
 
 CHECKS = (
-    Check(record, Refusal.HAD_START),
-    Check(certificate, Refusal.HAD_START),  # It needs the membership that `record` has read.
-    Check(_of_config(wrong_module), Refusal.HAD_START),
-    Check(log_file, Refusal.HAD_START),
-    Check(history_file, Refusal.HAD_START),
-    Check(http_address, Refusal.HAD_START),
-    Check(control_socket, Refusal.HAD_START),
-    Check(_if_replicated(replication_certificate), Refusal.REPLICATION_START),
-    Check(_if_replicated(replication_log), Refusal.REPLICATION_START),
-    Check(_if_replicated(replication_key), Refusal.REPLICATION_START),
-    Check(_if_replicated(replication_http_address), Refusal.REPLICATION_START),
-    Check(one_member_twice, Refusal.SECOND_VOTE),
-    Check(address_of_a_member, Refusal.SERVICE_ADDRESS),  # See service_address.py.
-    Check(_if_replicated(state_paths), Refusal.REPLICATION),  # See the replication's SetupWatch.
-    Check(_if_replicated(state_of_scheduler), Refusal.PLANNED_MOVE),
-    Check(certificate_warnings),
-    Check(unknown_names),
-    Check(_of_config(background_warnings)),
-    Check(_of_config(missing_arping)),
-    Check(_of_config(place_warnings)),
-    Check(volatile_state_dir),
-    Check(address_trouble),
-    Check(problems_of_start),
-    Check(obstacles_to_serving),
-    Check(conflicts_of_scheduler),
-    Check(_of_config(missing_guard)),
-    Check(_if_replicated(state_of_others)),
-    Check(_if_replicated(links_out_of_state)),
+    ConfigCheck(record, Refusal.HAD_START),
+    ConfigCheck(certificate, Refusal.HAD_START),  # It needs the membership that `record` has read.
+    ConfigCheck(_of_config(wrong_module), Refusal.HAD_START),
+    ConfigCheck(log_file, Refusal.HAD_START),
+    ConfigCheck(history_file, Refusal.HAD_START),
+    ConfigCheck(http_address, Refusal.HAD_START),
+    ConfigCheck(control_socket, Refusal.HAD_START),
+    ConfigCheck(_if_replicated(replication_certificate), Refusal.REPLICATION_START),
+    ConfigCheck(_if_replicated(replication_log), Refusal.REPLICATION_START),
+    ConfigCheck(_if_replicated(replication_key), Refusal.REPLICATION_START),
+    ConfigCheck(_if_replicated(replication_http_address), Refusal.REPLICATION_START),
+    ConfigCheck(one_member_twice, Refusal.SECOND_VOTE),
+    ConfigCheck(address_of_a_member, Refusal.SERVICE_ADDRESS),  # See service_address.py.
+    ConfigCheck(
+        _if_replicated(state_paths), Refusal.REPLICATION
+    ),  # See the replication's SetupWatch.
+    ConfigCheck(_if_replicated(state_of_scheduler), Refusal.PLANNED_MOVE),
+    ConfigCheck(certificate_warnings),
+    ConfigCheck(unknown_names),
+    ConfigCheck(_of_config(background_warnings)),
+    ConfigCheck(_of_config(missing_arping)),
+    ConfigCheck(_of_config(place_warnings)),
+    ConfigCheck(volatile_state_dir),
+    ConfigCheck(address_trouble),
+    ConfigCheck(problems_of_start),
+    ConfigCheck(obstacles_to_serving),
+    ConfigCheck(conflicts_of_scheduler),
+    ConfigCheck(_of_config(missing_guard)),
+    ConfigCheck(_if_replicated(state_of_others)),
+    ConfigCheck(_if_replicated(links_out_of_state)),
 )
 HAD_START_CHECKS = tuple(check for check in CHECKS if check.refusal is Refusal.HAD_START)
 # `init` and `activate` leave out two checks. The steps that `init` prints remove those obstacles,

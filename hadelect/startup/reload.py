@@ -210,7 +210,7 @@ PAUSE_SECONDS = 0.1  # This pause between two reloads keeps the parser from usin
 
 
 @frozen_struct
-class Found:
+class NewConfig:
     """The new configuration of a reload, with its certificate and its opened log.
 
     Everything in it has been checked, so it can be applied without reading any file.
@@ -228,7 +228,7 @@ class Found:
 
 
 @frozen_struct
-class Outcome:
+class ReloadResult:
     """The result of a reload: the changed variables, or why it was refused."""
 
     differences: tuple[Difference, ...] = ()
@@ -237,7 +237,7 @@ class Outcome:
     warnings: tuple[str, ...] = ()
     operator: str = ""
 
-    def with_agreed_lists(self) -> "Outcome":
+    def with_agreed_lists(self) -> "ReloadResult":
         """Return this result with the changes of HAD_LIST and HAD_WITNESS_LIST marked as applied.
 
         Call this when the pool has already agreed on the lists that hadelect.conf has.
@@ -270,8 +270,8 @@ class Reloadable(Protocol):
     @property
     def alone(self) -> bool: ...  # Whether the pool has no other member.
     def reloading(self) -> None: ...
-    def adopt(self, found: Found, outcome: Outcome) -> Outcome: ...
-    def refuse_reload(self, outcome: Outcome) -> None: ...
+    def adopt(self, found: NewConfig, outcome: ReloadResult) -> ReloadResult: ...
+    def refuse_reload(self, outcome: ReloadResult) -> None: ...
     def note(self, text: str, *, warning: bool = False) -> None: ...
 
 
@@ -282,14 +282,14 @@ class Reloader:
         """Take `read`, which runs in a thread of its own, and may raise ConfigError."""
         self._member = member
         self._read = read
-        self._running: asyncio.Task[Outcome] | None = None
-        self._next: asyncio.Task[Outcome] | None = None
+        self._running: asyncio.Task[ReloadResult] | None = None
+        self._next: asyncio.Task[ReloadResult] | None = None
 
-    async def reload(self, operator: str) -> Outcome:
+    async def reload(self, operator: str) -> ReloadResult:
         """Reload the configuration and return the result. Cancelling this call stops no reload."""
         return await asyncio.shield(self.ask(operator))
 
-    def ask(self, operator: str) -> "asyncio.Task[Outcome]":
+    def ask(self, operator: str) -> "asyncio.Task[ReloadResult]":
         """Request a reload, and return the task that will carry it out.
 
         All requests that arrive during a reload get the same task, which runs after that reload.
@@ -303,32 +303,32 @@ class Reloader:
         self._next = loop.create_task(self._after(self._running, operator))
         return self._next
 
-    async def _after(self, running: "asyncio.Task[Outcome]", operator: str) -> Outcome:
+    async def _after(self, running: "asyncio.Task[ReloadResult]", operator: str) -> ReloadResult:
         await asyncio.wait((running,))
         await asyncio.sleep(PAUSE_SECONDS)
         self._running, self._next = self._next, None
         return await self._once(operator)
 
-    async def _once(self, operator: str) -> Outcome:
+    async def _once(self, operator: str) -> ReloadResult:
         self._member.reloading()
         old, alone = self._member.config, self._member.alone
         loop = asyncio.get_running_loop()
         reading = loop.create_task(off_the_loop(lambda: read_all(self._read, old, alone=alone)))
         done, _ = await asyncio.wait((reading,), timeout=PATIENCE_SECONDS)
         if not done:
-            self._member.refuse_reload(Outcome(problems=(NOT_READ_YET,), operator=operator))
+            self._member.refuse_reload(ReloadResult(problems=(NOT_READ_YET,), operator=operator))
         try:
             found = await reading
         except ConfigError as refused:
-            outcome = Outcome((), refused.problems, refused.warnings, operator)
+            outcome = ReloadResult((), refused.problems, refused.warnings, operator)
             self._member.refuse_reload(outcome)
             return outcome
         for warning in found.pair.warnings if found.pair else ():
             self._member.note(warning, warning=True)
-        return self._member.adopt(found, Outcome(found.differences, operator=operator))
+        return self._member.adopt(found, ReloadResult(found.differences, operator=operator))
 
 
-def read_all(read: Callable[[], Config], old: Config, *, alone: bool) -> Found:
+def read_all(read: Callable[[], Config], old: Config, *, alone: bool) -> NewConfig:
     """Read and check everything that a reload needs. This may block, so call it in a thread.
 
     Raises ConfigError if the reload must be refused. If the member is `alone` in its pool, the
@@ -366,10 +366,10 @@ def read_all(read: Callable[[], Config], old: Config, *, alone: bool) -> Found:
         if handler is not None:
             handler.close()
         raise ConfigError(problems)
-    return Found(new, merged, changes, pair, handler, program)
+    return NewConfig(new, merged, changes, pair, handler, program)
 
 
-async def off_the_loop(work: Callable[[], Found]) -> Found:
+async def off_the_loop(work: Callable[[], NewConfig]) -> NewConfig:
     """Run `work` in a thread. Any exception becomes a ConfigError, so that the daemon goes on."""
     try:
         return await in_a_daemon_thread("reload", work)

@@ -21,7 +21,7 @@ from hadelect.history import history_file
 from hadelect.history.history_file import History
 from hadelect.log import Log
 from hadelect.net import ports
-from hadelect.net.ports import Place, PortError
+from hadelect.net.ports import ListenAddress, PortError
 from hadelect.net.tls import Credentials
 from hadelect.startup.config_checks import (
     HAD_START_CHECKS,
@@ -34,7 +34,7 @@ from hadelect.state_dir import activation
 from hadelect.state_dir.activation import Activation
 from hadelect.state_dir.drill_results import DrillResults
 from hadelect.state_dir.membership import Membership, member_key, proposed, rules_of
-from hadelect.state_dir.record_file import Store, StoreError
+from hadelect.state_dir.record_file import RecordFile, StateDirError
 
 Made = TypeVar("Made")
 PASSING = {
@@ -85,9 +85,9 @@ class Prepared:
     config: Config
     rules: Rules
     membership: Membership
-    store: Store
+    store: RecordFile
     tls: Credentials | None
-    place: Place
+    place: ListenAddress
     udp: socket.socket
     log: Log
     history: History
@@ -97,7 +97,7 @@ class Prepared:
 
 def prepare(config: Config) -> Prepared:
     """Check and open everything that a member needs. Raises ConfigError, with all problems."""
-    tried = Attempts(StoreError, PortError, LogError)
+    tried = Attempts(StateDirError, PortError, LogError)
     with contextlib.ExitStack() as opened:
         store = tried(lambda: _store(config, opened))
         subject = Subject(config, store)
@@ -135,8 +135,8 @@ def _log_refusal(refusal: ConfigError, config: Config, log: Log | None) -> Confi
     return refusal
 
 
-def _store(config: Config, opened: contextlib.ExitStack) -> Store:
-    store = Store(config.state_dir, proposed(config), member_key(config))
+def _store(config: Config, opened: contextlib.ExitStack) -> RecordFile:
+    store = RecordFile(config.state_dir, proposed(config), member_key(config))
     opened.callback(store.close, 1.0)
     return store
 

@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 
 from hadelect.config import values
-from hadelect.config.errors import Refused
+from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address, Config
 from hadelect.core.effects import Record
 from hadelect.core.frozen import frozen_struct, replace
@@ -29,7 +29,7 @@ from hadelect.core.vocabulary import (
 from hadelect.schedulers.table import with_built_in_probe
 from hadelect.state_dir.machine_id import machine_id
 from hadelect.state_dir.record_codec import Voters, voters_of
-from hadelect.state_dir.record_file import LAST_SECONDS, Preview, Store, StoreError
+from hadelect.state_dir.record_file import LAST_SECONDS, Preview, RecordFile, StateDirError
 from hadelect.supervisor import previous_run
 from hadelect.supervisor.spec import ConfigurationError
 
@@ -53,7 +53,7 @@ def proposed(config: Config) -> Voters:
 def member_key(config: Config) -> str:
     """Return a text that identifies this member by its network namespace, its name and its mode.
 
-    Store uses this key to find out which record the member has last written since the boot.
+    RecordFile uses this key to find out which record the member has last written since the boot.
     """
     try:
         network = Path("/proc/self/ns/net").stat().st_ino
@@ -65,41 +65,43 @@ def member_key(config: Config) -> str:
 def reset(config: Config) -> tuple[Voters, Voters, tuple[str, ...]]:
     """Replace the list of members on this member's disk by the list in hadelect.conf.
 
-    Return the old list, the new list, and warnings about the file on disk. Raises StoreError if
+    Return the old list, the new list, and warnings about the file on disk. Raises StateDirError if
     that file cannot be used, or while a HAD runs on this member.
     """
     try:
         # The supervisor of a running HAD has this lock, even if its daemon has crashed.
         lock = previous_run.lock_state_dir(str(config.state_dir))
     except (OSError, ConfigurationError) as error:
-        raise StoreError(str(error)) from error
+        raise StateDirError(str(error)) from error
     try:
-        store = Store(config.state_dir, proposed(config), member_key(config), reset_voters=True)
+        store = RecordFile(
+            config.state_dir, proposed(config), member_key(config), reset_voters=True
+        )
         store.close(LAST_SECONDS)
     finally:
         os.close(lock)
     return store.found.voters, store.voters, store.warnings
 
 
-def in_force(config: Config, store: Store | Preview) -> Membership:
+def in_force(config: Config, store: RecordFile | Preview) -> Membership:
     """Return the head nodes and witnesses from `store`, with the addresses of the other members.
 
-    Raises StoreError if this member must not start with that list. For example, the list may name
-    only this member while hadelect.conf names more, so that it may come from an old backup.
+    Raises StateDirError if this member must not start with that list. For example, the list may
+    name only this member while hadelect.conf names more, so that it may come from an old backup.
     """
     voters, current = store.voters, store.current
     is_agreed = voters_of(store.found.record) is not None
     names = (*voters.members, *voters.witnesses)
     alone = names == (config.me.name,) and config.arbitration == "majority"
     if alone and not current and len(config.voters) > 1:
-        raise StoreError(
+        raise StateDirError(
             f"HAD_LIST: {config.state_dir} remembers {config.me.name} as the only member, the file"
             " lists more: it may be a backup from before the pool grew, and this member would lead"
             f" beside the others; to take the list of the file: {_how_to_take_the_list()};"
             f" to lead alone: HAD_LIST = {config.me.name}"
         )
     if config.me.name not in names and not is_agreed:
-        raise StoreError(
+        raise StateDirError(
             f"HAD_LIST: {config.me.name} is not in the list of members in force"
             f" ({' '.join(names)}), which {config.state_dir} remembers; write it as it is there, or"
             f" to take the list of the file: {_how_to_take_the_list()}"
@@ -127,8 +129,8 @@ def own_rules(config: Config, record: Record | None, voters: Voters) -> Rules:
 def _address(name: str) -> Address:
     try:
         return values.address(name)
-    except Refused as refused:
-        raise StoreError(
+    except InvalidValue as refused:
+        raise StateDirError(
             f"the list of members in force holds {name}: {refused}; to take the list of the file:"
             f" {_how_to_take_the_list()}"
         ) from None

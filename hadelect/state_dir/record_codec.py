@@ -84,7 +84,7 @@ def decode(content: bytes) -> Memory:
     """Parse the content of election.record.
 
     Raises KeyError, TypeError or ValueError if the content is damaged. Raises
-    double_slot_file.NewerError if only a newer release can read it.
+    double_slot_file.NewerSlotError if only a newer release can read it.
     """
     body = json.loads(content)
     if not isinstance(body, dict):

@@ -46,7 +46,7 @@ SUM = 65  # The bytes of a checksum: SHA-256 in hexadecimal, and a newline.
 Written = Callable[[int, str], None]
 
 
-class StoreError(Exception):
+class StateDirError(Exception):
     """The state directory cannot be used. The message is one line with the path and the remedy."""
 
 
@@ -145,7 +145,7 @@ class LastWrite:
             os.pwrite(self._fd, self._told.ljust(SUM) + self._begun.ljust(SUM), 0)
 
 
-class Store:
+class RecordFile:
     """The open file with a member's record, and the thread that writes this file.
 
     No other daemon can open the file at the same time. The attribute `found` has the file's content
@@ -156,7 +156,7 @@ class Store:
     def __init__(
         self, directory: Path, proposed: Voters, member_key: str = "", *, reset_voters: bool = False
     ) -> None:
-        """Open or create the record's file in `directory`, and read it. Raises StoreError.
+        """Open or create the record's file in `directory`, and read it. Raises StateDirError.
 
         `proposed` has the head nodes and witnesses in hadelect.conf. They replace the stored list
         if this member has never voted or seen a leader, or if `reset_voters` is set.
@@ -183,7 +183,7 @@ class Store:
         self._thread.start()
 
     def _begin(self, proposed: Voters, voters: Voters | None) -> None:
-        """Read the record's file, and set `self.voters`. Raises OSError or StoreError.
+        """Read the record's file, and set `self.voters`. Raises OSError or StateDirError.
 
         If `voters` is given, it replaces the stored list. A changed list is written to the file.
         """
@@ -206,7 +206,7 @@ class Store:
                 # Rewriting an old record must not make it current.
                 boot = self._boot_id if self.current else ""
                 self._write(Memory(self.voters, boot, record))
-        except (OSError, StoreError):
+        except (OSError, StateDirError):
             self._release()
             raise
 
@@ -289,7 +289,7 @@ class Store:
     def _content(self, memory: Memory) -> bytes:
         content = encode(memory)
         if len(content) > double_slot_file.ROOM:
-            raise StoreError(
+            raise StateDirError(
                 f"HAD_LIST: the list of members and the record take {len(content)} bytes, "
                 f"{double_slot_file.ROOM} are allowed; use shorter names or fewer members"
             )
@@ -311,7 +311,7 @@ class Store:
             try:
                 record = batch[-1][0]
                 self._write(Memory(voters_of(record) or self.voters, self._boot_id, record))
-            except (OSError, StoreError) as error:
+            except (OSError, StateDirError) as error:
                 failed = f"{self.path}: {error}"
             self._busy_since = None
             for record, written in batch:
@@ -345,8 +345,8 @@ class Preview:
 def preview(directory: Path, proposed: Voters) -> Preview:
     """Read the member's record and list of members, without locking or changing their file.
 
-    A missing file gives the `proposed` list. Raises StoreError if the file is damaged or cannot be
-    read.
+    A missing file gives the `proposed` list. Raises StateDirError if the file is damaged or cannot
+    be read.
     """
     path, boot = directory / FILE, _boot_id()
     try:
@@ -370,26 +370,26 @@ def _voters_in_force(found: Memory, proposed: Voters) -> Voters:
 
 
 def _decoded(path: Path, slot: Slot | None) -> Memory:
-    """Decode the file's newest intact entry. Raises StoreError if it is missing or unusable."""
+    """Decode the file's newest intact entry. Raises StateDirError if it is missing or unusable."""
     if slot is None:
         raise _damaged(path, "no whole record is in it")
     try:
         return decode(slot.content)
-    except double_slot_file.NewerError as error:
-        raise StoreError(f"{path} {error}") from None
+    except double_slot_file.NewerSlotError as error:
+        raise StateDirError(f"{path} {error}") from None
     except (ValueError, TypeError, KeyError) as error:
         raise _damaged(path, str(error)) from None
 
 
-def _damaged(path: Path, why: str) -> StoreError:
-    return StoreError(
+def _damaged(path: Path, why: str) -> StateDirError:
+    return StateDirError(
         f"{path} is damaged ({why}): this member no longer knows what it promised; make"
         f" sure that it leads nowhere and remove the file: it then starts without memory"
     )
 
 
-def _unusable(directory: Path, error: OSError) -> StoreError:
-    return StoreError(
+def _unusable(directory: Path, error: OSError) -> StateDirError:
+    return StateDirError(
         f"HAD_STATE_DIR: {directory} cannot be used: {error.strerror or error}; "
         "name a directory on a local disk that this user may write"
     )
@@ -399,7 +399,7 @@ def _boot_id() -> str:
     try:
         return boot_id()
     except OSError as error:
-        raise StoreError(
+        raise StateDirError(
             f"{error.filename}: {error.strerror}; a promise holds for one boot, which this file"
             " names: let this container see /proc/sys"
         ) from error
@@ -410,7 +410,7 @@ def _locked(directory: Path) -> Iterator[None]:
     """Lock the state directory, so that only one process opens, creates or replaces the record.
 
     The lock is a file of its own, because every user could lock the directory itself. Raises
-    StoreError if another process has the lock.
+    StateDirError if another process has the lock.
     """
     with contextlib.ExitStack() as opened:
         with contextlib.suppress(OSError):  # A full disk must not prevent the start.
@@ -423,8 +423,8 @@ def _locked(directory: Path) -> Iterator[None]:
         yield
 
 
-def _in_use(directory: Path) -> StoreError:
-    return StoreError(
+def _in_use(directory: Path) -> StateDirError:
+    return StateDirError(
         f"HAD_STATE_DIR: {directory} is used by another HAD that runs already; "
         "stop that one, or give this one a HAD_STATE_DIR of its own"
     )

@@ -13,7 +13,7 @@ from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.queries.copies import lag_in_words
 from hadelect.core.texts.pool_name import HAD_UNIT, HADELECT
-from hadelect.faults.fault import Fault, Severity
+from hadelect.faults.fault import Fault, FaultSeverity
 from hadelect.faults.finder import scheduler_state
 from hadelect.faults.health import Health, judge_pool
 from hadelect.faults.notices import HOLDS
@@ -129,7 +129,7 @@ def page(reply: StatusReply, explanation: Iterable[str] = ()) -> str:
     lines += ["", *explanation, ""]
     health = judge_pool(reply)
     is_member = any(row.member == reply.answered_by for row in reply.members)
-    lines += [f"warning: {fault}" for fault in health.of(Severity.WARNING)]
+    lines += [f"warning: {fault}" for fault in health.of(FaultSeverity.WARNING)]
     if health.faults and is_member:  # Add the advice that `hadelect status` gives.
         lines += ["", f"as {reply.answered_by} sees it; before you act, see `{HADELECT} status`:"]
         lines += [health.line, *health.fault_lines()]

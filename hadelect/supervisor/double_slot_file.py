@@ -39,7 +39,7 @@ class Slot:
         self.content = content
 
 
-class Read:
+class SlotsRead:
     """The result of reading both slots.
 
     `newest` is the valid slot that was written last, or None if neither is valid. `torn` says
@@ -53,7 +53,7 @@ class Read:
         self.torn = torn
 
 
-class NewerError(Exception):
+class NewerSlotError(Exception):
     """A newer release wrote the file, in a format that this release cannot read."""
 
 
@@ -61,15 +61,15 @@ def format_of(body: dict[str, object], known: int) -> int:
     """Return the format in which to read `body`, which any release may have written.
 
     `known` is the newest format that this release knows. A newer format is read as `known` if
-    `body["readable_by"]` is at most `known`. Otherwise NewerError is raised. Raises ValueError if
-    `format` or `readable_by` has an invalid value.
+    `body["readable_by"]` is at most `known`. Otherwise NewerSlotError is raised. Raises ValueError
+    if `format` or `readable_by` has an invalid value.
     """
     found = body.get("format", 1)
     oldest = body.get("readable_by", found)
     if not isinstance(found, int) or not isinstance(oldest, int) or found < 1:
         raise ValueError(f"format is {found!r}, readable_by {oldest!r}")
     if oldest > known:
-        raise NewerError(
+        raise NewerSlotError(
             f"was written by a newer hadelect (format {found}): install the release that wrote it"
         )
     return min(found, known)
@@ -81,13 +81,13 @@ def pack(slot: Slot) -> bytes:
     return (head + slot.content).ljust(SLOT_BYTES, b"\0")
 
 
-def read(fd: int) -> Read:
+def read(fd: int) -> SlotsRead:
     """Read both slots. Raises OSError."""
     raw = [os.pread(fd, SLOT_BYTES, index * SLOT_BYTES) for index in range(SLOTS)]
     whole = [slot for slot in map(_unpack, raw) if slot is not None]
     unused = sum(len(block) == SLOT_BYTES and not any(block) for block in raw)
     newest = max(whole, key=lambda slot: slot.sequence, default=None)
-    return Read(newest, torn=len(whole) + unused < SLOTS)
+    return SlotsRead(newest, torn=len(whole) + unused < SLOTS)
 
 
 def create(path: str, content: bytes) -> None:

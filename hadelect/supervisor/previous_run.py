@@ -137,7 +137,7 @@ def _overwrite(path: str, content: bytes) -> bool:
 def read(path: str) -> packets.Body:
     """Return the newest entry of tree.json, which identifies the last init that was started.
 
-    Raises OSError if the file cannot be read, ValueError if it is damaged, and NewerError if a
+    Raises OSError if the file cannot be read, ValueError if it is damaged, and NewerSlotError if a
     newer release has written it in another format.
     """
     fd = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
@@ -186,7 +186,7 @@ def recorded_leftover(state_dir: str, reaper: Reaper) -> Fence | None:
         external = optional_external(body.get("external"), lambda _: dict(os.environ))
     except FileNotFoundError:
         return None
-    except double_slot_file.NewerError as error:
+    except double_slot_file.NewerSlotError as error:
         raise ConfigurationError(
             f"{path} {error}, or make sure that no scheduler from the last run is left on this host"
             " and remove the file"

@@ -57,7 +57,7 @@ class HttpView:
     web: WebView | None = None  # Without `web`, browsers also get only the plain text.
 
 
-class Server(ThreadingHTTPServer):
+class WebServer(ThreadingHTTPServer):
     """Accepts HTTP connections, and serves each one in a thread.
 
     It serves at most MAX_CLIENTS connections, so that many clients cannot starve the daemon. One
@@ -130,7 +130,7 @@ class Server(ThreadingHTTPServer):
 class Pages(BaseHTTPRequestHandler):
     """Answers the requests on one HTTP connection."""
 
-    server: Server
+    server: WebServer
     timeout = TIMEOUT_SECONDS
     protocol_version = "HTTP/1.1"
     # Headers and body leave together and at once. Otherwise, on a kept connection, the body would
@@ -228,7 +228,7 @@ class HttpServer:
     """
 
     def __init__(self, address: tuple[str, int], view: HttpView) -> None:
-        self._server = Server(address, view)
+        self._server = WebServer(address, view)
         self._closing = False
         self._thread = threading.Thread(target=self._serve, name="http", daemon=True)
         self._thread.start()

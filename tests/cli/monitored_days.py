@@ -8,7 +8,7 @@ from pathlib import Path
 
 from hadelect.core.effects import Emit
 from hadelect.history.history_file import entry_for
-from hadelect.history.milestones import Milestone, Source, milestone_of
+from hadelect.history.milestones import MemberSource, Milestone, milestone_of
 from hadelect.monitor.failures import Failure, Limits, Present, find
 from hadelect.system.clock import stamp_at
 from tests.simulator.daemon import Daemon
@@ -35,7 +35,7 @@ class Day:
     def _events(self, ahead: dict[str, float]) -> Iterator[Milestone]:
         for entry in self.entries:
             member = str(entry["member"])
-            source = Source(member, self.present.now + 100, -ahead.get(member, 0.0))
+            source = MemberSource(member, self.present.now + 100, -ahead.get(member, 0.0))
             if event := milestone_of(entry, source):
                 yield event
 

@@ -11,7 +11,7 @@ from hadelect.schedulers.htcondor.machines import (
     judge_machines,
     parse_machines,
 )
-from hadelect.schedulers.interface import Findings
+from hadelect.schedulers.interface import ClusterFindings
 from tests.cli.conftest import Terminal
 from tests.cli.stand_in_members import Pool, healthy
 
@@ -50,7 +50,7 @@ KNOWN = {
 }
 
 
-def found(**machines: dict[str, str] | None) -> Findings:
+def found(**machines: dict[str, str] | None) -> ClusterFindings:
     """In a pool with HAD_LIST = cm1:51450, cm2:51450."""
     made = [
         Machine(f"{name}.example.org", f"10.0.0.{name[-1]}", values)
@@ -62,7 +62,7 @@ def found(**machines: dict[str, str] | None) -> Findings:
 def test_all_well() -> None:
     """Under whatever name, with whatever port, in whatever order; a dead execute node is normal."""
     told = found(cm1=CM, cm2=CM, submit3=SUBMIT, exec4=None)
-    assert told == Findings(asked=("HTCondor: 3 of 4 machines answered condor_config_val",))
+    assert told == ClusterFindings(asked=("HTCondor: 3 of 4 machines answered condor_config_val",))
 
 
 @pytest.mark.parametrize("daemon", ["NEGOTIATOR", "HAD", "REPLICATION"])

@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Cause
-from hadelect.faults.fault import Fault, Severity
-from hadelect.history.milestones import Mark, Milestone, Source, milestone_of
+from hadelect.faults.fault import Fault, FaultSeverity
+from hadelect.history.milestones import Mark, MemberSource, Milestone, milestone_of
 from hadelect.monitor import memory
 from hadelect.monitor.failures import CLOCKS_APART, Failure, Limits, Present, What, find
 from tests.cli.monitored_days import lived
@@ -79,7 +79,7 @@ def test_a_clock_that_was_wrong_by_a_minute(story: str, ahead: float) -> None:
 
 def test_a_released_history_is_read() -> None:
     """Of release 0.1.0: a start, a reload, a handover, a drain. Nothing failed."""
-    source = Source("10.77.0.1:51450", now=2e9)
+    source = MemberSource("10.77.0.1:51450", now=2e9)
     entries = [json.loads(line) for line in RELEASED.read_text().splitlines()]
     events = [event for entry in entries if (event := milestone_of(entry, source))]
     assert [event.kind for event in events] == [
@@ -122,7 +122,7 @@ def test_a_released_history_is_read() -> None:
 def test_texts_of_every_release(because: str, kind: Mark | None) -> None:
     """These texts stand in histories since release 0.1.0: they keep their meaning here."""
     entry = {"time": "2026-01-01T00:00:00.000Z", "role": "LEADER", "term": 64, "because": because}
-    event = milestone_of(entry, Source("cm1:1", now=2e9))
+    event = milestone_of(entry, MemberSource("cm1:1", now=2e9))
     assert (event.kind if event else None) is kind
 
 
@@ -130,7 +130,7 @@ def test_a_long_reason_stays_whole() -> None:
     """A program says at the end of its output what is wrong."""
     because = f"HAD_PRE_START failed: exit code 1: {'word ' * 400}no such device"
     entry = {"time": "2026-01-01T00:00:00.000Z", "role": "LEADER", "term": 64, "because": because}
-    event = milestone_of(entry, Source("cm1:1", now=2e9))
+    event = milestone_of(entry, MemberSource("cm1:1", now=2e9))
     assert event is not None
     present = Present(event.at, frozenset({"cm1:1"}), {"cm1:1": 0.0}, {}, {}, {})
     assert [one.text for one in find([event], present, LIMITS)] == [f"cm1:1: {because}"]
@@ -387,7 +387,9 @@ def test_time_in_a_pause_does_not_count() -> None:
 def test_the_lines_of_a_real_pause_are_understood() -> None:
     """As the election writes them."""
     entries = [*lived("held_paused").entries, *lived("held_disabled").entries]
-    kinds = {event.kind for entry in entries if (event := milestone_of(entry, Source("cm1", 2e9)))}
+    kinds = {
+        event.kind for entry in entries if (event := milestone_of(entry, MemberSource("cm1", 2e9)))
+    }
     assert {Mark.PAUSED, Mark.UNPAUSED, Mark.GIVEN_UP} <= kinds
 
 
@@ -400,6 +402,6 @@ def test_the_change_after_a_lost_holder_was_ordered() -> None:
 
 def test_a_fault_lasts_unless_somebody_has_ordered_it() -> None:
     names = ("users_not_served", "drained", "member_starting")
-    faults = tuple(Fault(name, Severity.DEGRADED, "words", "cm1") for name in names)
+    faults = tuple(Fault(name, FaultSeverity.DEGRADED, "words", "cm1") for name in names)
     seen = replace(present(300, "cm1"), faults=faults)
     assert whats(find([], seen, LIMITS)) == [(What.FAULT, 300, None)]

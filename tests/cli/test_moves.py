@@ -4,12 +4,14 @@ import pytest
 
 from hadelect.cli.moves import move_line, moves_in
 from hadelect.history.leaders import Answers, in_order
-from hadelect.history.milestones import Mark, Milestone, Source, milestone_of
+from hadelect.history.milestones import Mark, MemberSource, Milestone, milestone_of
 from tests.cli.monitored_days import lived
 
 
 def milestones(entries):
-    return in_order(filter(None, (milestone_of(e, Source(e["member"], 2e9)) for e in entries)))
+    return in_order(
+        filter(None, (milestone_of(e, MemberSource(e["member"], 2e9)) for e in entries))
+    )
 
 
 def moves(story, without=""):
@@ -74,7 +76,7 @@ def test_no_sentence_of_this_release_is_read(story: str) -> None:
 )
 def test_an_event_of_another_machine_is_not_trusted(event) -> None:
     entry = {"time": "2026-01-01T00:00:00.000Z", "role": "ELECTION", "term": 1, "because": ""}
-    found = milestone_of({**entry, "event": event}, Source("cm1", 2e9))
+    found = milestone_of({**entry, "event": event}, MemberSource("cm1", 2e9))
     assert (found is not None) == (event["kind"] == "leader_silent")
     assert found is None or found.other in {"", "?"}
 

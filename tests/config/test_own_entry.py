@@ -8,7 +8,7 @@ from collections.abc import Iterable
 import pytest
 
 from hadelect.config import own_entry
-from hadelect.config.errors import Refused, Unresolved
+from hadelect.config.errors import InvalidValue, Unresolved
 from hadelect.config.own_entry import Host, find, is_loopback, own_addresses
 from hadelect.config.values import address
 
@@ -64,7 +64,7 @@ def test_found(entries: str, port: int | None, ours: str) -> None:
 )
 def test_refused(entries: str, port: int | None, said: str) -> None:
     """No entry of ours, or two that could be, is an error with the remedy."""
-    with pytest.raises(Refused) as refusal:
+    with pytest.raises(InvalidValue) as refusal:
         find(tuple(map(address, entries.split())), port, HOST)
     assert said in f"{refusal.value.allowed}; {refusal.value.remedy}"
     assert "--member ENTRY" in refusal.value.remedy

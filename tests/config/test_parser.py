@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hadelect.config.errors import Refused
+from hadelect.config.errors import InvalidValue
 from hadelect.config.parser import Language, Macros
 
 FILE = Path("/etc/hadelect/hadelect.conf")
@@ -233,7 +233,7 @@ def test_expansion_ends(text: str, said: str) -> None:
     language = read(text)
     assert not language.errors
     with pytest.raises(
-        Refused, match=said.replace("(", r"\(").replace(")", r"\)").replace("$", r"\$")
+        InvalidValue, match=said.replace("(", r"\(").replace(")", r"\)").replace("$", r"\$")
     ):
         language.macros.expand("$(X)")
 
@@ -260,7 +260,7 @@ def test_nothing_crashes_the_language(text: str) -> None:
     for finding in (*language.errors, *language.warnings):
         assert "\n" not in str(finding)
     for definition in language.macros.definitions():
-        with contextlib.suppress(Refused):
+        with contextlib.suppress(InvalidValue):
             language.macros.expand(definition.text)
 
 

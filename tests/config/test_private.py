@@ -7,7 +7,7 @@ import pytest
 
 from hadelect.config.errors import ConfigError, in_full
 from hadelect.config.load import load
-from hadelect.config.schema import VARIABLES, Kind
+from hadelect.config.schema import VARIABLES, ValueKind
 from hadelect.startup.reload import differences
 from hadelect.state_dir.membership import rules_of
 from tests.config.conftest import Load
@@ -18,7 +18,7 @@ SECRET = "hunter2"
 def test_every_command_argument_and_environment_is_private() -> None:
     """By its kind, so that a new variable is private without anybody thinking of it."""
     private = {row.name for row in VARIABLES if row.private}
-    kinds = {Kind.ARGUMENTS, Kind.ENVIRONMENT}
+    kinds = {ValueKind.ARGUMENTS, ValueKind.ENVIRONMENT}
     assert private == {row.name for row in VARIABLES if row.kind in kinds}
     assert {"<X>_ENVIRONMENT", "<X>_ARGS", "<X>_CHECK", "HAD_FENCE_COMMAND"} <= private
 

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from hadelect.config import values
-from hadelect.config.errors import Refused
+from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address
 
 
@@ -137,7 +137,7 @@ def test_addresses(text: str, host: str, port: int) -> None:
 )
 def test_refusals(parse: Callable[[str], object], text: str, said: str) -> None:
     """What is not allowed is refused, and the remedy is said."""
-    with pytest.raises(Refused) as refusal:
+    with pytest.raises(InvalidValue) as refusal:
         parse(text)
     assert said in f"{refusal.value.allowed}; {refusal.value.remedy}"
 
@@ -160,5 +160,5 @@ def test_no_text_crashes_a_kind(text: str) -> None:
     ):
         try:
             parse(text)
-        except Refused:
+        except InvalidValue:
             continue

@@ -10,11 +10,11 @@ from hadelect.cli.check_pool import report_of
 from hadelect.core.frozen import replace
 from hadelect.core.membership.pool_config import settings_of
 from hadelect.core.vocabulary import PoolConfig
-from hadelect.faults.fault import Severity
+from hadelect.faults.fault import FaultSeverity
 from hadelect.faults.health import judge_pool
 from hadelect.had.telemetry.metrics import Metrics
 from hadelect.pb.control_pb2 import StatusReply
-from hadelect.schedulers.interface import Findings
+from hadelect.schedulers.interface import ClusterFindings
 from hadelect.status.reply import status_of
 from hadelect.status.status_json import reply_in, status_dict
 from tests.faults.pools import NOW, POOLS, A, B, C, copy, paths, pool, view_of
@@ -64,7 +64,7 @@ each_pool = pytest.mark.parametrize("name", POOLS)
 
 
 def verdicts(view):
-    return judge_pool(view).code, report_of(view, [], Findings()).status
+    return judge_pool(view).code, report_of(view, [], ClusterFindings()).status
 
 
 @each_pool
@@ -127,11 +127,11 @@ def test_all_readers_select_from_one_list(name):
     health, document = judge_pool(view), status_dict(view)
     metrics.show_health(health)
     scraped = metrics.text(facts.rules, state, NOW).decode()
-    report = report_of(view, [], Findings())
+    report = report_of(view, [], ClusterFindings())
     assert [one["name"] for one in document["all_faults"]] == [one.name for one in health.all]
     for fault in health.all:
         assert f'member="{fault.member}",name="{fault.name}"' in scraped
-        assert (str(fault) in report.critical) is (fault.severity is Severity.CRITICAL)
+        assert (str(fault) in report.critical) is (fault.severity is FaultSeverity.CRITICAL)
         assert str(fault) in report.critical + report.warnings
     if health.code == 0:
         assert document["standbys"] == [{"member": B, "takes_over": "yes", "fault": None}]
@@ -170,5 +170,5 @@ def test_a_primary_that_is_far_behind_causes_only_a_warning():
     assert not judge_pool(view).all
     view.members[1].primary = True
     assert [(it.name, it.severity) for it in judge_pool(view).all] == [
-        ("move_would_lose", Severity.WARNING)
+        ("move_would_lose", FaultSeverity.WARNING)
     ]

@@ -54,7 +54,7 @@ EXTERNAL = {
 
 
 def election_record(directory: Path) -> bytes:
-    made = record_file.Store(directory, VOTERS)
+    made = record_file.RecordFile(directory, VOTERS)
     for record in (OLDER, NEWER):
         made._write(record_file.Memory(VOTERS, BOOT, record))
     made.close(60)

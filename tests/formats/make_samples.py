@@ -42,8 +42,8 @@ from hadelect.replication.files.manifest import BlockRef
 from hadelect.replication.network import wire
 from hadelect.replication.network.peers import LocalMember, MessageSealer, Seal, transcript
 from hadelect.replication.store.json_files import put_note
-from hadelect.replication.watching.detached_files import Origin, OriginsFile
-from hadelect.replication.watching.scheduler_processes import Run
+from hadelect.replication.watching.detached_files import FormerPath, OriginsFile
+from hadelect.replication.watching.scheduler_processes import SchedulerRun
 from hadelect.setup import carried_file, certificates
 from hadelect.state_dir import activation, ledger, record_file, unfinished_restore
 from hadelect.state_dir.record_codec import Memory
@@ -249,7 +249,7 @@ def election_record(into: Path, scratch: Path) -> None:
     """With every optional part."""
     settings = replace(MARKED.config.now, machines=((VOTERS.witnesses[0], "c0ffee"),))
     record = replace(MARKED, config=replace(MARKED.config, now=settings))
-    made = record_file.Store(scratch, VOTERS)
+    made = record_file.RecordFile(scratch, VOTERS)
     made._write(Memory(VOTERS, BOOT, record))
     made.close(60)
     shutil.copy(scratch / record_file.FILE, into)
@@ -259,8 +259,8 @@ def small_files(into: Path) -> None:
     activation.write(into, activation.Activation(activation.Stage.WAITING, B, 1_798_503_611))
     restore = unfinished_restore.UnfinishedRestore("7.42-files", B, has_paused=True)
     unfinished_restore.write(into, restore)
-    origins = {("fd/7", (65024, 12)): Origin(0, "journal", 1_798_376_400.0)}
-    OriginsFile(into, Run(4711, 12345), [Path("/var/spool/state")]).keep(origins)
+    origins = {("fd/7", (65024, 12)): FormerPath(0, "journal", 1_798_376_400.0)}
+    OriginsFile(into, SchedulerRun(4711, 12345), [Path("/var/spool/state")]).keep(origins)
 
 
 async def loss(into: Path) -> None:

@@ -3,12 +3,12 @@
 import json
 from pathlib import Path
 
-from hadelect.replication.watching.detached_files import FILE, Origin, OriginsFile
-from hadelect.replication.watching.scheduler_processes import Run
+from hadelect.replication.watching.detached_files import FILE, FormerPath, OriginsFile
+from hadelect.replication.watching.scheduler_processes import SchedulerRun
 from hadelect.supervisor.linux import boot_id
 
 SAMPLE = json.loads(Path(__file__).with_name("replication.open-1").read_text())
-RUN, ROOTS = Run(4711, 12345), [Path("/var/spool/state")]
+RUN, ROOTS = SchedulerRun(4711, 12345), [Path("/var/spool/state")]
 
 
 def test_it_counts_only_for_its_boot_and_its_run(tmp_path: Path) -> None:
@@ -16,5 +16,5 @@ def test_it_counts_only_for_its_boot_and_its_run(tmp_path: Path) -> None:
     assert OriginsFile(tmp_path, RUN, ROOTS).read() == {}
     (tmp_path / FILE).write_text(json.dumps({**SAMPLE, "boot": boot_id()}))
     origins = OriginsFile(tmp_path, RUN, ROOTS).read()
-    assert origins["fd/7", (65024, 12)] == Origin(0, "journal", 1798376400.0)
-    assert OriginsFile(tmp_path, Run(4711, 99999), ROOTS).read() == {}
+    assert origins["fd/7", (65024, 12)] == FormerPath(0, "journal", 1798376400.0)
+    assert OriginsFile(tmp_path, SchedulerRun(4711, 99999), ROOTS).read() == {}

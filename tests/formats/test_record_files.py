@@ -17,7 +17,7 @@ from hadelect.core.replication.versions import StateMark
 from hadelect.core.vocabulary import Hold, Millis, Name, PoolConfig, PoolSettings, Term
 from hadelect.state_dir import record_file
 from hadelect.state_dir.record_codec import FORMAT, Memory, Voters, encode
-from hadelect.state_dir.record_file import Store, StoreError
+from hadelect.state_dir.record_file import RecordFile, StateDirError
 from hadelect.supervisor import double_slot_file, previous_run
 from hadelect.supervisor.spec import ConfigurationError
 
@@ -72,8 +72,8 @@ def changed(sample: str, path: Path, *, without: str = "", **fields: object) -> 
     return path.read_bytes()
 
 
-def opened(directory: Path) -> Store:
-    found = Store(directory, Voters((Name("another:1"),)))
+def opened(directory: Path) -> RecordFile:
+    found = RecordFile(directory, Voters((Name("another:1"),)))
     found.close(60)
     return found
 
@@ -95,7 +95,7 @@ def test_a_record_that_lacks_a_key_is_damaged(tmp_path: Path, key: str) -> None:
     record = body_of(HERE / "election.record-1")["record"]
     del record[key]
     changed("election.record-1", tmp_path / record_file.FILE, record=record)
-    with pytest.raises(StoreError, match=f"is damaged .*{key} is missing"):
+    with pytest.raises(StateDirError, match=f"is damaged .*{key} is missing"):
         opened(tmp_path)
 
 
@@ -112,7 +112,7 @@ def test_a_newer_record_is_refused_and_left_alone(tmp_path: Path) -> None:
     """With the remedy; unless it says that ours can read it."""
     path = tmp_path / record_file.FILE
     content = changed("election.record-1", path, format=99, record={"new": "words"})
-    with pytest.raises(StoreError, match=REMEDY):
+    with pytest.raises(StateDirError, match=REMEDY):
         opened(tmp_path)
     assert path.read_bytes() == content
     changed("election.record-5", path, format=99, readable_by=3, new="word")
@@ -146,7 +146,7 @@ def test_a_sample_with_the_state_mark_opens_whole(tmp_path):
 def test_a_record_with_a_wrong_mark_is_damaged(tmp_path, mark):
     record = body_of(HERE / "election.record-5")["record"] | {"mark": mark}
     changed("election.record-5", tmp_path / record_file.FILE, record=record)
-    with pytest.raises(StoreError, match=r"is damaged .*mark is"):
+    with pytest.raises(StateDirError, match=r"is damaged .*mark is"):
         opened(tmp_path)
 
 
@@ -154,7 +154,7 @@ def test_the_last_release_can_read_our_record(tmp_path: Path) -> None:
     """It skips keys that it does not know; all that it does know must be there, in its way."""
     opened(tmp_path)
     shutil.copy(HERE / "election.record-1", tmp_path / record_file.FILE)
-    again = Store(tmp_path, VOTERS)
+    again = RecordFile(tmp_path, VOTERS)
     agreed = replace(CHANGING, number=1, before=None)
     again._write(Memory(VOTERS, BOOT, replace(NEWEST, config=agreed)))
     again.close(60)

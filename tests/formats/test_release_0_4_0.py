@@ -19,8 +19,8 @@ from hadelect.monitor import memory as monitor_memory
 from hadelect.net.wire import Wire
 from hadelect.pb.election_pb2 import Envelope
 from hadelect.replication.store.json_files import NoteFile, put_note
-from hadelect.replication.watching.detached_files import Origin, OriginsFile
-from hadelect.replication.watching.scheduler_processes import Run
+from hadelect.replication.watching.detached_files import FormerPath, OriginsFile
+from hadelect.replication.watching.scheduler_processes import SchedulerRun
 from hadelect.setup.carried_file import CarriedFile, Purpose, read_carried_file
 from hadelect.setup.certificates import Identity
 from hadelect.state_dir import activation, unfinished_restore
@@ -69,8 +69,8 @@ def test_an_unfinished_restore(state_dir: Path) -> None:
 def test_the_open_files(state_dir: Path) -> None:
     in_this_boot = stored("replication.open") | {"boot": boot_id()}
     (state_dir / "replication.open").write_text(json.dumps(in_this_boot))
-    origins = OriginsFile(state_dir, Run(4711, 12345), [Path("/var/spool/state")]).read()
-    assert origins == {("fd/7", (65024, 12)): Origin(0, "journal", 1_798_376_400.0)}
+    origins = OriginsFile(state_dir, SchedulerRun(4711, 12345), [Path("/var/spool/state")]).read()
+    assert origins == {("fd/7", (65024, 12)): FormerPath(0, "journal", 1_798_376_400.0)}
 
 
 def test_the_note(state_dir: Path) -> None:

@@ -16,7 +16,7 @@ from hadelect.core.record import Foreign, Head, RecordLine, decode_line, encode_
 from hadelect.core.vocabulary import Millis, Term
 from hadelect.had.telemetry.recorder import Flight, Unreadable
 from hadelect.history.history_file import entry_of, excerpt
-from hadelect.state_dir.record_file import FILE, Memory, Store, StoreError, Voters
+from hadelect.state_dir.record_file import FILE, Memory, RecordFile, StateDirError, Voters
 from hadelect.supervisor import double_slot_file
 from hadelect.supervisor.double_slot_file import SLOT_BYTES, SLOTS, Slot
 from tests.core.member import A, say_alive
@@ -34,7 +34,7 @@ NEW = replace(OLD, serial=2, term=Term(129), vote=NAMES[1])
 def whole(tmp_path_factory: pytest.TempPathFactory) -> bytes:
     """A state file with an older and a newer record."""
     directory = tmp_path_factory.mktemp("whole")
-    store = Store(directory, VOTERS)
+    store = RecordFile(directory, VOTERS)
     for sequence, record in enumerate((OLD, NEW), start=1):
         content = store._content(Memory(VOTERS, "boot", record))
         double_slot_file.write(store._fd, Slot(sequence, content))
@@ -43,10 +43,10 @@ def whole(tmp_path_factory: pytest.TempPathFactory) -> bytes:
 
 
 def found_in(data: bytes) -> Record | None:
-    """What a start finds. Raises StoreError."""
+    """What a start finds. Raises StateDirError."""
     with tempfile.TemporaryDirectory() as directory:
         (Path(directory) / FILE).write_bytes(data)
-        store = Store(Path(directory), VOTERS)
+        store = RecordFile(Path(directory), VOTERS)
         store.close(5)
         return store.found.record
 
@@ -76,7 +76,7 @@ def test_a_damaged_state_file_is_refused_or_recovered(whole: bytes, data: st.Dat
     cut = data.draw(st.sampled_from([None, None, None, SLOT_BYTES, 100, SLOTS * SLOT_BYTES - 1]))
     try:
         record = found_in(bytes(damaged[:cut]))
-    except StoreError as error:
+    except StateDirError as error:
         said = str(error)
     else:
         assert record in (NEW, replace(NEW, clean=False), replace(OLD, clean=False))
@@ -92,7 +92,7 @@ BODY = json.dumps({"boot_id": "x", "members": ["a:1"], "witnesses": [], "record"
 @given(any_bytes(BODY.encode()))
 def test_a_whole_slot_of_anything_is_a_memory_or_refused(content: bytes) -> None:
     """Even under a good checksum nothing but a record is believed."""
-    with contextlib.suppress(StoreError):
+    with contextlib.suppress(StateDirError):
         block = double_slot_file.pack(Slot(2, content[: double_slot_file.ROOM]))
         record = found_in(block + bytes(SLOT_BYTES))
         assert record is None or isinstance(record.term, int)

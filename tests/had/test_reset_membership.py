@@ -9,7 +9,7 @@ import pytest
 from hadelect.core.effects import Record
 from hadelect.core.vocabulary import Name, Term
 from hadelect.state_dir.record_codec import decode
-from hadelect.state_dir.record_file import FILE, Store, Voters
+from hadelect.state_dir.record_file import FILE, RecordFile, Voters
 from hadelect.supervisor import double_slot_file
 from tests.had.had import Had
 from tests.had.members import until
@@ -36,7 +36,7 @@ def other_list(had: Had) -> str:
 def test_it_writes_the_list_and_starts_nothing(had: Had) -> None:
     """The next command is printed; typed once more it changes nothing."""
     me = f"127.0.0.1:{had.port}"
-    Store(had.home / "state", Voters((Name(me), Name("old:1")))).close(60)
+    RecordFile(had.home / "state", Voters((Name(me), Name("old:1")))).close(60)
     other = other_list(had)
     done = completed(had.command("--reset-membership"))
     assert (done.returncode, done.stderr) == (0, "")
@@ -69,7 +69,7 @@ async def test_it_refuses_beside_a_had_that_runs(had: Had) -> None:
 async def test_without_it_the_member_warns_and_names_it(had: Had) -> None:
     """The member has voted, and the pool has agreed on no list yet."""
     me = f"127.0.0.1:{had.port}"
-    store = Store(had.home / "state", Voters((Name(me), Name("127.0.0.1:1"))))
+    store = RecordFile(had.home / "state", Voters((Name(me), Name("127.0.0.1:1"))))
     store.persist(Record(term=Term(64), vote=Name(me), led=Term(64)), lambda *_: None)
     store.close(60)
     other = other_list(had)
@@ -94,7 +94,7 @@ async def test_by_systemd_it_runs_and_a_corrected_file_counts(had: Had) -> None:
     started again after a crash takes that of the file.
     """
     me, other = f"127.0.0.1:{had.port}", other_list(had)
-    Store(had.home / "state", Voters((Name(me),))).close(60)
+    RecordFile(had.home / "state", Voters((Name(me),))).close(60)
     path = str(had.home / "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.bind(path)

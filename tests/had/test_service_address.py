@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hadelect.config.errors import Refused
+from hadelect.config.errors import InvalidValue
 from hadelect.config.service_address import parse
 from hadelect.had.service_address import lifetime
 
@@ -42,5 +42,5 @@ def test_as_people_write_it(text, read):
     ["10.0.0.100", "head/24", "10.0.0.255/24", "224.0.0.1/24", "10.0.0.1/24 eth0", "10.0.0.1/33"],
 )
 def test_what_is_no_address(text):
-    with pytest.raises(Refused):
+    with pytest.raises(InvalidValue):
         parse(text)

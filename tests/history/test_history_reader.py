@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from hadelect.had.admin.control_service import HISTORIES, OF_ONE_ADDRESS, ControlService
-from hadelect.history.history_file import Busy, History, HistoryReader, excerpt
+from hadelect.history.history_file import History, HistoryBusy, HistoryReader, excerpt
 from hadelect.pb.control_pb2 import HistoryRequest
 
 
@@ -111,7 +111,7 @@ class Caller:
         self.over = over
 
     async def abort(self, _: object, why: str) -> None:
-        raise Busy(why)
+        raise HistoryBusy(why)
 
 
 async def test_histories_that_nobody_takes_are_few(tmp_path: Path) -> None:
@@ -123,9 +123,9 @@ async def test_histories_that_nobody_takes_are_few(tmp_path: Path) -> None:
     for number, caller in enumerate(callers, start=1):
         await service.History(HistoryRequest(), caller)
         if number == HISTORIES - 1:
-            with pytest.raises(Busy, match="too many"):
+            with pytest.raises(HistoryBusy, match="too many"):
                 await service.History(HistoryRequest(), Caller(addresses[0]))
-    with pytest.raises(Busy, match="too many"):
+    with pytest.raises(HistoryBusy, match="too many"):
         await service.History(HistoryRequest(), Caller("10.0.1.1"))
     callers[0].over(None)
     assert (await service.History(HistoryRequest(), Caller("10.0.1.1"))).member == "cm1:1"

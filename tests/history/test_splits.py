@@ -6,7 +6,7 @@ import pytest
 
 from hadelect.cli.moves import move_line, moves_in
 from hadelect.core.frozen import replace
-from hadelect.had.admin.split_watch import Leader, last_split, notes
+from hadelect.had.admin.split_watch import CurrentLeader, last_split, notes
 from hadelect.had.admin.timeline import DAY, ReadHistory
 from hadelect.history.leaders import Answers, in_order, leaderships, scheduler_runs
 from hadelect.history.milestones import Mark, Milestone
@@ -160,7 +160,7 @@ def test_a_real_split_in_the_moves_and_in_the_note() -> None:
         name: ReadHistory(tuple(json.dumps(one) for one in day.entries if one["member"] == name))
         for name in day.present.answered
     }
-    split = last_split(known, Leader("cm1", BEGIN + 1), now)
+    split = last_split(known, CurrentLeader("cm1", BEGIN + 1), now)
     (note,) = notes(split, now)
     assert note == (
         "split brain: cm1 and cm2 both ran a scheduler for 3.4 s, until 2026-01-01T00:00:11Z;"

@@ -12,14 +12,16 @@ import pytest
 
 from hadelect.config.model import TlsSpec
 from hadelect.core.frozen import replace
-from hadelect.net.knock import Found, InForce, ask_at, ask_with_tls, knock
+from hadelect.net.knock import InForce, PortAnswer, ask_at, ask_with_tls, knock
 from hadelect.net.tls import read
 from hadelect.net.transport import Endpoint
 from tests.certificates import authority, certify
 from tests.had.members import DEADLINE, pool_of
 
 
-async def found_at(endpoint: Endpoint, trusted: bytes | None, seconds: float = DEADLINE) -> Found:
+async def found_at(
+    endpoint: Endpoint, trusted: bytes | None, seconds: float = DEADLINE
+) -> PortAnswer:
     return await asyncio.to_thread(knock, endpoint, trusted, seconds)
 
 
@@ -35,16 +37,19 @@ async def test_a_member_with_tls(tmp_path: Path) -> None:
     ours, other = tls.ca.read_bytes(), authority(tmp_path, "other").read_bytes()
     bundle = "# Zürich\n".encode() + other + (tmp_path / "other.key").read_bytes() + ours
     async with member(tmp_path, tls) as endpoint:
-        assert await found_at(endpoint, ours) is Found.OUR_AUTHORITY
-        assert await found_at(endpoint, bundle) is Found.OUR_AUTHORITY
-        assert await found_at(endpoint, other) is Found.OTHER_AUTHORITY
-        assert await found_at(endpoint, None) is Found.OTHER_AUTHORITY
+        assert await found_at(endpoint, ours) is PortAnswer.OUR_AUTHORITY
+        assert await found_at(endpoint, bundle) is PortAnswer.OUR_AUTHORITY
+        assert await found_at(endpoint, other) is PortAnswer.OTHER_AUTHORITY
+        assert await found_at(endpoint, None) is PortAnswer.OTHER_AUTHORITY
 
 
 async def test_a_member_without_tls(tmp_path: Path) -> None:
     async with member(tmp_path, None) as endpoint:
-        assert await found_at(endpoint, None) is Found.WITHOUT_TLS
-        assert await found_at(endpoint, authority(tmp_path, "ca").read_bytes()) is Found.WITHOUT_TLS
+        assert await found_at(endpoint, None) is PortAnswer.WITHOUT_TLS
+        assert (
+            await found_at(endpoint, authority(tmp_path, "ca").read_bytes())
+            is PortAnswer.WITHOUT_TLS
+        )
         says = await asyncio.to_thread(ask_at, endpoint.target, DEADLINE)
     name = f"127.0.0.1:{endpoint.port}"
     assert says == InForce(name, "test", "majority", "NEGOTIATOR", replicates=False)
@@ -67,7 +72,7 @@ async def test_a_closed_or_silent_port(listens: bool) -> None:
         port.bind(("127.0.0.1", 0))
         if listens:
             port.listen()
-        assert await found_at(Endpoint(*port.getsockname()), None, 0.05) is Found.NOBODY
+        assert await found_at(Endpoint(*port.getsockname()), None, 0.05) is PortAnswer.NOBODY
 
 
 async def test_another_grpc_server() -> None:
@@ -75,7 +80,7 @@ async def test_another_grpc_server() -> None:
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
     try:
-        assert await found_at(Endpoint("127.0.0.1", port), None) is Found.NOBODY
+        assert await found_at(Endpoint("127.0.0.1", port), None) is PortAnswer.NOBODY
     finally:
         await server.stop(0)
 
@@ -99,4 +104,4 @@ async def test_a_server_that_ends_after_one_handshake(tmp_path: Path, protocol: 
     port.settimeout(DEADLINE)
     knocking = found_at(Endpoint(*port.getsockname()), tls.ca.read_bytes())
     found, _ = await asyncio.gather(knocking, asyncio.to_thread(serve, port))
-    assert found is Found.NOBODY
+    assert found is PortAnswer.NOBODY

@@ -12,7 +12,7 @@ from hadelect.core.messages import DeathProof, Probe, ProbeReply
 from hadelect.core.vocabulary import Arbitration, Identity, Millis, Name, Rules, Term
 from hadelect.had.network.datagrams import Datagrams
 from hadelect.had.telemetry.metrics import Metrics
-from hadelect.net.ports import Place, udp_socket
+from hadelect.net.ports import ListenAddress, udp_socket
 from hadelect.net.transport import AddressBook, Resolver
 from hadelect.supervisor import death_notice
 from tests.had.members import until
@@ -50,7 +50,7 @@ async def ends(request: pytest.FixtureRequest) -> AsyncIterator[tuple[End, End]]
         peer = Address(names[its], "127.0.0.1", ports[its])
         end = End(names[mine], identity, ports[mine], peer)
         await end.book.refresh(names[its], 30)
-        await end.datagrams.listen(udp_socket(Place(request.param, ports[mine])))
+        await end.datagrams.listen(udp_socket(ListenAddress(request.param, ports[mine])))
         both.append(end)
     yield both[0], both[1]
     for end in both:

@@ -193,7 +193,7 @@ async def test_a_certificate_that_peers_would_refuse_stops_the_start(
         assert others
 
 
-def replicates(config: Config) -> daemon.Prepared:
+def replicates(config: Config) -> daemon.PreparedConfig:
     """The replication daemon of a member."""
     return daemon.prepare(replicating(config))
 

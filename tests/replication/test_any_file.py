@@ -21,8 +21,8 @@ from hadelect.replication.files.manifest import (
     MAX_TIME_NS,
     MIN_TIME_NS,
     EntryChange,
-    Kind,
-    Refused,
+    EntryKind,
+    InvalidFromPeer,
     header_hash,
 )
 from hadelect.replication.watching import watches
@@ -165,12 +165,12 @@ def test_a_catalog_with_entries_in_no_directory_heals(pair: Pair) -> None:
     with catalog.transaction():
         draft = PendingVersion(catalog)
         for path in (b"file/a", b"file/a/b", b"gone/c"):
-            orphan = EntryChange(1, path, Kind.DIRECTORY, 0o755)
+            orphan = EntryChange(1, path, EntryKind.DIRECTORY, 0o755)
             draft.put(orphan, header_hash(orphan).digest(), 0, None)
         draft.set_lineage(leader.lineage_of(1)(draft.digest()))
         catalog.finish(draft.number, (0, 1))
     leader.reopen()
-    with pytest.raises(Refused, match="is not in a directory"):
+    with pytest.raises(InvalidFromPeer, match="is not in a directory"):
         replicate(leader, standby)
     assert leader.store.look().dirty
     copy(leader, standby)

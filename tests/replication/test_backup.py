@@ -24,7 +24,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication import policy
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
-from hadelect.replication.files.manifest import EntryChange, Kind
+from hadelect.replication.files.manifest import EntryChange, EntryKind
 from hadelect.replication.store.named_copy import PIECE, Item
 from tests.replication.daemons import Had, Running, addresses, config, running, until
 from tests.replication.test_backup_file import ITEMS, backup_of
@@ -105,7 +105,7 @@ async def test_a_backup_is_restored_on_a_new_pool(tmp_path: Path, file: Path) ->
 
 TOP, JOB = ITEMS[:2]
 assert isinstance(JOB, EntryChange)
-LINK = EntryChange(0, b"link", Kind.SYMLINK, target=b"../../../..")
+LINK = EntryChange(0, b"link", EntryKind.SYMLINK, target=b"../../../..")
 
 
 def only(*items: Item) -> bytes:

@@ -13,7 +13,7 @@ from blake3 import blake3
 
 from hadelect.core.frozen import replace
 from hadelect.replication.files.disk import StoreError
-from hadelect.replication.files.manifest import EntryChange, Kind, Refused
+from hadelect.replication.files.manifest import EntryChange, EntryKind, InvalidFromPeer
 from hadelect.replication.store.backup_file import CHECKSUM, Backup, Manifest, archive
 from hadelect.replication.store.named_copy import Item, Tally
 from tests.seeds import RELEASE
@@ -21,11 +21,11 @@ from tests.seeds import RELEASE
 SAMPLE = Path(__file__).parents[1] / "formats/backup-1.tar"
 SECOND = 1_798_503_611 * 10**9
 ITEMS: list[Item] = [
-    EntryChange(0, b"", Kind.DIRECTORY, 0o700, 64030, 64030),
-    EntryChange(0, b"job", Kind.FILE, 0o4750, 3_000_000, 7, size=3, mtime_ns=SECOND),
+    EntryChange(0, b"", EntryKind.DIRECTORY, 0o700, 64030, 64030),
+    EntryChange(0, b"job", EntryKind.FILE, 0o4750, 3_000_000, 7, size=3, mtime_ns=SECOND),
     b"abc",
-    EntryChange(0, b"odd\n\xff", Kind.SYMLINK, target=b"../" * 40),
-    EntryChange(1, b"", Kind.FILE, 0o600, mtime_ns=-SECOND),
+    EntryChange(0, b"odd\n\xff", EntryKind.SYMLINK, target=b"../" * 40),
+    EntryChange(1, b"", EntryKind.FILE, 0o600, mtime_ns=-SECOND),
 ]
 
 
@@ -59,7 +59,9 @@ def read(data: bytes) -> list[Item]:
 def without_times(items: list[Item]) -> list[Item]:
     """Only a file has a time."""
     return [
-        item if isinstance(item, bytes) or item.kind is Kind.FILE else replace(item, mtime_ns=0)
+        item
+        if isinstance(item, bytes) or item.kind is EntryKind.FILE
+        else replace(item, mtime_ns=0)
         for item in items
     ]
 
@@ -84,14 +86,14 @@ def test_every_changed_byte_and_every_cut_is_refused(step: int) -> None:
     unused = data.index(CHECKSUM.encode()) + 155  # The blank after the last header's own sum.
     for at in set(range(0, len(data), step)) - {unused}:
         for damaged in (data[:at], data[:at] + bytes([data[at] ^ 0x11]) + data[at + 1 :]):
-            with pytest.raises(Refused):
+            with pytest.raises(InvalidFromPeer):
                 read(damaged)
-    with pytest.raises(Refused):
+    with pytest.raises(InvalidFromPeer):
         read(data + b"\0")
 
 
 def test_a_later_format_is_named() -> None:
-    with pytest.raises(Refused, match=r"newer hadelect \(format 2\)"):
+    with pytest.raises(InvalidFromPeer, match=r"newer hadelect \(format 2\)"):
         read(backup_of(ITEMS, format=2))
 
 
@@ -104,7 +106,7 @@ def test_a_member_outside_the_state_is_refused(name: str) -> None:
     job.name = name
     body = data[: job.offset] + job.tobuf() + data[job.offset_data : last.offset]
     end = last.tobuf() + blake3(body).hexdigest().encode() + data[last.offset_data + 64 :]
-    with pytest.raises(Refused, match="no file, directory or link of the state"):
+    with pytest.raises(InvalidFromPeer, match="no file, directory or link of the state"):
         read(body + end)
 
 

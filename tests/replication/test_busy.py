@@ -250,9 +250,9 @@ def test_a_large_copy_is_not_looked_at_all_over(
     """Only the written paths are scanned for each version."""
     target = Member(place / "target")
     looked: list[bytes] = []
-    at = file_tree.Scan.at
+    at = file_tree.TreeScan.at
 
-    def noted(one: file_tree.Scan, path: bytes) -> Iterator[file_tree.Found]:
+    def noted(one: file_tree.TreeScan, path: bytes) -> Iterator[file_tree.ScannedEntry]:
         looked.append(path)
         return at(one, path)
 
@@ -261,8 +261,8 @@ def test_a_large_copy_is_not_looked_at_all_over(
         source.snap()
         with monkeypatch.context() as last:
             if number == 3:
-                last.setattr(file_tree.Scan, "everything", lambda _: pytest.fail("all over"))
-                last.setattr(file_tree.Scan, "at", noted)
+                last.setattr(file_tree.TreeScan, "everything", lambda _: pytest.fail("all over"))
+                last.setattr(file_tree.TreeScan, "at", noted)
             replicate(source, target)
         while target.store.catch_up():
             pass

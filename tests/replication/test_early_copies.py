@@ -16,7 +16,7 @@ from hadelect.replication.files.blocks import Copy, EarlyCopies, Reader
 from hadelect.replication.files.file_tree import EntryPath
 from hadelect.replication.files.manifest import BLOCK
 from hadelect.replication.store import snapshot
-from hadelect.replication.store.snapshot import PathsToCheck, Snapshot
+from hadelect.replication.store.snapshot import PathsToCheck, SnapshotTaker
 from hadelect.replication.watching.watches import Watches
 from tests.replication.machines import Member, replicate, same
 
@@ -57,18 +57,18 @@ def test_it_is_read_once(pair: tuple[Member, Member], monkeypatch: pytest.Monkey
 def test_it_changes_meanwhile(pair: tuple[Member, Member], monkeypatch: pytest.MonkeyPatch) -> None:
     """The copy of what was there before is not used."""
     leader, other = pair
-    looked = Snapshot.collect
+    looked = SnapshotTaker.collect
 
-    def and_written(snapshot: Snapshot, to_check: PathsToCheck) -> bool:
+    def and_written(snapshot: SnapshotTaker, to_check: PathsToCheck) -> bool:
         changed = looked(snapshot, to_check)
-        monkeypatch.setattr(Snapshot, "collect", looked)
+        monkeypatch.setattr(SnapshotTaker, "collect", looked)
         with (leader.spool / "deep" / "large").open("r+b") as file:
             file.write(b"changed")
             file.seek(0, os.SEEK_END)
             file.write(b"and longer")
         return changed
 
-    monkeypatch.setattr(Snapshot, "collect", and_written)
+    monkeypatch.setattr(SnapshotTaker, "collect", and_written)
     leader.snap()
     assert shadow(leader) == b"changed" + CONTENT[7:] + b"and longer"
     replicate(leader, other)

@@ -16,7 +16,7 @@ from hadelect.core.replication.versions import continued
 from hadelect.core.vocabulary import Term
 from hadelect.pb import replication_pb2 as pb
 from hadelect.pb.replication_pb2_grpc import StateStub
-from hadelect.replication.files.manifest import EntryChange, Kind, Refused
+from hadelect.replication.files.manifest import EntryChange, EntryKind, InvalidFromPeer
 from hadelect.replication.store import named_copy
 from hadelect.replication.store.named_copy import PIECE, Delivery, Item, Tally
 from tests.replication.daemons import Running, pool
@@ -143,9 +143,9 @@ async def test_only_a_peer_with_the_key_is_answered(pair: Pair, method: str) -> 
         assert await call.code() is grpc.StatusCode.PERMISSION_DENIED
 
 
-TOP = EntryChange(0, b"", Kind.DIRECTORY, 0o700)
-FILE = EntryChange(0, b"job", Kind.FILE, 0o600, size=3)
-LINK = EntryChange(0, b"link", Kind.SYMLINK, target=b"..")
+TOP = EntryChange(0, b"", EntryKind.DIRECTORY, 0o700)
+FILE = EntryChange(0, b"job", EntryKind.FILE, 0o600, size=3)
+LINK = EntryChange(0, b"link", EntryKind.SYMLINK, target=b"..")
 INVALID: dict[str, list[Item]] = {
     "a path that leads out": [TOP, replace(FILE, path=b"../job"), b"abc"],
     "a path through a link": [TOP, LINK, replace(FILE, path=b"link/job"), b"abc"],
@@ -154,7 +154,7 @@ INVALID: dict[str, list[Item]] = {
     "one name twice": [TOP, FILE, b"abc", FILE, b"abc"],
     "too little content": [TOP, FILE],
     "too much content": [TOP, FILE, b"abc", b"d"],
-    "a deleted entry": [TOP, EntryChange(0, b"job", Kind.GONE)],
+    "a deleted entry": [TOP, EntryChange(0, b"job", EntryKind.GONE)],
 }
 
 
@@ -167,7 +167,7 @@ async def test_an_invalid_stream_leaves_nothing(pair: Pair, stream: list[Item]) 
         tally.add(item)
     wanted = Delivery("fetched-x", "a test", tally.content())
     items: Iterator[Item] = iter(stream)
-    with pytest.raises(Refused):
+    with pytest.raises(InvalidFromPeer):
         await asyncio.to_thread(named_copy.receive, ours.store, [ours.root], wanted, items)
     assert not ours.store.saved_copies()
     assert not list(ours.store.copies.path.with_name(named_copy.INCOMING).iterdir())

@@ -53,7 +53,7 @@ def test_only_what_was_written_is_read(leader: Member, monkeypatch: pytest.Monke
         return collect(collector, found)
 
     monkeypatch.setattr(snapshot.Collector, "collect", noted)
-    monkeypatch.setattr(file_tree.Scan, "everything", lambda _: pytest.fail("all are compared"))
+    monkeypatch.setattr(file_tree.TreeScan, "everything", lambda _: pytest.fail("all are compared"))
     assert has_all(leader)
     assert read == {b"db"}
 

@@ -23,7 +23,7 @@ from hadelect.replication.files.disk import (
     UnstableError,
 )
 from hadelect.replication.files.file_tree import signature
-from hadelect.replication.files.manifest import BLOCK, EntryChange, Kind, Refused
+from hadelect.replication.files.manifest import BLOCK, EntryChange, EntryKind, InvalidFromPeer
 from hadelect.replication.store import shadow, store_parts
 from hadelect.replication.store.version_store import Options, Store
 from hadelect.supervisor import state_lock
@@ -209,12 +209,12 @@ def test_a_mark_costs_nothing_and_is_served(source: Member, target: Member) -> N
 
 
 EVIL = [
-    EntryChange(1, b"../out", Kind.FILE),
-    EntryChange(1, b"/etc/passwd", Kind.FILE),
-    EntryChange(1, b"a//b", Kind.FILE),
-    EntryChange(7, b"", Kind.FILE),
-    EntryChange(0, b"", Kind.SYMLINK, target=b"/etc"),
-    EntryChange(1, b"gone", Kind.GONE),
+    EntryChange(1, b"../out", EntryKind.FILE),
+    EntryChange(1, b"/etc/passwd", EntryKind.FILE),
+    EntryChange(1, b"a//b", EntryKind.FILE),
+    EntryChange(7, b"", EntryKind.FILE),
+    EntryChange(0, b"", EntryKind.SYMLINK, target=b"/etc"),
+    EntryChange(1, b"gone", EntryKind.GONE),
 ]
 
 
@@ -226,7 +226,7 @@ def test_a_manifest_that_leads_out_is_refused(
     lineage = source.snap()
     assert lineage is not None
     incoming = target.store.receive(lineage, None)
-    with pytest.raises(Refused):
+    with pytest.raises(InvalidFromPeer):
         incoming.entry(change)
 
 
@@ -238,8 +238,8 @@ def test_nothing_is_written_through_a_link(source: Member, target: Member) -> No
     incoming = target.store.receive(lineage, None)
     for change in source.store.read_only.changes(lineage.version, None):
         incoming.entry(change)
-    incoming.entry(EntryChange(1, b"way/in", Kind.FILE))
-    with pytest.raises(Refused, match="not in a directory"):
+    incoming.entry(EntryChange(1, b"way/in", EntryKind.FILE))
+    with pytest.raises(InvalidFromPeer, match="not in a directory"):
         list(incoming.missing())
     assert not target.spool.exists()
 
@@ -256,7 +256,7 @@ def test_bad_blocks_are_refused(source: Member, target: Member) -> None:
     ref = next(incoming.missing())
     (data,) = source.store.read_only.read(lineage.version, [ref])
     for bad in (data[:-1], data + b"x", bytes(len(data))):
-        with pytest.raises(Refused):
+        with pytest.raises(InvalidFromPeer):
             incoming.block(ref, bad)
     with pytest.raises(StoreError, match="missing"):
         incoming.complete()
@@ -264,7 +264,7 @@ def test_bad_blocks_are_refused(source: Member, target: Member) -> None:
     target.reopen()
     assert send(source, target) == sum(map(len, (b"content", b"bytes")))
     older = Lineage(replace(lineage.version, sequence=lineage.version.sequence - 1))
-    with pytest.raises(Refused, match="not newer"):
+    with pytest.raises(InvalidFromPeer, match="not newer"):
         source.store.receive(older, None)
 
 

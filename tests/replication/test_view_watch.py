@@ -13,13 +13,13 @@ from hadelect.config.model import Config, ControlleeSpec
 from hadelect.core.frozen import replace
 from hadelect.core.replication.events import Warned
 from hadelect.pb import replication_pb2 as pb
-from hadelect.replication.daemon.view_watch import Timing
+from hadelect.replication.daemon.view_watch import ViewTiming
 from tests.mounting import bound
 from tests.ordinary_user import NOBODY, as_root, public_directory, users_container
 from tests.replication.daemons import Had, Running, addresses, config, running, until
 from tests.replication.shell_scheduler import Shell, scheduler
 
-QUICK = Timing(look=0.02, confirm=0.01, warn=0.01, keep=0.0, mounts=0.02, retry=0.02)
+QUICK = ViewTiming(look=0.02, confirm=0.01, warn=0.01, keep=0.0, mounts=0.02, retry=0.02)
 
 
 def alone(home: Path) -> Config:
@@ -36,7 +36,7 @@ def journals(one: Running) -> list[str]:
 
 
 @asynccontextmanager
-async def replaced(home: Path, timing: Timing) -> AsyncIterator[tuple[Running, Had, Shell]]:
+async def replaced(home: Path, timing: ViewTiming) -> AsyncIterator[tuple[Running, Had, Shell]]:
     """A leader whose scheduler has its journal open as descriptor 7, after `sed -i`."""
     async with running(alone(home)) as one, Had(one.daemon) as had:
         one.daemon.view.timing = timing

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from hadelect.pb import replication_pb2 as pb
-from hadelect.replication.files.manifest import BLOCK, BlockRef, Refused
+from hadelect.replication.files.manifest import BLOCK, BlockRef, InvalidFromPeer
 from hadelect.replication.network.wire import PART_BYTES, put_pieces, take_pieces
 
 ASKED = [BlockRef(0, b"file", 0, 16)] * 9
@@ -37,7 +37,7 @@ def test_junk_is_what_protobuf_says(said: list[bytes]) -> None:
     except DecodeError:
         part = pb.BlocksPart()
     if part.packed or not 0 < len(part.pieces) <= len(ASKED):
-        with pytest.raises(Refused):
+        with pytest.raises(InvalidFromPeer):
             take_pieces(data, ASKED)
     else:
         assert list(map(bytes, take_pieces(data, ASKED))) == list(part.pieces)

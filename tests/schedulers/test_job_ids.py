@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from hadelect.schedulers.service import LostJob
-from hadelect.schedulers.slurm.job_ids import Planner, counter_in, id_range_of
+from hadelect.schedulers.slurm.job_ids import SlurmIdPlanner, counter_in, id_range_of
 from hadelect.schedulers.slurm.repair import HEADER, MAGIC
 
 JOBS = b"the records of the jobs"
@@ -20,7 +20,7 @@ class State:
     def __init__(self, home: Path, **settings: str):
         self.path = home / "state"
         self.path.mkdir()
-        self.planner = Planner(self.path, id_range_of(settings), home / "lost-jobs")
+        self.planner = SlurmIdPlanner(self.path, id_range_of(settings), home / "lost-jobs")
 
     def save(self, next_id, name="job_state", protocol=SLURM_24_11):
         (self.path / name).write_bytes(HEADER.pack(MAGIC, protocol, 0, next_id) + JOBS)

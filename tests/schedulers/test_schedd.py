@@ -19,7 +19,7 @@ from hadelect.core.vocabulary import Outcome
 from hadelect.had.service.saved_jobs import SavedJobs
 from hadelect.schedulers.htcondor import job_log
 from hadelect.schedulers.htcondor.service import journal_obstacles
-from hadelect.schedulers.instance import PoolScheduler, Process
+from hadelect.schedulers.instance import PoolScheduler, SchedulerProcess
 from hadelect.schedulers.service import LostJob, Severity, StartPlan
 from tests.configs import replicating
 from tests.schedulers.condor_tools import install
@@ -278,5 +278,5 @@ def test_the_queue_must_be_in_the_state(head, is_replicated):
 @pytest.mark.parametrize(("spool", "is_ours"), [("/var/spool/condor", False), ("/ha", True)])
 def test_a_schedd_of_another_spool_is_not_ours(spool, is_ours):
     ours = PoolScheduler(ControlleeSpec("SCHEDD", ("/usr/sbin/condor_schedd",)), [Path("/ha")])
-    process = Process(("condor_schedd",), {}, (), (Path(spool, "job_queue.log"),))
+    process = SchedulerProcess(("condor_schedd",), {}, (), (Path(spool, "job_queue.log"),))
     assert ours.is_run_by(process) == is_ours

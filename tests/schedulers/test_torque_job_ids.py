@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from hadelect.schedulers.service import LostJob
 from hadelect.schedulers.torque import job_ids
-from hadelect.schedulers.torque.job_ids import IDS, MARGIN, Planner, counter_in, later, plus
+from hadelect.schedulers.torque.job_ids import IDS, MARGIN, TorqueIdPlanner, counter_in, later, plus
 from tests.schedulers.torque_stand_in import JOB, SERVERDB
 
 
@@ -36,7 +36,7 @@ class State:
             log.write(f"12/29/2026 08:00:00;{kind};{number}.head1;queue=batch\n")
 
     def start(self, given=0, *, is_unplanned=True):
-        plan = Planner(self.path, self.copies).plan(given, is_unplanned=is_unplanned)
+        plan = TorqueIdPlanner(self.path, self.copies).plan(given, is_unplanned=is_unplanned)
         if plan.repair:
             subprocess.run(plan.repair, check=True)
         return plan
@@ -192,7 +192,7 @@ def test_a_missing_serverdb(state):
 
 
 def test_a_state_that_has_changed_since_the_plan_is_left_alone(state):
-    plan = Planner(state.path, state.copies).plan(0, is_unplanned=True)
+    plan = TorqueIdPlanner(state.path, state.copies).plan(0, is_unplanned=True)
     state.save(50_000)
     assert subprocess.run(plan.repair, check=False).returncode == 1
     assert counter_in(state.path).next_id == 50_000

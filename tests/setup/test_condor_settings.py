@@ -12,7 +12,7 @@ from hadelect.config import own_entry
 from hadelect.config.model import Address, ControlleeSpec
 from hadelect.core.frozen import replace
 from hadelect.schedulers.htcondor import NegotiatorRecipe, ScheddRecipe
-from hadelect.schedulers.recipe import Pool, SetupError, Step
+from hadelect.schedulers.recipe import Instruction, Pool, SetupError
 from hadelect.setup import steps
 from hadelect.setup.carried_file import Purpose
 from hadelect.setup.own_scheduler import OwnScheduler
@@ -44,12 +44,12 @@ def local(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / "local"
 
 
-def lines_for(file: Path, advised: list[Step]) -> list[str]:
+def lines_for(file: Path, advised: list[Instruction]) -> list[str]:
     named = (step for step in advised if re.search(rf"at the end of {file}\b", step.text))
     return [line for step in named for line in step.commands]
 
 
-def follow(file: Path, advised: list[Step]) -> None:
+def follow(file: Path, advised: list[Instruction]) -> None:
     assert lines_for(file, advised)
     file.write_text("\n".join([file.read_text(), *lines_for(file, advised), ""]))
 

@@ -14,7 +14,7 @@ import pytest
 
 from hadelect.config import own_entry
 from hadelect.config.load import load
-from hadelect.schedulers.recipe import Pool, Step
+from hadelect.schedulers.recipe import Instruction, Pool
 from hadelect.schedulers.slurm import conf as slurm_conf
 from hadelect.schedulers.slurm import conflicts, installation, state_directory
 from hadelect.schedulers.slurm.conf import SlurmConf
@@ -56,7 +56,7 @@ class Slurm:
         options += ("--members", members, "--state-is", state_is, "--force")
         return self.machine.init(*options, code=code).output
 
-    def ask(self, question: str) -> list[Step]:
+    def ask(self, question: str) -> list[Instruction]:
         """Ask the recipe as `activate` and `deactivate` have it."""
         pool = Pool.of(settings_in(self.machine.conf.read_text(), self.machine.conf))
         return getattr(recipe_for(pool.controllee), question)(pool)
@@ -65,7 +65,7 @@ class Slurm:
         config = load(self.machine.conf)
         return list(program_of(config.controllee).conflicts(config))
 
-    def obey(self, steps: list[Step]) -> None:
+    def obey(self, steps: list[Instruction]) -> None:
         """Remove the lines that the steps name by their numbers, and add those that they print."""
         gone = {int(number) for step in steps for number in re.findall(r"line (\d+)\)", step.text)}
         lines = enumerate(self.conf.read_text().splitlines(), start=1)
@@ -73,7 +73,7 @@ class Slurm:
         self.conf.write_text("\n".join([*kept, *pasted(steps), ""]))
 
 
-def pasted(steps: list[Step]) -> list[str]:
+def pasted(steps: list[Instruction]) -> list[str]:
     return [line for step in steps for line in step.commands if re.fullmatch(r"\w+=\S+", line)]
 
 

@@ -25,7 +25,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.membership.pool_config import id_of, settings_of
 from hadelect.core.queries.peers import reached
 from hadelect.core.vocabulary import Hold, Millis, Name, Role
-from hadelect.faults.fault import Severity
+from hadelect.faults.fault import FaultSeverity
 from hadelect.faults.health import judge_pool
 from hadelect.pb.control_pb2 import StatusReply
 from hadelect.status.facts import Facts
@@ -70,7 +70,7 @@ class Operator:
         if daemon is None:
             return []
         health = judge_pool(status_on(daemon))
-        return [health.line, *health.fault_lines(), *map(str, health.of(Severity.WARNING))]
+        return [health.line, *health.fault_lines(), *map(str, health.of(FaultSeverity.WARNING))]
 
     def advice(self, at: Name) -> list[list[str]]:
         """The commands that it names."""

@@ -18,7 +18,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.replication.lag import FRESH_MS
 from hadelect.core.replication.state import SILENT_MS
 from hadelect.core.vocabulary import Arbitration, Millis, Name, Rules, promise_length
-from hadelect.faults.health import Verdict, judge_pool
+from hadelect.faults.health import HealthCode, judge_pool
 from hadelect.faults.rows import leaders
 from hadelect.pb.control_pb2 import StatusReply
 from tests.simulator.bounds import bound_ms
@@ -194,7 +194,7 @@ class VerdictDay:
         if daemon is None or daemon.stopped:
             return None
         view = status_on(daemon, ahead_ms)
-        return view if judge_pool(view).code is Verdict.OK and survives_failure(view) else None
+        return view if judge_pool(view).code is HealthCode.OK and survives_failure(view) else None
 
     # -- the trial -------------------------------------------------------------------------------
 

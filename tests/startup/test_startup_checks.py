@@ -13,7 +13,7 @@ from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Term
 from hadelect.had.member import Member, MemberDeps
 from hadelect.net import ports
-from hadelect.net.ports import ANY, Place, PortError, place_of
+from hadelect.net.ports import ANY, ListenAddress, PortError, place_of
 from hadelect.startup.arguments import Arguments, UsageError, parse
 from hadelect.startup.startup_checks import Prepared, prepare
 from hadelect.state_dir import record_file
@@ -165,9 +165,9 @@ def test_a_member_that_the_list_in_force_does_not_know(tmp_path: Path) -> None:
 
 def test_where_to_listen() -> None:
     """Our own address: there alone. A name, or an address behind a translation: everywhere."""
-    assert place_of(Address("127.0.0.1:1", "127.0.0.1", 1)) == Place("127.0.0.1", 1)
-    assert place_of(Address("cm1:1", "cm1", 1)) == Place(ANY, 1)
-    assert place_of(Address("192.0.2.7:1", "192.0.2.7", 1)) == Place(ANY, 1)
+    assert place_of(Address("127.0.0.1:1", "127.0.0.1", 1)) == ListenAddress("127.0.0.1", 1)
+    assert place_of(Address("cm1:1", "cm1", 1)) == ListenAddress(ANY, 1)
+    assert place_of(Address("192.0.2.7:1", "192.0.2.7", 1)) == ListenAddress(ANY, 1)
     assert place_of(Address("localhost:1", "localhost", 1)).ip in ("127.0.0.1", "::1")
 
 

@@ -16,14 +16,21 @@ from hadelect.core.effects import Record
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Name, Term
 from hadelect.state_dir import record_file
-from hadelect.state_dir.record_file import FILE, LastWrite, Memory, Store, StoreError, Voters
+from hadelect.state_dir.record_file import (
+    FILE,
+    LastWrite,
+    Memory,
+    RecordFile,
+    StateDirError,
+    Voters,
+)
 from hadelect.supervisor import double_slot_file
 
 VOTERS = Voters((Name("cm1:51450"), Name("cm2:51450")), (Name("w:51450"),))
 RECORD = Record(serial=1, term=Term(64), vote=Name("cm1:51450"), clean=True)
 
 
-def write(store: Store, *records: Record) -> None:
+def write(store: RecordFile, *records: Record) -> None:
     """Returns when the last one is on disk."""
     answers: queue.Queue[tuple[int, str]] = queue.Queue()
     for record in records:
@@ -31,8 +38,8 @@ def write(store: Store, *records: Record) -> None:
     assert [answers.get(timeout=60) for _ in records] == [(r.serial, "") for r in records]
 
 
-def reopened(directory: Path, voters: Voters = VOTERS) -> Store:
-    store = Store(directory, voters)
+def reopened(directory: Path, voters: Voters = VOTERS) -> RecordFile:
+    store = RecordFile(directory, voters)
     store.close(60)
     return store
 
@@ -51,13 +58,15 @@ def test_a_container_without_proc_sys(tmp_path: Path, monkeypatch: pytest.Monkey
         return Path("/proc/sys/not/there").read_text()
 
     monkeypatch.setattr(record_file, "boot_id", boot_id)
-    with pytest.raises(StoreError, match="/proc/sys/not/there: No such file .*let this container"):
-        Store(tmp_path, VOTERS)
+    with pytest.raises(
+        StateDirError, match="/proc/sys/not/there: No such file .*let this container"
+    ):
+        RecordFile(tmp_path, VOTERS)
 
 
 def test_what_was_written_is_found(tmp_path: Path) -> None:
     """The newest of several records is what a restart finds."""
-    store = Store(tmp_path, VOTERS)
+    store = RecordFile(tmp_path, VOTERS)
     for serial in range(1, 6):
         write(store, replace(RECORD, serial=serial))
     store.close(60)
@@ -66,7 +75,7 @@ def test_what_was_written_is_found(tmp_path: Path) -> None:
 
 def test_close_writes_what_is_queued(tmp_path: Path) -> None:
     """A record that was queued before the end is on disk after it."""
-    store = Store(tmp_path, VOTERS)
+    store = RecordFile(tmp_path, VOTERS)
     for serial in range(1, 50):
         store.persist(replace(RECORD, serial=serial), lambda _serial, _failed: None)
     store.close(60)
@@ -77,12 +86,12 @@ def test_close_writes_what_is_queued(tmp_path: Path) -> None:
 
 def test_the_list_in_force_is_durable(tmp_path: Path) -> None:
     """Another list in the configuration is a proposal; only a reset takes it."""
-    store = Store(tmp_path, VOTERS)
+    store = RecordFile(tmp_path, VOTERS)
     write(store, RECORD)
     store.close(60)
     other = Voters((Name("cm1:51450"), Name("cm9:51450")))
     assert reopened(tmp_path, other).voters == VOTERS
-    store = Store(tmp_path, other, reset_voters=True)
+    store = RecordFile(tmp_path, other, reset_voters=True)
     store.close(60)
     assert store.voters == other
     assert store.found.record == RECORD
@@ -95,7 +104,7 @@ def test_the_list_in_force_is_durable(tmp_path: Path) -> None:
 
 def lived(directory: Path, *serials: int) -> bytes:
     """A life that wrote these; what its file holds in the end."""
-    store = Store(directory, VOTERS)
+    store = RecordFile(directory, VOTERS)
     write(store, *(replace(RECORD, serial=serial) for serial in serials))
     store.close(60)
     return (directory / FILE).read_bytes()
@@ -148,18 +157,18 @@ def test_a_refusal_keeps_nothing_open(tmp_path: Path) -> None:
     lived(tmp_path, 1)
     (tmp_path / FILE).write_bytes(b"?" * 8192)
     for _ in range(2):
-        with pytest.raises(StoreError, match="is damaged"):
-            Store(tmp_path, VOTERS)
+        with pytest.raises(StateDirError, match="is damaged"):
+            RecordFile(tmp_path, VOTERS)
 
 
 def test_a_member_that_goes_back_to_an_earlier_directory(tmp_path: Path) -> None:
     """HAD_STATE_DIR was changed and changed back: what it promised meanwhile is elsewhere."""
     for number, name in enumerate(("a", "b", "a")):
-        store = Store(tmp_path / name, VOTERS, "cm1 majority")
+        store = RecordFile(tmp_path / name, VOTERS, "cm1 majority")
         assert not store.current
         write(store, replace(RECORD, term=Term(number)))
         store.close(60)
-    store = Store(tmp_path / "a", VOTERS, "cm1 majority")
+    store = RecordFile(tmp_path / "a", VOTERS, "cm1 majority")
     assert store.current
     store.close(60)
 
@@ -167,7 +176,7 @@ def test_a_member_that_goes_back_to_an_earlier_directory(tmp_path: Path) -> None
 def test_a_life_in_mode_none_writes_no_memory_for_mode_majority(tmp_path: Path) -> None:
     """It began with whatever it found, also a backup."""
     for number, mode in enumerate(("majority", "none", "majority")):
-        store = Store(tmp_path, VOTERS, f"cm1 {mode}")
+        store = RecordFile(tmp_path, VOTERS, f"cm1 {mode}")
         assert not store.current
         write(store, replace(RECORD, term=Term(number)))
         store.close(60)
@@ -185,10 +194,10 @@ def test_a_new_list_makes_no_old_record_current(tmp_path: Path) -> None:
     other = Voters((Name("cm1:51450"), Name("cm9:51450")))
     older = lived(tmp_path, 1)
     lived(tmp_path, 2)
-    Store(tmp_path, other, reset_voters=True).close(60)
+    RecordFile(tmp_path, other, reset_voters=True).close(60)
     assert is_current(tmp_path)
     (tmp_path / FILE).write_bytes(older)
-    Store(tmp_path, other, reset_voters=True).close(60)
+    RecordFile(tmp_path, other, reset_voters=True).close(60)
     assert not is_current(tmp_path)
 
 
@@ -214,7 +223,7 @@ def test_killed_while_it_writes(
         left[0] -= 1
         return really(fd, data, offset)
 
-    store = Store(tmp_path, VOTERS)
+    store = RecordFile(tmp_path, VOTERS)
     told = False
     with monkeypatch.context() as patched:
         patched.setattr(os, "pwrite", pwrite)
@@ -231,7 +240,7 @@ def test_killed_while_it_writes(
 def test_a_full_disk_makes_nothing_old(tmp_path: Path) -> None:
     """What could not be written was said to nobody: the record before it is the newest."""
     lived(tmp_path, 1)
-    store = Store(tmp_path, VOTERS)
+    store = RecordFile(tmp_path, VOTERS)
     answers: queue.Queue[tuple[int, str]] = queue.Queue()
     good, store._fd = store._fd, os.open("/dev/full", os.O_RDWR)
     store.persist(RECORD, lambda serial, failed: answers.put((serial, failed)))
@@ -307,7 +316,7 @@ def test_no_word_outlives_its_directory(tmp_path: Path) -> None:
 @pytest.mark.parametrize("torn", [0, 1])
 def test_a_torn_slot_leaves_the_other(tmp_path: Path, torn: int) -> None:
     """One damaged slot: the other one holds, which is said; a clean stop is no longer believed."""
-    store = Store(tmp_path, VOTERS)
+    store = RecordFile(tmp_path, VOTERS)
     for serial in (1, 2):
         write(store, replace(RECORD, serial=serial))
     store.close(60)
@@ -338,8 +347,8 @@ def damage(path: Path, *offsets: int) -> None:
 def test_a_damaged_file_is_refused_and_kept(tmp_path: Path, content: bytes) -> None:
     """No whole slot: the start is refused with the path, and the file is not touched."""
     (tmp_path / FILE).write_bytes(content)
-    with pytest.raises(StoreError, match=f"{FILE} is damaged"):
-        Store(tmp_path, VOTERS)
+    with pytest.raises(StateDirError, match=f"{FILE} is damaged"):
+        RecordFile(tmp_path, VOTERS)
     assert (tmp_path / FILE).read_bytes() == content
 
 
@@ -357,8 +366,8 @@ def test_nonsense_under_a_good_checksum_is_refused(tmp_path: Path, body: bytes) 
     """A slot that is whole but does not hold a record is damage, too."""
     block = double_slot_file.pack(double_slot_file.Slot(7, body))
     (tmp_path / FILE).write_bytes(bytes(double_slot_file.SLOT_BYTES) + block)
-    with pytest.raises(StoreError, match="is damaged"):
-        Store(tmp_path, VOTERS)
+    with pytest.raises(StateDirError, match="is damaged"):
+        RecordFile(tmp_path, VOTERS)
 
 
 @pytest.mark.full
@@ -367,22 +376,22 @@ def test_nonsense_under_a_good_checksum_is_refused(tmp_path: Path, body: bytes) 
 def test_a_term_that_no_peer_could_read_is_damage(tmp_path: Path, field: str, value: int) -> None:
     """A member that went on from it would be refused by all the others, for ever."""
     highest = replace(RECORD, **{field: Term(2**53)})  # type: ignore[arg-type]
-    store = Store(tmp_path, VOTERS)
+    store = RecordFile(tmp_path, VOTERS)
     write(store, highest)
     store.close(60)
     assert reopened(tmp_path).found.record == highest
-    store = Store(tmp_path, VOTERS)
+    store = RecordFile(tmp_path, VOTERS)
     write(store, replace(RECORD, **{field: Term(value)}))  # type: ignore[arg-type]
     store.close(60)
-    with pytest.raises(StoreError, match=f"is damaged .{field} is {value}, .* remove the file"):
-        Store(tmp_path, VOTERS)
+    with pytest.raises(StateDirError, match=f"is damaged .{field} is {value}, .* remove the file"):
+        RecordFile(tmp_path, VOTERS)
 
 
 def test_one_state_directory_one_member(tmp_path: Path) -> None:
     """A second daemon on the same directory is refused with the remedy."""
-    first = Store(tmp_path, VOTERS)
-    with pytest.raises(StoreError, match="used by another HAD"):
-        Store(tmp_path, VOTERS)
+    first = RecordFile(tmp_path, VOTERS)
+    with pytest.raises(StateDirError, match="used by another HAD"):
+        RecordFile(tmp_path, VOTERS)
     first.close(60)
 
 
@@ -394,31 +403,31 @@ def test_one_member_begins_in_a_new_directory(
 
     def replace_later(old: str, new: str) -> None:
         monkeypatch.setattr(os, "replace", replaced)
-        with pytest.raises(StoreError, match="used by another HAD"):
-            Store(tmp_path, VOTERS)
+        with pytest.raises(StateDirError, match="used by another HAD"):
+            RecordFile(tmp_path, VOTERS)
         replaced(old, new)
 
     monkeypatch.setattr(os, "replace", replace_later)
-    Store(tmp_path, VOTERS).close(60)
+    RecordFile(tmp_path, VOTERS).close(60)
 
 
 @pytest.mark.parametrize("directory", ["/proc/hadelect", "/etc/passwd/state"])
 def test_a_directory_that_cannot_be_written_is_refused(directory: str) -> None:
     """The path and the remedy are in the one line."""
-    with pytest.raises(StoreError, match=directory):
-        Store(Path(directory), VOTERS)
+    with pytest.raises(StateDirError, match=directory):
+        RecordFile(Path(directory), VOTERS)
 
 
 def test_a_list_too_long_is_refused(tmp_path: Path) -> None:
     """More names than a slot can hold: said at the start, not at the first write."""
     names = tuple(Name("x" * 200 + f"{n}:1") for n in range(60))
-    with pytest.raises(StoreError, match="HAD_LIST"):
-        Store(tmp_path, Voters(names))
+    with pytest.raises(StateDirError, match="HAD_LIST"):
+        RecordFile(tmp_path, Voters(names))
 
 
 def test_a_full_disk_is_said_and_a_later_success_too(tmp_path: Path) -> None:
     """A failed write is told with its reason; the next good one replaces nothing newer."""
-    store = Store(tmp_path, VOTERS)
+    store = RecordFile(tmp_path, VOTERS)
     answers: queue.Queue[tuple[int, str]] = queue.Queue()
     good, store._fd = store._fd, os.open("/dev/full", os.O_RDWR)
     store.persist(RECORD, lambda serial, failed: answers.put((serial, failed)))
@@ -446,8 +455,8 @@ import sys
 from dataclasses import replace
 from pathlib import Path
 from hadelect.core.effects import Record
-from hadelect.state_dir.record_file import Store, Voters
-store = Store(Path(sys.argv[1]), Voters(("a:1", "b:1")))
+from hadelect.state_dir.record_file import RecordFile, Voters
+store = RecordFile(Path(sys.argv[1]), Voters(("a:1", "b:1")))
 def told(serial, failed):
     print(serial, failed, flush=True)
     store.persist(Record(serial=serial + 1), told)

@@ -21,8 +21,8 @@ from hadelect.core.vocabulary import (
     Rules,
     Term,
 )
-from hadelect.faults.fault import Severity
-from hadelect.faults.health import Verdict, judge_pool
+from hadelect.faults.fault import FaultSeverity
+from hadelect.faults.health import HealthCode, judge_pool
 from hadelect.faults.notices import hold_warning
 from hadelect.had.telemetry.metrics import Metrics
 from hadelect.pb.control_pb2 import Notice
@@ -467,10 +467,10 @@ def test_a_standby_that_would_not_start_degrades_the_pool(
     facts, state = pools.pool(me, cm2={"replica": copy})
     view = status_of(facts, {}, state, NOW)
     health, shown = judge_pool(view), status_dict(view)["page"]
-    assert health.code == (Verdict.DEGRADED if said else Verdict.OK)
+    assert health.code == (HealthCode.DEGRADED if said else HealthCode.OK)
     assert [said in text for text in health.faults] == [True] * bool(said)
     assert [line["text"] for line in shown["banner"]] == list(map(str, health.degrading))
-    assert health.of(Severity.WARNING) == shown["below"]["warnings"] == []
+    assert health.of(FaultSeverity.WARNING) == shown["below"]["warnings"] == []
     assert view.failures_left == (0 if said else 1)
     metrics = Metrics().text(facts.rules, state, NOW).decode()
     assert f"hadelect_redundancy {view.failures_left}.0" in metrics

@@ -12,7 +12,7 @@ import pytest
 
 from hadelect.core.effects import Record
 from hadelect.core.vocabulary import Name
-from hadelect.state_dir.record_file import FILE, LOCK, Store, StoreError, Voters
+from hadelect.state_dir.record_file import FILE, LOCK, RecordFile, StateDirError, Voters
 from hadelect.supervisor import double_slot_file, previous_run
 from tests.e2e.disks import Disk, Failure
 from tests.e2e.lan import LabError
@@ -32,9 +32,9 @@ def disk() -> Iterator[Disk]:
     made.close()
 
 
-def persisted(directory: Path, serial: int) -> tuple[Store, str]:
+def persisted(directory: Path, serial: int) -> tuple[RecordFile, str]:
     """The store of a life that writes once, and why it could not."""
-    store = Store(directory, VOTERS)
+    store = RecordFile(directory, VOTERS)
     answers: queue.Queue[str] = queue.Queue()
     store.persist(Record(serial=serial), lambda _, failed: answers.put(failed))
     failed = answers.get(timeout=60)
@@ -116,13 +116,13 @@ def test_never_two_while_it_is_made_anew(
         opened.append(os.open(path, os.O_RDWR))
 
     monkeypatch.setattr(os, "replace", look)
-    store = Store(disk.state, VOTERS)
+    store = RecordFile(disk.state, VOTERS)
     try:
         assert len(opened) == 2
         for fd in opened:
             assert is_locked(fd)
-        with pytest.raises(StoreError, match="used by another HAD"):
-            Store(disk.state, VOTERS)
+        with pytest.raises(StateDirError, match="used by another HAD"):
+            RecordFile(disk.state, VOTERS)
     finally:
         store.close(60)
     assert not any(map(is_locked, opened))

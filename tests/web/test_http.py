@@ -124,7 +124,7 @@ def test_http_without_a_descriptor_does_not_spin(monkeypatch: pytest.MonkeyPatch
     """Who waits to be accepted would be tried at full speed, against the heartbeats."""
     slept: list[float] = []
     monkeypatch.setattr("hadelect.web.server.time.sleep", slept.append)
-    with pages.Server(("127.0.0.1", 0), view_of({})) as server:
+    with pages.WebServer(("127.0.0.1", 0), view_of({})) as server:
         accept = Mock(side_effect=OSError(errno.EMFILE, "Too many open files"))
         monkeypatch.setattr(server, "socket", Mock(accept=accept))
         with pytest.raises(OSError, match="Too many"):

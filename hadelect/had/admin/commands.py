@@ -18,7 +18,7 @@ from typing import Any
 import grpc
 import grpc.aio
 
-from hadelect.config.errors import Refused
+from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Config
 from hadelect.config.values import address
 from hadelect.core.effects import Answer
@@ -72,7 +72,7 @@ from hadelect.pb.control_pb2 import (
 )
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.pb.election_pb2 import ExamineRequest, OperateRequest
-from hadelect.startup.reload import Outcome
+from hadelect.startup.reload import ReloadResult
 from hadelect.startup.start_needs import why_no_start
 from hadelect.status.explanation import explain_reply
 from hadelect.status.pool_warnings import held_in_words
@@ -103,7 +103,7 @@ class CommandDeps:
     status: Callable[[], StatusReply]
     # Returns the seconds that a command may take if the operator sets no limit.
     patience: Callable[[], float]
-    reload: Callable[[str], Awaitable[Outcome]]
+    reload: Callable[[str], Awaitable[ReloadResult]]
     drill: Callable[[DrillRequest], Awaitable[CommandReply]]
     restorer: Restorer
     activator: Activator
@@ -494,7 +494,7 @@ class Commands:
                 address(name)
             async with asyncio.timeout(patience):
                 answer = await self._driver.ask(event, request.operator[:LONGEST_NAME])
-        except Refused as refused:
+        except InvalidValue as refused:
             return self._reply(False, str(refused))
         except TimeoutError:
             return self._late(patience)

@@ -19,7 +19,7 @@ import grpc.aio
 from hadelect.core.texts.sentences import stranger
 from hadelect.had.admin.commands import Commands
 from hadelect.had.admin.watchers import TooManyWatchers, Watchers
-from hadelect.history.history_file import Busy, HistoryReader
+from hadelect.history.history_file import HistoryBusy, HistoryReader
 from hadelect.net import transport
 from hadelect.pb.control_pb2 import (
     ChangeMembersRequest,
@@ -43,7 +43,7 @@ from hadelect.pb.control_pb2 import (
     StatusRequest,
 )
 from hadelect.pb.control_pb2_grpc import ControlServicer
-from hadelect.startup.reload import NOT_READ_YET, PATIENCE_SECONDS, Outcome, outcome, remedy
+from hadelect.startup.reload import NOT_READ_YET, PATIENCE_SECONDS, ReloadResult, outcome, remedy
 
 RELOAD_SECONDS = PATIENCE_SECONDS + 1
 # At most so many history replies are being sent over TCP at a time: in all, and to one address.
@@ -58,7 +58,7 @@ class ControlService(ControlServicer):
         commands: Commands,
         watchers: Watchers,
         archive: HistoryReader,
-        reload: Callable[[str], Awaitable[Outcome]],
+        reload: Callable[[str], Awaitable[ReloadResult]],
     ) -> None:
         self._reload = reload
         self._commands = commands
@@ -99,7 +99,7 @@ class ControlService(ControlServicer):
             self._count_history(context)
             whole = is_local(context) or self._commands.is_member(request.sender, context)
             found = await self._archive.read(request.cursor, request.since, whole=whole)
-        except (Busy, OSError, transport.Unresolvable, grpc.aio.AioRpcError) as error:
+        except (HistoryBusy, OSError, transport.Unresolvable, grpc.aio.AioRpcError) as error:
             code = grpc.StatusCode.RESOURCE_EXHAUSTED
             await context.abort(code, f"the history cannot be read now: {transport.reason(error)}")
             raise AssertionError from error  # Not reached, because abort raises.
@@ -115,12 +115,12 @@ class ControlService(ControlServicer):
         )
 
     def _count_history(self, context: Any) -> None:
-        """Count this call until it ends. Raises Busy if too many histories are being sent."""
+        """Count this call until it ends. Raises HistoryBusy if too many histories are sent."""
         if is_local(context):
             return
         address = transport.caller(context)
         if self._histories[address] >= OF_ONE_ADDRESS or self._histories.total() >= HISTORIES:
-            raise Busy("too many are reading it; try again, or on that host")
+            raise HistoryBusy("too many are reading it; try again, or on that host")
         self._histories[address] += 1
 
         def over(_: object) -> None:
@@ -196,7 +196,7 @@ def is_local(context: Any) -> bool:
     return str(context.peer()).startswith("unix:")
 
 
-def reply_of(reload: Outcome) -> ReloadReply:
+def reply_of(reload: ReloadResult) -> ReloadReply:
     variables = [
         ReloadedVariable(
             name=item.name,

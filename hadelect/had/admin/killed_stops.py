@@ -6,7 +6,7 @@ import time
 from hadelect.core.messages import KilledStop
 from hadelect.core.texts.log_events import Kind, logged
 from hadelect.core.vocabulary import Rules, Term
-from hadelect.history.history_file import Busy, HistoryReader, entry_of
+from hadelect.history.history_file import HistoryBusy, HistoryReader, entry_of
 from hadelect.history.milestones import event_of
 from hadelect.system.clock import seconds_of, stamp_at
 
@@ -31,7 +31,7 @@ async def last_in(archive: HistoryReader, rules: Rules) -> KilledStop | None:
     """
     found, cursor, more = None, "", True
     since = stamp_at(time.time() - NOTED_SECONDS)
-    with contextlib.suppress(Busy, OSError):
+    with contextlib.suppress(HistoryBusy, OSError):
         while more:
             piece = await archive.read(cursor, since)
             cursor, more = piece.cursor, piece.more

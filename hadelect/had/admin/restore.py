@@ -50,7 +50,7 @@ ChangeHold = Callable[[HoldRequest], Awaitable[CommandReply]]
 
 
 @frozen_struct
-class Outcome:
+class RestoreResult:
     """The result of a restore, with the text for the operator."""
 
     ok: bool
@@ -109,7 +109,7 @@ class Restorer:
         service = service_of(lambda: config)
         self._harm = service.harm_of_restore if service else ""
         self._noted = unfinished_restore.read(config.state_dir) if config.replication else None
-        self._running: asyncio.Task[Outcome] | None = None
+        self._running: asyncio.Task[RestoreResult] | None = None
 
     @property
     def unfinished(self) -> str:
@@ -128,32 +128,38 @@ class Restorer:
 
     async def obey(
         self, request: RestoreStateRequest, because: str, hold: ChangeHold, ledger: Ledger | None
-    ) -> Outcome:
+    ) -> RestoreResult:
         """Restore the state, or give up an unfinished restore. Cancelling this stops no work."""
         if self._config.replication is None:
-            return Outcome(False, "this pool does not replicate its state, so it has no copies")
+            return RestoreResult(
+                False, "this pool does not replicate its state, so it has no copies"
+            )
         if self._driver.state.leading is None:
-            return Outcome(False, f"{self._driver.rules.me} does not lead any more: try again")
+            return RestoreResult(
+                False, f"{self._driver.rules.me} does not lead any more: try again"
+            )
         if self._is_busy:
-            return Outcome(False, f"another restore is under way; see `{HADELECT} status`")
+            return RestoreResult(False, f"another restore is under way; see `{HADELECT} status`")
         if len(request.name) > LONGEST_NAME or not request.reason.strip():
-            return Outcome(False, f"name a copy of `{HADELECT} state list`, and say --reason why")
+            return RestoreResult(
+                False, f"name a copy of `{HADELECT} state list`, and say --reason why"
+            )
         ids = RestoredIds(request, self._config, ledger)
         if why := ids.refusal():
-            return Outcome(False, why)
+            return RestoreResult(False, why)
         self._running = asyncio.create_task(self._carry_out(Order(request, because, hold, ids)))
         self._running.add_done_callback(lambda _: self._unready(self.unfinished))
         return await asyncio.shield(self._running)
 
-    async def _carry_out(self, order: Order) -> Outcome:
+    async def _carry_out(self, order: Order) -> RestoreResult:
         try:
             return await (self._cancel(order) if order.request.cancel else self._restore(order))
         except StepFailed as failed:
             if self._noted is None:
-                return Outcome(False, str(failed))
-            return Outcome(False, f"{failed}; {self._noted.advice}", late=True)
+                return RestoreResult(False, str(failed))
+            return RestoreResult(False, f"{failed}; {self._noted.advice}", late=True)
 
-    async def _restore(self, order: Order) -> Outcome:
+    async def _restore(self, order: Order) -> RestoreResult:
         request, rules = order.request, self._driver.rules
         asks_first = not request.may_stop and not rules.paused and self._serves()
         copy = await self._fetch(request, dry_run=asks_first)
@@ -163,7 +169,7 @@ class Restorer:
                 " and starts it again"
             )
             text = _joined(text, self._harm, order.ids.before_start())
-            return Outcome(False, text, needs_consent=True)
+            return RestoreResult(False, text, needs_consent=True)
         noted = await self._keep_others_out(order)
         await self._stop(order)
         order.ids.record()
@@ -175,7 +181,7 @@ class Restorer:
             raise StepFailed(f"{request.name} is not restored: {restored.text}")
         return await self._go_on(order, noted, _joined(restored.text, self._harm))
 
-    async def _cancel(self, order: Order) -> Outcome:
+    async def _cancel(self, order: Order) -> RestoreResult:
         if self._noted is None:
             raise StepFailed("no restore is unfinished")
         return await self._go_on(order, self._noted, "the restore is given up")
@@ -228,7 +234,7 @@ class Restorer:
             lambda state: is_idle(state) and not is_pending(state, ActionKind.POST_STOP), late
         )
 
-    async def _go_on(self, order: Order, noted: UnfinishedRestore, done: str) -> Outcome:
+    async def _go_on(self, order: Order, noted: UnfinishedRestore, done: str) -> RestoreResult:
         """Delete the note of the restore, and start the scheduler unless an operator has paused.
 
         The result's text begins with `done`, which says what has happened to the state.
@@ -237,13 +243,13 @@ class Restorer:
         rules = self._driver.rules
         if rules.paused and not noted.has_paused:
             resume = f"`{HADELECT} resume` starts {self._scheduler}"
-            return Outcome(True, _joined(done, order.ids.before_start(), resume))
+            return RestoreResult(True, _joined(done, order.ids.before_start(), resume))
         try:
             await self._start(order)
         except StepFailed as failed:
-            return Outcome(False, f"{done}, but {failed}; see `{HADELECT} status`", late=True)
+            return RestoreResult(False, f"{done}, but {failed}; see `{HADELECT} status`", late=True)
         runs = f"{self._scheduler} runs again on {rules.me}"
-        return Outcome(True, _joined(done, runs, order.ids.after_start()))
+        return RestoreResult(True, _joined(done, runs, order.ids.after_start()))
 
     async def _start(self, order: Order) -> None:
         if self._driver.rules.paused:

@@ -27,12 +27,14 @@ RETRY_SECONDS = (10.0, 60.0, 600.0)  # If a reachable member has not sent its hi
 
 
 @frozen_struct
-class Leader:
+class CurrentLeader:
     name: Name
     runs_since: float | None  # When its scheduler started, on its own clock.
 
 
-def last_split(known: Mapping[Name, ReadHistory], leader: Leader, now: float) -> Split | None:
+def last_split(
+    known: Mapping[Name, ReadHistory], leader: CurrentLeader, now: float
+) -> Split | None:
     """Return the newest split that has ended, according to these histories of the last day."""
     answered = frozenset(name for name, one in known.items() if not one.trouble)
     active = {}
@@ -106,12 +108,12 @@ class SplitWatch:
         reachable = {self._driver.rules.me, *self._peers}
         return not any(one.trouble for name, one in known.items() if name in reachable)
 
-    def _leader(self) -> Leader | None:
+    def _leader(self) -> CurrentLeader | None:
         rules, state = self._driver.rules, self._driver.state
         if state.leader is None or not leads_or_follows(state, self._driver.now):
             return None
         reports = {peer.name: peer.peer_state for peer in state.peers}
         report = state if state.leader == rules.me else reports.get(state.leader)
         if report is None or report.controllee.state is not ControlleeState.RUNNING:
-            return Leader(state.leader, None)
-        return Leader(state.leader, seconds_of(report.controllee.since))
+            return CurrentLeader(state.leader, None)
+        return CurrentLeader(state.leader, seconds_of(report.controllee.since))

@@ -23,9 +23,15 @@ from hadelect.core.texts.log_events import Kind
 from hadelect.core.texts.sentences import without_operator
 from hadelect.core.vocabulary import Millis, Name, Role, Rules
 from hadelect.had.admin.commands import CommandDeps
-from hadelect.history.history_file import LONGEST_REPLY, Busy, Excerpt, HistoryReader, entry_of
+from hadelect.history.history_file import (
+    LONGEST_REPLY,
+    Excerpt,
+    HistoryBusy,
+    HistoryReader,
+    entry_of,
+)
 from hadelect.history.leaders import Answers, Span, in_order, leaderships, reason_for
-from hadelect.history.milestones import Milestone, Source, event_of, milestone_of
+from hadelect.history.milestones import MemberSource, Milestone, event_of, milestone_of
 from hadelect.net.transport import Unresolvable, reason
 from hadelect.pb.control_pb2 import HistoryRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
@@ -127,13 +133,13 @@ def milestones_of_the_day(known: Mapping[Name, ReadHistory], now: float) -> list
 
 def _of_the_day(
     known: Mapping[Name, ReadHistory], now: float
-) -> Iterator[tuple[float, Entry, Source]]:
+) -> Iterator[tuple[float, Entry, MemberSource]]:
     """Yield (time, entry, source) for each entry of the last day in the members' histories.
 
     The time is in seconds since 1970, corrected to this machine's clock.
     """
     for name, one in known.items():
-        source = Source(name, now, one.ahead)
+        source = MemberSource(name, now, one.ahead)
         for entry in filter(None, map(entry_of, one.lines)):
             at = seconds_of(entry["time"])
             if at is not None and at - one.ahead >= now - DAY:
@@ -246,7 +252,7 @@ class PoolHistory:
                     more = piece.more
         except TimeoutError:
             return replace(known, trouble="no answer in time")
-        except (Busy, OSError, Unresolvable, grpc.aio.AioRpcError) as error:
+        except (HistoryBusy, OSError, Unresolvable, grpc.aio.AioRpcError) as error:
             return replace(known, trouble=reason(error))
         return known
 

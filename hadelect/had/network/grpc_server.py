@@ -37,7 +37,7 @@ SOCKET_CHECK_SECONDS = 2.0  # The server checks this often whether its Unix sock
 SERVICES = ("", ELECTION, "hadelect.v1.Control")
 
 
-class Server:
+class GrpcServer:
     """Listens nowhere at first. Add the ports to the attribute `grpc` before calling `start`."""
 
     def __init__(

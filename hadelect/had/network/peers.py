@@ -28,7 +28,7 @@ from hadelect.had.network.session import (
 )
 from hadelect.log import RateLimited, and_more
 from hadelect.net import transport
-from hadelect.net.knock import Found, knock
+from hadelect.net.knock import PortAnswer, knock
 from hadelect.net.redial import backoff, failure_of, redial
 from hadelect.net.tls import admits
 from hadelect.net.transport import Endpoint, HandshakeLimit, StreamEnded, Unresolvable
@@ -91,9 +91,9 @@ KNOCK_SECONDS = 1.0
 KNOCK_AGAIN_SECONDS = 10.0
 MAY_RUN_ONE = "it may run a scheduler of its own: compare HAD_TLS_CERT and HAD_TLS_CA on both sides"
 OTHER_TLS = {
-    Found.WITHOUT_TLS: "a hadelect answers there without TLS",
-    Found.OTHER_AUTHORITY: "TLS handshake failed: a hadelect of another authority answers",
-    Found.OUR_AUTHORITY: (
+    PortAnswer.WITHOUT_TLS: "a hadelect answers there without TLS",
+    PortAnswer.OTHER_AUTHORITY: "TLS handshake failed: a hadelect of another authority answers",
+    PortAnswer.OUR_AUTHORITY: (
         "TLS handshake failed: the hadelect there has a certificate for another name, or does"
         " not accept ours"
     ),
@@ -326,7 +326,7 @@ class Link:
             )
         except OSError:
             return ""
-        if found is Found.NOBODY or (found is Found.WITHOUT_TLS and local.tls is None):
+        if found is PortAnswer.NOBODY or (found is PortAnswer.WITHOUT_TLS and local.tls is None):
             return ""
         because = (
             OTHER_TLS[found] if local.tls else "a hadelect answers there with TLS, we have none"

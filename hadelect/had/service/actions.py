@@ -25,7 +25,7 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import ActionKind, Cause, Outcome
 from hadelect.had.driver import ActionPort
 from hadelect.had.service.loss_events import job_lost
-from hadelect.schedulers.service import Answer, Counter, Loss, LostJob, Service, StartPlan
+from hadelect.schedulers.service import Counter, Loss, LostJob, QueryResult, Service, StartPlan
 from hadelect.state_dir.ledger import Ledger
 from hadelect.system.files import sync_file
 from hadelect.system.threads import in_a_daemon_thread
@@ -170,7 +170,7 @@ class ServiceActions:
         has_ended = self._has_ended
         answer = await call(partial(self._deps.service.ask, leads=True), seconds=None)
         if isinstance(answer, Exception):
-            answer = Answer(Outcome.UNKNOWN, f"it cannot be asked: {answer}")
+            answer = QueryResult(Outcome.UNKNOWN, f"it cannot be asked: {answer}")
         if answer.is_ending and not has_ended.is_set():
             self._shut_down()
         self._deps.hear(ActionFinished(run.id, answer.outcome, answer.because))

@@ -15,7 +15,7 @@ from hadelect.core.messages import JobIds
 from hadelect.core.texts.log_events import Kind, LogEvent
 from hadelect.core.texts.pool_name import HADELECT
 from hadelect.had.service.actions import call
-from hadelect.had.service.findings import Timing
+from hadelect.had.service.findings import CheckTiming
 from hadelect.had.service.loss_events import events_of
 from hadelect.schedulers.service import Loss, Service
 from hadelect.state_dir.ledger import MENTIONED_SECONDS
@@ -28,7 +28,9 @@ NEEDS_COMMANDS = (
 
 
 class AfterLoss:
-    def __init__(self, service: Service, hear: Callable[[Event], None], timing: Timing) -> None:
+    def __init__(
+        self, service: Service, hear: Callable[[Event], None], timing: CheckTiming
+    ) -> None:
         self._service, self._hear, self._timing = service, hear, timing
         # The losses within MENTIONED_SECONDS, oldest first, with the lines written about each loss.
         self._logged: dict[Loss, set[LogEvent]] = {}

@@ -17,13 +17,13 @@ from hadelect.core.fault_names import NO_START
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.vocabulary import Outcome
 from hadelect.had.service.verdict import ConfirmedFindings
-from hadelect.schedulers.service import Answer, Obstacle, Severity
+from hadelect.schedulers.service import Obstacle, QueryResult, Severity
 
 DIFFERENCE, DISAGREEMENT = "difference", "disagreement"
 
 
 @frozen_struct
-class Timing:
+class CheckTiming:
     """The intervals and delays of HAD's checks of the scheduler, in seconds."""
 
     ask: float = 10.0  # The scheduler is queried at this interval.
@@ -43,7 +43,7 @@ class Timing:
     clean_up: float = 20.0  # After a loss, the scheduler is repaired at this interval.
 
 
-class Match(Enum):
+class SetupMatch(Enum):
     """Whether the scheduler's set-up on this member equals the set-up on the leader.
 
     The set-up is, for example, the scheduler's release and its configuration files.
@@ -56,7 +56,7 @@ class Match(Enum):
 
 @frozen_struct
 class Comparison:
-    match: Match = Match.NOT_COMPARED
+    match: SetupMatch = SetupMatch.NOT_COMPARED
     difference: str = ""  # Empty unless `match` is DIFFERENT.
     conversion: str = ""  # The result of `Service.conversion`.
 
@@ -64,7 +64,7 @@ class Comparison:
 class Findings:
     """What this member's checks have found, and since when."""
 
-    def __init__(self, timing: Timing) -> None:
+    def __init__(self, timing: CheckTiming) -> None:
         self._timing = timing
         # When the present scheduler last answered, or else when it started. None while no scheduler
         # runs.
@@ -74,7 +74,7 @@ class Findings:
         # True once a comparison has found no difference from the leader, after `_was_served`
         # became true.
         self._has_fitted = False
-        self.answer: Answer | None = None  # The present scheduler's last answer.
+        self.answer: QueryResult | None = None  # The present scheduler's last answer.
 
     def begin_run(self, now: float, *, runs: bool) -> None:
         """Forget the scheduler's last answer, because a scheduler has started or stopped.
@@ -83,7 +83,7 @@ class Findings:
         """
         self._served_at, self.answer = now if runs else None, None
 
-    def note(self, now: float, answer: Answer) -> None:
+    def note(self, now: float, answer: QueryResult) -> None:
         self.answer = answer
         if answer.outcome is Outcome.DONE:
             self._served_at, self._was_served = now, True
@@ -96,7 +96,7 @@ class Findings:
         return is_recent and self.answer.outcome is Outcome.DONE
 
     def unserved(self, now: float) -> str:
-        """Return why the scheduler does not answer, once that has lasted for `Timing.unserved`.
+        """Return why the scheduler does not answer, once that has lasted `CheckTiming.unserved`.
 
         Return "" before that, and also while no scheduler runs.
         """
@@ -112,12 +112,12 @@ class Findings:
         `others` is true if two other members get no answer, and no other member gets one.
         """
         timing = self._timing
-        self._has_fitted |= self._was_served and comparison.match is Match.SAME
+        self._has_fitted |= self._was_served and comparison.match is SetupMatch.SAME
         needed = {
             one.severity.name: timing.obstacle if one.severity >= Severity.UNABLE else 0.0
             for one in obstacles
         }
-        if comparison.match is Match.DIFFERENT:
+        if comparison.match is SetupMatch.DIFFERENT:
             needed[DIFFERENCE] = timing.difference if self._has_fitted else 0.0
         if others and self.is_served(now):
             needed[DISAGREEMENT] = timing.disagreement

@@ -23,10 +23,10 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.core.vocabulary import Outcome
 from hadelect.had.driver import Driver
 from hadelect.had.service.actions import call
-from hadelect.had.service.findings import Timing
+from hadelect.had.service.findings import CheckTiming
 from hadelect.had.service.stuck import Sign, ThreadWatch
 from hadelect.had.service.verdict import served_peers
-from hadelect.schedulers.service import Answer, Obstacle, Service, Severity
+from hadelect.schedulers.service import Obstacle, QueryResult, Service, Severity
 from hadelect.supervisor import linux
 
 
@@ -69,7 +69,7 @@ class HangWatch:
     """Applies the rules at the top of this file to the scheduler that this member runs."""
 
     def __init__(
-        self, service: Service, driver: Driver, config: Callable[[], Config], timing: Timing
+        self, service: Service, driver: Driver, config: Callable[[], Config], timing: CheckTiming
     ) -> None:
         self._service, self._driver, self._config, self._timing = service, driver, config, timing
         self.remedies = 0  # A standby copies this count from its leader.
@@ -87,7 +87,7 @@ class HangWatch:
         if self._killing is not None:
             self._killing.cancel()
 
-    async def note(self, answer: Answer) -> None:
+    async def note(self, answer: QueryResult) -> None:
         """Take the result of the leader's own query. Only FAILED is silence."""
         if answer.outcome is not Outcome.FAILED:
             self._end_silence()

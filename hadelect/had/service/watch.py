@@ -33,7 +33,7 @@ from hadelect.core.vocabulary import ActionKind, ControlleeState, Millis, Name, 
 from hadelect.had.driver import Driver, Observer
 from hadelect.had.service.actions import ActionDeps, ServiceActions, Supervisor, call
 from hadelect.had.service.after_loss import AfterLoss
-from hadelect.had.service.findings import Comparison, Findings, Match, Timing
+from hadelect.had.service.findings import CheckTiming, Comparison, Findings, SetupMatch
 from hadelect.had.service.hangs import HangWatch
 from hadelect.had.service.saved_jobs import SavedJobs
 from hadelect.had.service.verdict import (
@@ -47,7 +47,7 @@ from hadelect.had.service.verdict import (
     verdict_on,
 )
 from hadelect.had.state_copy import save_before_upgrade
-from hadelect.schedulers.service import Answer, Obstacle, Service, Severity
+from hadelect.schedulers.service import Obstacle, QueryResult, Service, Severity
 from hadelect.state_dir.ledger import MENTIONED_SECONDS, Ledger
 
 CHECK_SECONDS = 5.0  # A query before a planned move may take this long.
@@ -72,7 +72,7 @@ class WatchDeps:
     config: Callable[[], Config]
     readiness: Callable[[ReadinessChanged], None]
     warn: Callable[[str], None]
-    timing: Timing = Timing()
+    timing: CheckTiming = CheckTiming()
 
 
 def _readiness(obstacle: Obstacle) -> ReadinessChanged:
@@ -195,11 +195,11 @@ class ServiceWatch(Observer):
 
     # --- Are users served? ---
 
-    async def _ask(self, seconds: float | None = None) -> Answer:
+    async def _ask(self, seconds: float | None = None) -> QueryResult:
         answer = await call(partial(self._service.ask, leads=self._leads), seconds)
         if isinstance(answer, Exception):
             is_late = isinstance(answer, TimeoutError)
-            return Answer(
+            return QueryResult(
                 Outcome.FAILED if is_late else Outcome.UNKNOWN, f"it cannot be asked: {answer}"
             )
         return answer
@@ -262,9 +262,9 @@ class ServiceWatch(Observer):
         conversion = service.conversion(facts, leaders[1]) if leaders else ""
         # While a scheduler runs, the set-up also matches if there are no facts to compare with:
         # this member leads, or the leader reports no facts.
-        match_if_equal = Match.SAME if runs_on else Match.NOT_COMPARED
+        match_if_equal = SetupMatch.SAME if runs_on else SetupMatch.NOT_COMPARED
         comparison = Comparison(
-            Match.DIFFERENT if difference else match_if_equal, difference, conversion
+            SetupMatch.DIFFERENT if difference else match_if_equal, difference, conversion
         )
         next_id = counter.next_id if counter else 0
         return LocalCheck(obstacles, facts, comparison, next_id)

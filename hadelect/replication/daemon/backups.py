@@ -24,7 +24,7 @@ from hadelect.replication.daemon.copy_finder import CopyFinder, utc_text
 from hadelect.replication.daemon.driver import Driver
 from hadelect.replication.daemon.local_had import LocalHad
 from hadelect.replication.files.disk import StoreError
-from hadelect.replication.files.manifest import Refused
+from hadelect.replication.files.manifest import InvalidFromPeer
 from hadelect.replication.network import root_order
 from hadelect.replication.network.accounts import account_faults, own_accounts
 from hadelect.replication.network.transfer import OPEN_COST, TransferDeps, next_batch
@@ -135,7 +135,7 @@ class Backups:
             loading = in_a_daemon_thread("backup", lambda: self._load(more))
             try:
                 return await asyncio.shield(loading)
-            except (Refused, StoreError) as error:
+            except (InvalidFromPeer, StoreError) as error:
                 return pb.LoadedBackup(ok=False, text=printable(str(error)))
             finally:  # The thread must have cleaned up before the next copy arrives.
                 await asyncio.gather(loading, return_exceptions=True)
@@ -144,7 +144,7 @@ class Backups:
         config, backup = self.config(), Backup(more)
         manifest = backup.manifest
         if why := next(_misfits(manifest, config), ""):
-            raise Refused(why)
+            raise InvalidFromPeer(why)
         # Another command may be restoring the same file, so each gets a copy of its own.
         name = f"backup-{manifest.version}-{secrets.token_hex(2)}"
         because = "it was read from a backup for a restore"

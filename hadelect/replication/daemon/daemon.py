@@ -34,7 +34,7 @@ from hadelect.core.replication.state import ReplicationRules
 from hadelect.core.vocabulary import Millis, Name
 from hadelect.log import Log
 from hadelect.net import ports, tls, transport
-from hadelect.net.ports import Place, PortError
+from hadelect.net.ports import ListenAddress, PortError
 from hadelect.net.tls import Credentials, TlsError, credentials
 from hadelect.net.transport import AddressBook, Resolver, lookup, strict_server
 from hadelect.pb import replication_pb2 as pb
@@ -69,8 +69,7 @@ from hadelect.replication.store.version_store import Options, Store
 from hadelect.replication.watching.file_watcher import SnapshotTrigger, Watched
 from hadelect.schedulers.habits import NO_HABITS, Habits
 from hadelect.schedulers.table import habits_of
-from hadelect.startup.reload import Found as FoundFiles
-from hadelect.startup.reload import Outcome, Reloader
+from hadelect.startup.reload import NewConfig, Reloader, ReloadResult
 from hadelect.startup.startup_checks import Attempts, LogError, log_of
 from hadelect.supervisor.linux import Notifier, boot_id
 from hadelect.system.threads import in_a_thread
@@ -139,7 +138,7 @@ class KeyUnreadable(Exception):
 
 
 @frozen_struct
-class Prepared:
+class PreparedConfig:
     """A checked configuration, with the key, certificates and log that the daemon needs."""
 
     config: Config
@@ -147,11 +146,11 @@ class Prepared:
     rules: ReplicationRules
     seal: Seal
     tls: Credentials | None
-    place: Place
+    place: ListenAddress
     log: Log
 
 
-def prepare(config: Config) -> Prepared:
+def prepare(config: Config) -> PreparedConfig:
     """Check the configuration and load the files it names. Raise ConfigError with all problems."""
     spec = config.replication
     assert spec is not None
@@ -159,7 +158,7 @@ def prepare(config: Config) -> Prepared:
     alone = len(config.members) == 1
     tls = tried(lambda: credentials(config.tls, spec.me.host, alone=alone))
     at = ports.place_of(spec.me)
-    place = Place(at.ip, at.port, "REPLICATION_LIST")
+    place = ListenAddress(at.ip, at.port, "REPLICATION_LIST")
     tried(lambda: ports.check_tcp(place))
     seal = tried(lambda: _seal(config.pool, spec.key_file))
     log = tried(lambda: log_of(config))
@@ -167,7 +166,7 @@ def prepare(config: Config) -> Prepared:
         raise tried.refusal()
     if tls is not None:
         config = replace(config, warnings=(*config.warnings, *tls.warnings))
-    return Prepared(config, spec, rules_of(config), seal, tls, place, log)
+    return PreparedConfig(config, spec, rules_of(config), seal, tls, place, log)
 
 
 def rules_of(config: Config) -> ReplicationRules:
@@ -190,7 +189,7 @@ def addresses_of(config: Config) -> list[Address]:
     return [Address(member.name, daemon.host, daemon.port) for member, daemon in both]
 
 
-def local_member_of(prepared: Prepared) -> LocalMember:
+def local_member_of(prepared: PreparedConfig) -> LocalMember:
     config, rules = prepared.config, prepared.rules
     return LocalMember(
         pool=config.pool,
@@ -278,7 +277,7 @@ class Daemon:
     """One replication daemon with all its parts. Create it with `open`, in a running event loop."""
 
     @classmethod
-    async def open(cls, prepared: Prepared, process: MemberDeps) -> "Daemon":
+    async def open(cls, prepared: PreparedConfig, process: MemberDeps) -> "Daemon":
         """Open the store, and return a daemon that is not started yet. May raise StoreError."""
         worker = Worker()
         arguments = options_of(prepared.config, process.habits)
@@ -286,7 +285,7 @@ class Daemon:
         return cls(prepared, process, (worker, store))
 
     def __init__(
-        self, prepared: Prepared, process: MemberDeps, opened: tuple[Worker, Store]
+        self, prepared: PreparedConfig, process: MemberDeps, opened: tuple[Worker, Store]
     ) -> None:
         self._prepared = prepared
         self._systemd = process.systemd
@@ -621,12 +620,12 @@ class Daemon:
     def reloading(self) -> None:
         self._systemd.reloading()
 
-    def refuse_reload(self, outcome: Outcome) -> None:
+    def refuse_reload(self, outcome: ReloadResult) -> None:
         self.metrics.reload_failed.set(1)
         self.note(outcome.text, warning=True)
         self._systemd.ready("replicating")
 
-    def adopt(self, found: FoundFiles, outcome: Outcome) -> Outcome:
+    def adopt(self, found: NewConfig, outcome: ReloadResult) -> ReloadResult:
         """Put the configuration, certificates and log that a reload has read into force.
 
         Return `outcome`, with a warning added for each change that needs a restart.

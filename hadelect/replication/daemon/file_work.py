@@ -37,7 +37,7 @@ from hadelect.replication.files.disk import (
     Worker,
     store_errors,
 )
-from hadelect.replication.files.manifest import Refused
+from hadelect.replication.files.manifest import InvalidFromPeer
 from hadelect.replication.metrics import Metrics
 from hadelect.replication.network.transfer import Downloads, PeerError
 from hadelect.replication.store.snapshot import LineageOf
@@ -58,7 +58,7 @@ FAILURES: tuple[tuple[type[Exception], Failure], ...] = (
     (GoneError, Failure.GONE),
     (NoRoomToSaveError, Failure.NO_ROOM_TO_SAVE),
     (PeerError, Failure.PEER),
-    (Refused, Failure.PEER),
+    (InvalidFromPeer, Failure.PEER),
     (CommandFailed, Failure.UNSTABLE),
     (StoreError, Failure.DISK),
 )

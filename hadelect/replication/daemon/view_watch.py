@@ -43,7 +43,7 @@ from hadelect.system.threads import NoThreadError, in_a_daemon_thread
 
 
 @frozen_struct
-class Timing:
+class ViewTiming:
     """Times in seconds. With the defaults, each detached file is reported within 10 s."""
 
     look: float = 1.0  # The time between two searches while this head node leads.
@@ -87,7 +87,7 @@ class ViewWatch:
     def __init__(self, deps: ViewDeps) -> None:
         spec = deps.config().replication
         assert spec is not None
-        self.timing = Timing()
+        self.timing = ViewTiming()
         self._deps, self._roots = deps, spec.roots
         self._loop = asyncio.get_running_loop()
         self._looking = asyncio.Lock()

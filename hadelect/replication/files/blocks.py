@@ -20,7 +20,7 @@ from hadelect.replication.files.disk import GoneError
 from hadelect.replication.files.file_tree import (
     RECENT_NS,
     EntryPath,
-    Place,
+    NameInDirectory,
     Root,
     Tree,
     recent,
@@ -34,7 +34,7 @@ from hadelect.replication.files.manifest import (
     ZERO_BLOCK,
     ZERO_DIGEST,
     BlockRef,
-    Kind,
+    EntryKind,
     blocks_of,
     digest_of,
     length_of,
@@ -529,7 +529,7 @@ class Reader:
 
     def wanted(self, row: Row | None, number: int, ref: BlockRef) -> ExpectedBlocks | None:
         """Return the hashes of these blocks in version `number`, or None if `row` lacks them."""
-        if row is None or row.kind != Kind.FILE or not 0 < ref.count <= RUN:
+        if row is None or row.kind != EntryKind.FILE or not 0 < ref.count <= RUN:
             return None
         if ref.index < 0 or ref.index + ref.count > blocks_of(row.size):
             return None
@@ -689,7 +689,7 @@ class EarlyCopies:
         for entry in [*self._copies]:
             self.drop(entry)
 
-    def put(self, row: Row, place: Place) -> bool:
+    def put(self, row: Row, place: NameInDirectory) -> bool:
         """Link the copy of `row` at `place`. Return False if there is none, or the link fails."""
         copy = self._copies.get((row.root, row.path))
         if copy is None:

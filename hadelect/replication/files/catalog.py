@@ -38,8 +38,8 @@ from hadelect.replication.files.manifest import (
     DIGEST,
     SUM,
     EntryChange,
-    Kind,
-    Refused,
+    EntryKind,
+    InvalidFromPeer,
     blocks_of,
     bucket_digest,
     bucket_of,
@@ -59,7 +59,7 @@ NOTHING = 0  # The number of an imaginary version that has no entries.
 FORMAT = 3
 
 EMPTY_BUCKETS = bucket_digest([]) * BUCKETS
-_KINDS = {int(kind): kind for kind in Kind}  # Calling the enum is slow.
+_KINDS = {int(kind): kind for kind in EntryKind}  # Calling the enum is slow.
 
 _SCHEMA = f"""
 CREATE TABLE state(format, roots, live, side0, side1, switching, catching_up, seed);
@@ -515,7 +515,7 @@ class Rows:
             page = self.db.execute(
                 f"SELECT {COLUMNS} FROM entries e WHERE (root, path) {sign} (?, ?) AND kind = ? "
                 "AND born <= ? AND died > ? ORDER BY root, path LIMIT ?",
-                (root, path, Kind.FILE, number, number, PAGE),
+                (root, path, EntryKind.FILE, number, number, PAGE),
             ).fetchall()
             yield from (Row(*found) for found in page)
             if len(page) < PAGE:
@@ -743,7 +743,7 @@ class PendingVersion:
         same = old is not None and old.digest == digest
         self.retimed |= same
         if old is not None:
-            gone = old.kind == Kind.FILE != change.kind
+            gone = old.kind == EntryKind.FILE != change.kind
             self.drop(old) if gone else self._end(old)
         side, value = sign or (0, None)
         self._insert(change, digest, file, (value, None) if side == 0 else (None, value))
@@ -762,7 +762,7 @@ class PendingVersion:
         self._cached_key = None
         self.entries += 1
         self.size += change.size
-        if change.kind == Kind.FILE and not change.size:
+        if change.kind == EntryKind.FILE and not change.size:
             self.catalog.last_with_empty_file = self.number
         self.db.execute(
             "INSERT INTO entries(root, path, parent, kind, mode, uid, gid, size, mtime_ns, target,"
@@ -800,7 +800,7 @@ class PendingVersion:
     def drop(self, row: Row) -> None:
         """Remove an entry and its block digests."""
         self._end(row)
-        if row.kind == Kind.FILE:
+        if row.kind == EntryKind.FILE:
             self.end_chunks(row.file, 0)
 
     def _end(self, row: Row) -> None:
@@ -858,7 +858,7 @@ class PendingVersion:
 
     def _revive(self, row: Row, base: int) -> None:
         change = change_of(row)
-        file = self.new_file() if row.kind == Kind.FILE else 0
+        file = self.new_file() if row.kind == EntryKind.FILE else 0
         for first, digests in self.rows.digests(row.file, base):
             self.set_chunk(file, first // CHUNK, digests, unknown_sums(len(digests) // DIGEST))
         self._insert(change, row.digest, file, (None, None))
@@ -880,7 +880,7 @@ class PendingVersion:
         """Return the path of an entry whose parent directory is missing, or None if none is."""
         above = (
             "EXISTS (SELECT 1 FROM entries p WHERE p.root = e.root AND p.path = e.parent "
-            f"AND p.kind = {int(Kind.DIRECTORY)} AND p.born <= :number AND p.died > :number)"
+            f"AND p.kind = {int(EntryKind.DIRECTORY)} AND p.born <= :number AND p.died > :number)"
         )
         for query in (
             f"SELECT path FROM entries e WHERE born = :number AND parent NOTNULL AND NOT {above}",
@@ -916,7 +916,7 @@ class PendingFile:
     def __init__(self, pending: PendingVersion, root: int, path: bytes) -> None:
         self.pending = pending
         self.old = pending.at(root, path)
-        known = self.old is not None and self.old.kind == Kind.FILE
+        known = self.old is not None and self.old.kind == EntryKind.FILE
         self.file = self.old.file if self.old is not None and known else pending.new_file()
         self.fresh = not known  # The catalog has no blocks of this file.
         self._chunk = -1
@@ -927,8 +927,8 @@ class PendingFile:
     def blocks(self, first: int, digests: bytes, sums: bytes = b"") -> None:
         """Set the hashes of the file's blocks, from block number `first` on.
 
-        `sums` is known only if the blocks were read on this head node. Raises Refused if the block
-        before `first` has no digest.
+        `sums` is known only if the blocks were read on this head node. Raises InvalidFromPeer if
+        the block before `first` has no digest.
         """
         sums = sums or unknown_sums(len(digests) // DIGEST)
         while digests:
@@ -936,7 +936,7 @@ class PendingFile:
             self._load_chunk(chunk)
             count = min(len(digests) // DIGEST, CHUNK - at)
             if at * DIGEST > len(self._now):
-                raise Refused(f"block {first} is named and the one before it is not")
+                raise InvalidFromPeer(f"block {first} is named and the one before it is not")
             self._now[at * DIGEST : (at + count) * DIGEST] = digests[: count * DIGEST]
             self._sums[at * SUM : (at + count) * SUM] = sums[: count * SUM]
             digests, sums = digests[count * DIGEST :], sums[count * SUM :]
@@ -967,7 +967,7 @@ class PendingFile:
     def end(self, change: EntryChange, sign: Sign) -> bool:
         """Add the file to the pending version, and return the result of PendingVersion.put().
 
-        Raises Refused if the digest of a block is missing.
+        Raises InvalidFromPeer if the digest of a block is missing.
         """
         count = blocks_of(change.size)
         if count:
@@ -986,7 +986,7 @@ class PendingFile:
             named += len(digests) // DIGEST
             hasher.update(digests)
         if named != count:
-            raise Refused(f"{change.path[:200]!r}: {named} of {count} blocks are named")
+            raise InvalidFromPeer(f"{change.path[:200]!r}: {named} of {count} blocks are named")
         return self.pending.put(change, hasher.digest(), self.file, sign)
 
     def _all(self, count: int) -> Iterable[tuple[int, bytes]]:

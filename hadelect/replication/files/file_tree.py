@@ -10,7 +10,7 @@ from pathlib import Path
 from hadelect.core.frozen import frozen_struct
 from hadelect.replication.files import disk
 from hadelect.replication.files.catalog import Row, Rows
-from hadelect.replication.files.manifest import MAX_NAME, MAX_PATH, Kind
+from hadelect.replication.files.manifest import MAX_NAME, MAX_PATH, EntryKind
 
 # --- Signatures: what stat() says of a file, in a form that is compared as a whole ---
 
@@ -23,7 +23,11 @@ AHEAD_NS = 2_000_000_000
 
 _GROUP = 4  # ACL_GROUP_OBJ
 
-_KINDS = {stat.S_IFREG: Kind.FILE, stat.S_IFDIR: Kind.DIRECTORY, stat.S_IFLNK: Kind.SYMLINK}
+_KINDS = {
+    stat.S_IFREG: EntryKind.FILE,
+    stat.S_IFDIR: EntryKind.DIRECTORY,
+    stat.S_IFLNK: EntryKind.SYMLINK,
+}
 _LAYOUT = struct.Struct("<qQQQIII")
 SIGNATURE = _LAYOUT.size
 _pack = _LAYOUT.pack
@@ -31,7 +35,7 @@ _pack = _LAYOUT.pack
 _64_BITS = (1 << 64) - 1
 
 
-def kind_of(found: os.stat_result) -> Kind | None:
+def kind_of(found: os.stat_result) -> EntryKind | None:
     """Return None for a socket, a pipe or a device, which are not replicated."""
     return _KINDS.get(stat.S_IFMT(found.st_mode))
 
@@ -86,7 +90,7 @@ MAX_OPEN = 16  # The open directories of one Tree.
 
 
 @frozen_struct
-class Place:
+class NameInDirectory:
     """A name in an open directory.
 
     Its descriptor is valid only until the Tree that returned it is asked for another path.
@@ -108,7 +112,7 @@ class Tree:
         Only hadelect uses the shadow copy. So with `is_shadow`, a directory that this process may
         not enter gets more permissions.
         """
-        self.top = Place(directory, os.fsencode(location.name))
+        self.top = NameInDirectory(directory, os.fsencode(location.name))
         # The directories of a shadow copy that we gave more permissions in order to use them.
         # Shadow.finish() sets their proper modes again.
         self.unlocked: set[bytes] = set()
@@ -140,7 +144,7 @@ class Tree:
     def path_in_errors(self, path: bytes) -> "PathInErrors":
         return PathInErrors(self, path)
 
-    def place(self, path: bytes) -> Place:
+    def place(self, path: bytes) -> NameInDirectory:
         """Open the parent directory of `path`, and return it with the last name of `path`.
 
         Raises OSError if a name before the last one is not a directory.
@@ -148,9 +152,9 @@ class Tree:
         if not path:
             return self.top
         parent, _, name = path.rpartition(b"/")
-        return Place(self.directory(parent), name)
+        return NameInDirectory(self.directory(parent), name)
 
-    def place_to_change(self, path: bytes) -> Place:
+    def place_to_change(self, path: bytes) -> NameInDirectory:
         """Return place(), and make the parent directory writable. Use only on the shadow copy."""
         place = self.place(path)
         if path and not disk.has_access(place.directory, b".", os.W_OK):
@@ -283,7 +287,7 @@ class Root:
             return True
 
 
-# --- Scan: where a file tree differs from the rows of a version, by one stat() of each entry ---
+# --- Where a file tree differs from the rows of a version, by one stat() of each entry ---
 #
 # Names are listed and compared one directory at a time. So only the names of one directory are in
 # memory, and the rows of the directories that are still to be entered.
@@ -292,7 +296,7 @@ NOT_PERMITTED = "the replication daemon may not read it; change its mode or owne
 
 
 @frozen_struct
-class Found:
+class ScannedEntry:
     root: int
     path: bytes
     stat: os.stat_result | None  # None if the entry is not on disk.
@@ -310,7 +314,7 @@ class View:
     tree: Tree
 
 
-class Scan:
+class TreeScan:
     def __init__(
         self,
         view: View,
@@ -334,10 +338,10 @@ class Scan:
         # below them.
         self.unreadable: dict[bytes, str] = {}
 
-    def everything(self) -> Iterator[Found]:
+    def everything(self) -> Iterator[ScannedEntry]:
         return self._scan(b"", deep=True)
 
-    def among(self, paths: Iterable[EntryPath] | None) -> Iterator[Found]:
+    def among(self, paths: Iterable[EntryPath] | None) -> Iterator[ScannedEntry]:
         """Yield the entries that differ at these `paths`. None means the whole file tree."""
         if paths is None:
             yield from self.everything()
@@ -345,7 +349,7 @@ class Scan:
             if root == self.view.root and path not in self._compared:
                 yield from self.at(path)
 
-    def at(self, path: bytes) -> Iterator[Found]:
+    def at(self, path: bytes) -> Iterator[ScannedEntry]:
         """Compare the entry at `path` and its direct children, and yield those that differ.
 
         If a directory was created or removed, or has replaced a file, all entries below it are
@@ -353,7 +357,7 @@ class Scan:
         """
         return self._scan(path, deep=False)
 
-    def _scan(self, top: bytes, *, deep: bool) -> Iterator[Found]:
+    def _scan(self, top: bytes, *, deep: bool) -> Iterator[ScannedEntry]:
         view = self.view
         first = self._found(top, view.rows.at(view.number, view.root, top))
         waiting = [(first, deep)] if first is not None else []
@@ -377,15 +381,17 @@ class Scan:
                 elif self._differs(child):
                     yield child
 
-    def _must_enter(self, entry: Found, *, deep: bool) -> bool:
+    def _must_enter(self, entry: ScannedEntry, *, deep: bool) -> bool:
         now, before = _is_directory(entry.stat), _was_directory(entry.row)
         return now != before or (now and (deep or self._differs(entry)))
 
-    def _children(self, entry: Found, names: list[bytes]) -> Iterator[Found]:
+    def _children(self, entry: ScannedEntry, names: list[bytes]) -> Iterator[ScannedEntry]:
         if not names and not _was_directory(entry.row):
             return
         for path, is_listed, row in self._merged(entry.path, names):
-            child = self._found(path, row) if is_listed else Found(entry.root, path, None, row)
+            child = (
+                self._found(path, row) if is_listed else ScannedEntry(entry.root, path, None, row)
+            )
             if child is not None:
                 yield child
 
@@ -408,7 +414,7 @@ class Scan:
             yield row.path, False, row
             row = next(rows, None)
 
-    def _found(self, path: bytes, row: Row | None) -> Found | None:
+    def _found(self, path: bytes, row: Row | None) -> ScannedEntry | None:
         """Return the stat() of `path` together with its row, or None if permission is denied.
 
         An entry that no version can contain, such as a socket, is returned as missing on disk.
@@ -419,16 +425,16 @@ class Scan:
             self._cannot_read(path, error)
             return None
         if found is None:
-            return Found(self.view.root, path, None, row)
+            return ScannedEntry(self.view.root, path, None, row)
         if (kind := kind_of(found)) is None:
             self.skipped.append(path)
             found = None
         elif too_long(path):
             self.unreadable[path] = f"its path has more than {MAX_PATH} bytes; shorten it"
             found = None
-        elif kind is Kind.FILE and found.st_nlink > 1:
+        elif kind is EntryKind.FILE and found.st_nlink > 1:
             self.linked.append(path)
-        return Found(self.view.root, path, found, row)
+        return ScannedEntry(self.view.root, path, found, row)
 
     def _cannot_read(self, path: bytes, error: OSError) -> None:
         """Record `path` as unreadable if `error` is a PermissionError. Otherwise raise `error`."""
@@ -437,11 +443,11 @@ class Scan:
             raise error
         self.unreadable[path] = NOT_PERMITTED
 
-    def _differs(self, entry: Found) -> bool:
+    def _differs(self, entry: ScannedEntry) -> bool:
         path, found, row = entry.path, entry.stat, entry.row
         if found is None or row is None:
             return found is not None or row is not None
-        exact = (self.exact or path in self._notified) and kind_of(found) is Kind.FILE
+        exact = (self.exact or path in self._notified) and kind_of(found) is EntryKind.FILE
         return exact or row.sign(self.view.side) != signature(found)
 
 
@@ -450,7 +456,7 @@ def _is_directory(found: os.stat_result | None) -> bool:
 
 
 def _was_directory(row: Row | None) -> bool:
-    return row is not None and row.kind == Kind.DIRECTORY
+    return row is not None and row.kind == EntryKind.DIRECTORY
 
 
 def too_long(path: bytes) -> bool:

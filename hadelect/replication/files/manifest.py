@@ -34,11 +34,11 @@ MIN_TIME_NS, MAX_TIME_NS = -(1 << 63), (1 << 63) - 1  # The years 1677 and 2262.
 MAX_ID = (1 << 32) - 2  # The highest uid or gid. To chown, the next value means "unchanged".
 
 
-class Refused(Exception):
+class InvalidFromPeer(Exception):
     """A peer sent an invalid entry or block. Nothing of it was installed."""
 
 
-class Kind(IntEnum):
+class EntryKind(IntEnum):
     """The numbers are sent to peers, so they must not change."""
 
     FILE = 1
@@ -59,7 +59,7 @@ class EntryChange:
     root: int  # The index of the root in STATE_FILE.
     # Relative to the root, with / between its names. Empty for the root itself.
     path: bytes
-    kind: Kind
+    kind: EntryKind
     mode: int = 0  # The permission bits, including setuid, setgid and sticky.
     uid: int = 0
     gid: int = 0
@@ -137,10 +137,10 @@ def version_digest(buckets: bytes) -> str:
 
 
 def check_entry(change: EntryChange, roots: int) -> None:
-    """Raise Refused unless the entry is valid for a STATE_FILE that lists `roots` paths."""
+    """Raise InvalidFromPeer unless the entry is valid for a STATE_FILE that lists `roots` paths."""
     why = _entry_error(change, roots)
     if why:
-        raise Refused(f"entry {change.path[:200]!r} of root {change.root}: {why}")
+        raise InvalidFromPeer(f"entry {change.path[:200]!r} of root {change.root}: {why}")
 
 
 def _entry_error(change: EntryChange, roots: int) -> str:
@@ -148,7 +148,7 @@ def _entry_error(change: EntryChange, roots: int) -> str:
         return f"there are {roots} roots here: is STATE_FILE the same on all head nodes?"
     if why := _path_error(change.path):
         return why
-    if change.kind is Kind.SYMLINK:
+    if change.kind is EntryKind.SYMLINK:
         if not change.path:
             return "a root is a file or a directory, never a symbolic link"
         if not 0 < len(change.target) <= MAX_TARGET or b"\0" in change.target:
@@ -176,7 +176,7 @@ def _path_error(path: bytes) -> str:
 
 
 def _blocks_error(change: EntryChange) -> str:
-    if change.kind is not Kind.FILE:
+    if change.kind is not EntryKind.FILE:
         return "only a file has blocks" if change.size or change.blocks or change.more else ""
     if not 0 <= change.size <= MAX_SIZE:
         return f"a size of {change.size} bytes, {MAX_SIZE} are allowed"

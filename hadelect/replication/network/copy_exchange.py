@@ -31,7 +31,7 @@ from hadelect.net.wire import HEX_256, MAX_WORDS, ProtocolError, bounded, words
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.files import disk
 from hadelect.replication.files.disk import GoneError, StoreError
-from hadelect.replication.files.manifest import EntryChange, Refused
+from hadelect.replication.files.manifest import EntryChange, InvalidFromPeer
 from hadelect.replication.network import wire
 from hadelect.replication.network.peers import MAX_MESSAGE, HandshakeRefused, LocalMember, Peers
 from hadelect.replication.network.transfer import (
@@ -266,7 +266,7 @@ class CopyExchange:
             ask: Any = channel.unary_unary(f"{SERVICE}/DescribeCopy")
             message = wire.parsed(pb.CopyDescription, await ask(request))
             if not compare_digest(message.seal, self._seal(name, message)):
-                raise Refused("its seal is wrong: another REPLICATION_KEY_FILE, or forged")
+                raise InvalidFromPeer("its seal is wrong: another REPLICATION_KEY_FILE, or forged")
             return _take_description(peer, message) if message.digest else None
 
     async def forget(self, peer: Name, name: str, digest: str, because: str) -> int:
@@ -351,7 +351,7 @@ class CopyExchange:
                 await self._peers.channel(peer) as to,
             ):
                 yield to, request
-        except (Refused, ProtocolError) as error:
+        except (InvalidFromPeer, ProtocolError) as error:
             self._deps.metrics.refused("transfer")
             raise PeerError(f"what it sent is refused: {error}") from None
         except TimeoutError:
@@ -399,7 +399,7 @@ def _put_item(item: Item) -> pb.CopyItem:
 
 
 def _take_item(message: pb.CopyItem) -> Item:
-    """Decode an entry or a piece of a file's content. Raises Refused or ProtocolError."""
+    """Decode an entry or a piece of a file's content. Raises InvalidFromPeer or ProtocolError."""
     if message.HasField("entry"):
         return wire.take_entry(message.entry)
     return message.content or bytes(bounded(message.zeros, "zeros", PIECE))

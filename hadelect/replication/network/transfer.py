@@ -21,7 +21,7 @@ from hadelect.net.transport import STREAM_ERRORS, Unresolvable, reason
 from hadelect.net.wire import ProtocolError, put_version, take_version
 from hadelect.pb import replication_pb2 as pb
 from hadelect.replication.files.disk import GoneError, StoreError, Worker
-from hadelect.replication.files.manifest import BlockRef, Refused
+from hadelect.replication.files.manifest import BlockRef, InvalidFromPeer
 from hadelect.replication.metrics import Metrics
 from hadelect.replication.network import wire
 from hadelect.replication.network.channels import Channels
@@ -168,7 +168,9 @@ class Uploads:
     async def blocks(self, request: pb.BlocksRequest, context: Any) -> AsyncIterator[bytes]:
         async with self._admitted(request.asker, request.version, context) as version:
             if len(request.wanted) > MAX_WANTED:
-                raise Refused(f"{len(request.wanted)} pieces, at most {MAX_WANTED} at a time")
+                raise InvalidFromPeer(
+                    f"{len(request.wanted)} pieces, at most {MAX_WANTED} at a time"
+                )
             refs = [wire.take_ref(ref) for ref in request.wanted]
             packed = request.zstd and self._deps.packed()
             async with PartsAhead(self._deps, self._pieces(version, refs, packed=packed)) as parts:
@@ -207,7 +209,7 @@ class Uploads:
                     yield version
         except HandshakeRefused as error:
             code, why = grpc.StatusCode.PERMISSION_DENIED, str(error)
-        except (ProtocolError, Refused) as error:
+        except (ProtocolError, InvalidFromPeer) as error:
             code, why = grpc.StatusCode.INVALID_ARGUMENT, str(error)
         except GoneError as error:
             code, why = grpc.StatusCode.NOT_FOUND, str(error)
@@ -376,7 +378,7 @@ class Downloads:
         try:
             await self._fetch_within_lifetime(source, lineage)
             result = "ok"
-        except (Refused, ProtocolError) as error:
+        except (InvalidFromPeer, ProtocolError) as error:
             self._deps.metrics.refused("transfer")
             result = "refused"
             raise PeerError(
@@ -446,7 +448,7 @@ class Downloads:
                     await self._take_entries(incoming, part)
                     ended = part.last
             if incoming is None or not ended:
-                raise Refused("its entries break off")
+                raise InvalidFromPeer("its entries break off")
             whole = True
             return incoming
         finally:
@@ -457,12 +459,12 @@ class Downloads:
         self, part: pb.ChangesPart, lineage: Lineage, base: Version | None
     ) -> IncomingVersion:
         if wire.take_lineage(part.line) != lineage:
-            raise Refused("another version than the one asked for")
+            raise InvalidFromPeer("another version than the one asked for")
         if not compare_digest(part.mac, self._local.seal.of_lineage(lineage)):
-            raise Refused("its seal is wrong: another REPLICATION_KEY_FILE, or forged")
+            raise InvalidFromPeer("its seal is wrong: another REPLICATION_KEY_FILE, or forged")
         used = take_version(part.base) if part.HasField("base") else None
         if used is not None and used != base:
-            raise Refused("relative to a version that is not the one named")
+            raise InvalidFromPeer("relative to a version that is not the one named")
         store = self._deps.store
         return await self._deps.worker.do(lambda: store.receive(lineage, used))
 
@@ -498,7 +500,7 @@ class Downloads:
     ) -> AsyncGenerator[Blocks, None]:
         """Request the missing blocks in batches, and yield the blocks in each received message.
 
-        Raises Refused if the peer's answer is invalid or incomplete.
+        Raises InvalidFromPeer if the peer's answer is invalid or incomplete.
         """
         following = await self._deps.worker.do(wanted.next)
         while refs := following:
@@ -515,7 +517,7 @@ class Downloads:
                     yield list(zip(refs, found, strict=False))
                     refs = refs[len(found) :]
             if refs:
-                raise Refused(f"its blocks break off, {len(refs)} pieces are missing")
+                raise InvalidFromPeer(f"its blocks break off, {len(refs)} pieces are missing")
 
     async def _put(self, incoming: IncomingVersion, part: Blocks) -> None:
         await self._deps.worker.do(lambda: incoming.blocks(part))
@@ -582,7 +584,7 @@ class BlockRequests:
         """Find out which blocks are missing.
 
         This may take long, because the blocks that this member already has are copied first. Raises
-        Refused if the peer's list of files does not match the version's hash, and StoreError if the
+        InvalidFromPeer if the peer's files do not match the version's hash, and StoreError if the
         disk fails or is full.
         """
         self._refs: Iterator[BlockRef] = incoming.missing()

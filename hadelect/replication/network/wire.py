@@ -15,7 +15,7 @@ import zstandard
 from google.protobuf.message import DecodeError, Message
 
 from hadelect.config import values
-from hadelect.config.errors import Refused as NoAddress
+from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address
 from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.events import Advert
@@ -39,7 +39,14 @@ from hadelect.net.wire import (
     text,
 )
 from hadelect.pb import replication_pb2 as pb
-from hadelect.replication.files.manifest import BLOCK, RUN, BlockRef, EntryChange, Kind, Refused
+from hadelect.replication.files.manifest import (
+    BLOCK,
+    RUN,
+    BlockRef,
+    EntryChange,
+    EntryKind,
+    InvalidFromPeer,
+)
 from hadelect.replication.store.restorations import Position, Restoration
 
 # The version of the protocol between daemons, and with the local HAD. It stays 1 as long as members
@@ -52,7 +59,7 @@ from hadelect.replication.store.restorations import Position, Restoration
 # - It closes the stream if it gets an unknown kind of Spoken, messages in another order, or a
 #   message with another seal. It also closes the stream at a message of more than MAX_BYTES, and at
 #   numbers, names and texts beyond their limits.
-# - It refuses an unknown Kind of entry, and blocks that unpack to more than MAX_UNPACKED.
+# - It refuses an unknown kind of entry, and blocks that unpack to more than MAX_UNPACKED.
 #
 # So change the order, the seals or the meaning of a field only towards a peer that announces
 # support in a new field of its Greeting.
@@ -192,7 +199,7 @@ def take_daemons(message: pb.Daemons) -> Members:
 def take_daemon(message: pb.Daemon) -> Address:
     try:
         at = values.address(text(message.address, "address"))
-    except NoAddress as refused:
+    except InvalidValue as refused:
         raise ProtocolError(str(refused)) from None
     return Address(text(message.member, "member"), at.host, at.port)
 
@@ -382,11 +389,11 @@ def put_entry(change: EntryChange) -> pb.EntryChange:
 
 
 def take_entry(message: pb.EntryChange) -> EntryChange:
-    """Raise Refused if the entry's kind is unknown. The store checks the other values later."""
+    """Raise InvalidFromPeer if the entry's kind is unknown. The store checks the rest later."""
     try:
-        kind = Kind(message.kind)
+        kind = EntryKind(message.kind)
     except ValueError:
-        raise Refused(f"entry {message.path[:200]!r}: kind {message.kind}") from None
+        raise InvalidFromPeer(f"entry {message.path[:200]!r}: kind {message.kind}") from None
     return EntryChange(
         root=message.root,
         path=message.path,
@@ -408,9 +415,9 @@ def put_ref(ref: BlockRef) -> pb.BlockRef:
 
 
 def take_ref(message: pb.BlockRef) -> BlockRef:
-    """Decode a request for consecutive blocks. Raises Refused unless it asks for 1 to RUN."""
+    """Decode a request for 1 to RUN consecutive blocks, or raise InvalidFromPeer."""
     if not 1 <= message.count <= RUN:
-        raise Refused(f"{message.count} blocks at once; 1 to {RUN} are allowed")
+        raise InvalidFromPeer(f"{message.count} blocks at once; 1 to {RUN} are allowed")
     return BlockRef(message.root, message.path, message.index, message.count)
 
 
@@ -445,19 +452,22 @@ def take_pieces(data: bytes, asked: Sequence[BlockRef]) -> Sequence[bytes | memo
     """Return the pieces of file content in a peer's BlocksPart.
 
     `asked` has our requests that are not answered yet. The first piece answers the first request,
-    and so on. Raises Refused if the message is malformed, is empty, or has more than was requested.
+    and so on. Raises InvalidFromPeer if the message is malformed, is empty, or has more than was
+    requested.
     """
     pieces = _plain(data)
     if pieces is None:
         part = _parsed(data)
         pieces = list(_unpacked(part, asked) if part.packed else part.pieces)
     if not pieces:
-        raise Refused("a message without blocks")
+        raise InvalidFromPeer("a message without blocks")
     if len(pieces) > len(asked):
-        raise Refused(f"{len(pieces)} pieces where {len(asked)} were asked for")
+        raise InvalidFromPeer(f"{len(pieces)} pieces where {len(asked)} were asked for")
     for piece, ref in zip(pieces, asked, strict=False):
         if len(piece) > ref.count * BLOCK:
-            raise Refused(f"{len(piece)} bytes for {ref.count} blocks of {ref.path[:200]!r}")
+            raise InvalidFromPeer(
+                f"{len(piece)} bytes for {ref.count} blocks of {ref.path[:200]!r}"
+            )
     return pieces
 
 
@@ -492,23 +502,25 @@ def _parsed(data: bytes) -> pb.BlocksPart:
     try:
         return pb.BlocksPart.FromString(data)
     except DecodeError:
-        raise Refused("not a BlocksPart of hadelect") from None
+        raise InvalidFromPeer("not a BlocksPart of hadelect") from None
 
 
 def _unpacked(part: pb.BlocksPart, asked: Sequence[BlockRef]) -> Iterator[bytes]:
     total = sum(part.sizes)
     allowed = min(MAX_UNPACKED, sum(ref.count for ref in asked[: len(part.sizes)]) * BLOCK)
     if total > allowed:
-        raise Refused(f"{total} bytes are said to be packed, {allowed} at most were expected")
+        raise InvalidFromPeer(
+            f"{total} bytes are said to be packed, {allowed} at most were expected"
+        )
     try:
         frame = zstandard.get_frame_parameters(part.packed)
         if frame.content_size != total:
-            raise Refused("the packed data does not have the stated length")
+            raise InvalidFromPeer("the packed data does not have the stated length")
         whole = zstandard.ZstdDecompressor().decompress(part.packed, max_output_size=total)
     except zstandard.ZstdError as error:
-        raise Refused(f"the packed data cannot be unpacked: {error}") from None
+        raise InvalidFromPeer(f"the packed data cannot be unpacked: {error}") from None
     if len(whole) != total:
-        raise Refused("the packed data does not have the stated length")
+        raise InvalidFromPeer("the packed data does not have the stated length")
     at = 0
     for size in part.sizes:
         yield whole[at : at + size]

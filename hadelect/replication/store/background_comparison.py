@@ -23,7 +23,7 @@ from hadelect.replication.files.manifest import (
     RUN,
     ZERO_DIGEST,
     BlockRef,
-    Kind,
+    EntryKind,
     blocks_of,
     length_of,
 )
@@ -96,7 +96,7 @@ class BackgroundComparison:
         is_same = row.sign(side) == signature(found)
         if not is_same:
             self._report(side, entry)
-        if row.kind == Kind.DIRECTORY and stat.S_ISDIR(found.st_mode):
+        if row.kind == EntryKind.DIRECTORY and stat.S_ISDIR(found.st_mode):
             yield from self._list(side, entry, waiting)
         elif stat.S_ISREG(found.st_mode) and self._must_read(side, entry, is_same=is_same):
             yield from self._read(side, row)

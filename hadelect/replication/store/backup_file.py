@@ -17,16 +17,21 @@ import msgspec
 from blake3 import blake3
 
 from hadelect.replication.files.disk import StoreError, printable
-from hadelect.replication.files.manifest import EntryChange, Kind, Refused, nearest_time
+from hadelect.replication.files.manifest import (
+    EntryChange,
+    EntryKind,
+    InvalidFromPeer,
+    nearest_time,
+)
 from hadelect.replication.store.named_copy import PIECE, Content, Item, Tally
 
 FORMAT = 1
 MANIFEST, CHECKSUM = "hadelect-backup.json", "hadelect-backup.blake3"
 END = bytes(2 * tarfile.BLOCKSIZE)
 TYPES = {
-    Kind.FILE: tarfile.REGTYPE,
-    Kind.DIRECTORY: tarfile.DIRTYPE,
-    Kind.SYMLINK: tarfile.SYMTYPE,
+    EntryKind.FILE: tarfile.REGTYPE,
+    EntryKind.DIRECTORY: tarfile.DIRTYPE,
+    EntryKind.SYMLINK: tarfile.SYMTYPE,
 }
 KINDS = {flag: kind for kind, flag in TYPES.items()}
 NANOSECONDS = 10**9
@@ -107,11 +112,11 @@ def _own_member(manifest: Manifest, name: str, content: bytes) -> bytes:
 def _header(manifest: Manifest, top: str, entry: EntryChange) -> bytes:
     info = tarfile.TarInfo(f"{top}/{_text(entry.path)}" if entry.path else top)
     info.type, info.size, info.linkname = TYPES[entry.kind], entry.size, _text(entry.target)
-    info.mode = 0o777 if entry.kind is Kind.SYMLINK else entry.mode
+    info.mode = 0o777 if entry.kind is EntryKind.SYMLINK else entry.mode
     info.uid, info.uname = entry.uid, _name_of(entry.uid, manifest.users)
     info.gid, info.gname = entry.gid, _name_of(entry.gid, manifest.groups)
     # A fraction of a second would cost each file another KiB.
-    info.mtime = entry.mtime_ns // NANOSECONDS if entry.kind is Kind.FILE else manifest.made_at
+    info.mtime = entry.mtime_ns // NANOSECONDS if entry.kind is EntryKind.FILE else manifest.made_at
     return info.tobuf(tarfile.PAX_FORMAT, "utf-8")
 
 
@@ -149,9 +154,11 @@ class _Input:
 
     def read(self, size: int) -> bytes:
         if not 0 <= size <= PIECE:  # A header could claim any size.
-            raise Refused(DAMAGED)
+            raise InvalidFromPeer(DAMAGED)
         if not self.has(size):
-            raise Refused(f"it is cut off after {self._position + len(self._waiting)} bytes")
+            raise InvalidFromPeer(
+                f"it is cut off after {self._position + len(self._waiting)} bytes"
+            )
         data = bytes(self._waiting[:size])
         del self._waiting[:size]
         self._position += size
@@ -162,11 +169,13 @@ class _Input:
         """Read the last `size` bytes of a member, and the zeros that fill its last block."""
         data = self.read(size)
         if any(self.read(len(_padding(size)))):
-            raise Refused(DAMAGED)
+            raise InvalidFromPeer(DAMAGED)
         return data
 
     def seek(self, _position: int) -> None:
-        raise Refused(DAMAGED)  # We read every byte of a sound archive, so tarfile skips none.
+        raise InvalidFromPeer(
+            DAMAGED
+        )  # We read every byte of a sound archive, so tarfile skips none.
 
 
 @contextlib.contextmanager
@@ -174,23 +183,23 @@ def _malformed_as(why: str) -> Iterator[None]:
     try:
         yield
     except (tarfile.TarError, msgspec.MsgspecError, ValueError, OverflowError, RecursionError):
-        raise Refused(why) from None
+        raise InvalidFromPeer(why) from None
 
 
 class Backup:
-    """A backup that is read once, from front to back. Every fault of the file raises Refused."""
+    """A backup that is read once, from front to back. Every fault raises InvalidFromPeer."""
 
     def __init__(self, more: Callable[[], bytes]) -> None:
         """Read the manifest. `more` returns the next bytes of the file, and b"" at its end."""
         self._input = _Input(more)
         if not self._input.has(tarfile.BLOCKSIZE):
-            raise Refused(FOREIGN)
+            raise InvalidFromPeer(FOREIGN)
         stream: Any = self._input
         with _malformed_as(FOREIGN):
             self._tar = tarfile.TarFile(fileobj=stream, encoding="utf-8")
             first = self._tar.next()
         if first is None or first.name != MANIFEST:
-            raise Refused(FOREIGN)
+            raise InvalidFromPeer(FOREIGN)
         self.manifest = _manifest_in(self._input.padded(first.size))
 
     def items(self) -> Iterator[Item]:
@@ -209,15 +218,15 @@ class Backup:
             info = self._tar.next()
         vars(self._tar)["members"].clear()  # tarfile would keep every header in memory.
         if info is None:
-            raise Refused(DAMAGED)
+            raise InvalidFromPeer(DAMAGED)
         return info
 
     def _check_end(self) -> None:
         expected, last = _line(self._input.checksum), self._next_header()
         if last.name != CHECKSUM or self._input.padded(last.size) != expected:
-            raise Refused(DAMAGED)
+            raise InvalidFromPeer(DAMAGED)
         if self._input.read(len(END)) != END or self._input.has(1):
-            raise Refused(DAMAGED)
+            raise InvalidFromPeer(DAMAGED)
 
 
 class _Numbered(msgspec.Struct):
@@ -227,7 +236,7 @@ class _Numbered(msgspec.Struct):
 def _manifest_in(text: bytes) -> Manifest:
     with _malformed_as(DAMAGED):
         if (found := msgspec.json.decode(text, type=_Numbered).format) > FORMAT:
-            raise Refused(
+            raise InvalidFromPeer(
                 f"it was written by a newer hadelect (format {found}): install the release that"
                 " wrote it"
             )
@@ -238,13 +247,15 @@ def _entry_of(info: tarfile.TarInfo, tops: list[str]) -> EntryChange:
     """The caller must still check the entry, because its path may lead out of the state."""
     top, _, path = info.name.partition("/")
     if top not in tops or info.type not in KINDS:
-        raise Refused(f"{printable(info.name[:200])} is no file, directory or link of the state")
+        raise InvalidFromPeer(
+            f"{printable(info.name[:200])} is no file, directory or link of the state"
+        )
     kind = KINDS[info.type]
     return EntryChange(
         tops.index(top),
         _bytes(path),
         kind,
-        mode=0 if kind is Kind.SYMLINK else info.mode,
+        mode=0 if kind is EntryKind.SYMLINK else info.mode,
         uid=info.uid,
         gid=info.gid,
         size=info.size,

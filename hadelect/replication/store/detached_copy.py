@@ -22,14 +22,14 @@ from hadelect.replication.files import disk
 from hadelect.replication.files.file_tree import (
     RECENT_NS,
     EntryPath,
-    Place,
+    NameInDirectory,
     Tree,
     joined,
     mode_of,
     parent_of,
 )
-from hadelect.replication.files.manifest import BLOCK, RUN, EntryChange, Kind
-from hadelect.replication.store.saved_copies import Fill, Source, files_in
+from hadelect.replication.files.manifest import BLOCK, RUN, EntryChange, EntryKind
+from hadelect.replication.store.saved_copies import CopySource, Fill, files_in
 from hadelect.replication.watching.detached_files import Detached
 
 
@@ -46,7 +46,7 @@ Entries = dict[EntryPath, Entry]
 @contextlib.contextmanager
 def as_written(
     roots: Sequence[Path], detached: Sequence[Detached], name: str
-) -> Iterator[Source | None]:
+) -> Iterator[CopySource | None]:
     """Give the `with` block the state as the scheduler wrote it, for a saved copy called `name`.
 
     Give None if the live files lack nothing that the scheduler wrote. Raises OSError.
@@ -63,7 +63,7 @@ def as_written(
         whole = _with_directories(entries)
         size = sum(entry.found.st_blocks * 512 for entry in whole)
         pairs = [(entry.change, partial(_fill, entry)) for entry in whole]
-        yield Source(name, size, pairs) if entries != live else None
+        yield CopySource(name, size, pairs) if entries != live else None
 
 
 def _entries_in(stack: ExitStack, tree: Tree, top: EntryPath) -> Entries:
@@ -83,7 +83,7 @@ def _lay_over(entries: Entries, detached: Detached, stack: ExitStack) -> None:
     found = os.fstat(detached.fd)
     if stat.S_ISDIR(found.st_mode):
         tree = Tree(detached.fd, Path(detached.path))
-        tree.top = Place(detached.fd, b".")  # The directory may have no name.
+        tree.top = NameInDirectory(detached.fd, b".")  # The directory may have no name.
         _merge(entries, _entries_in(stack, tree, top), since_ns)
         return
     ours = entries.get(top)
@@ -91,7 +91,9 @@ def _lay_over(entries: Entries, detached: Detached, stack: ExitStack) -> None:
     if found.st_mtime_ns >= since_ns and not is_same:
         link = f"/proc/self/fd/{detached.fd}"
         owner = found.st_uid, found.st_gid
-        change = EntryChange(*top, Kind.FILE, mode_of(found, link), *owner, 0, found.st_mtime_ns)
+        change = EntryChange(
+            *top, EntryKind.FILE, mode_of(found, link), *owner, 0, found.st_mtime_ns
+        )
         entries[top] = Entry(change, partial(_copy, link), found)
 
 
@@ -116,7 +118,7 @@ def _merge(entries: Entries, theirs: Entries, since_ns: int) -> None:
             is_news = entry.found.st_ctime_ns >= since_ns
         else:
             is_newer = entry.found.st_mtime_ns > other.found.st_mtime_ns
-            is_news = is_newer and entry.change.kind is not Kind.DIRECTORY
+            is_news = is_newer and entry.change.kind is not EntryKind.DIRECTORY
         if is_news:
             _add(entries, theirs, key)
 
@@ -133,7 +135,7 @@ def _with_directories(entries: Entries) -> list[Entry]:
     whole: Entries = {}
     for (root, path), entry in sorted(entries.items()):
         above = whole.get((root, parent_of(path)))
-        if not path or (above is not None and above.change.kind is Kind.DIRECTORY):
+        if not path or (above is not None and above.change.kind is EntryKind.DIRECTORY):
             whole[root, path] = entry
     return list(whole.values())
 

@@ -21,8 +21,8 @@ from hadelect.replication.files.manifest import (
     ZERO_DIGEST,
     BlockRef,
     EntryChange,
-    Kind,
-    Refused,
+    EntryKind,
+    InvalidFromPeer,
     check_entry,
     digest_of,
     digests_of,
@@ -77,7 +77,7 @@ class LocalBlocks:
             self._row = self._rows.at(self._number, row.root, row.path)
             self._chunk = -1, b""
         same = self._row
-        if same is not None and same.kind == Kind.FILE:
+        if same is not None and same.kind == EntryKind.FILE:
             if self._chunk[0] != index // CHUNK:
                 chunk = index // CHUNK
                 self._chunk = chunk, self._rows.chunk(same.file, self._number, chunk)
@@ -173,7 +173,7 @@ class IncomingVersion:
     # --- The manifest ---
 
     def entry(self, change: EntryChange) -> None:
-        """Add the next item of the manifest. Raises Refused if the item is invalid.
+        """Add the next item of the manifest. Raises InvalidFromPeer if the item is invalid.
 
         Pass the items of one file one after the other, in the order in which they were sent.
         """
@@ -186,11 +186,11 @@ class IncomingVersion:
             query = "INSERT INTO named VALUES (?, ?)"
             self._db.execute(query, (change.root, change.path))
         except sqlite3.IntegrityError:
-            raise Refused(f"entry {change.path[:200]!r} is there twice") from None
+            raise InvalidFromPeer(f"entry {change.path[:200]!r} is there twice") from None
         match change.kind:
-            case Kind.GONE:
+            case EntryKind.GONE:
                 self._gone(change)
-            case Kind.FILE:
+            case EntryKind.FILE:
                 file = PendingFile(self._pending, change.root, change.path)
                 file.blocks(change.first, change.blocks)
                 self._file = file, change
@@ -202,7 +202,7 @@ class IncomingVersion:
     def _gone(self, change: EntryChange) -> None:
         row = self._pending.at(change.root, change.path)
         if row is None or not self._relative:
-            raise Refused(f"entry {change.path[:200]!r} is gone, and was never here")
+            raise InvalidFromPeer(f"entry {change.path[:200]!r} is gone, and was never here")
         self._pending.drop(row)
 
     def _continue_file(self, change: EntryChange) -> None:
@@ -210,7 +210,7 @@ class IncomingVersion:
         file, last = self._file
         header = replace(change, first=last.first, blocks=last.blocks, more=True)
         if header != last or change.first < last.first + len(last.blocks) // DIGEST:
-            raise Refused(f"entry {last.path[:200]!r} has parts that do not fit together")
+            raise InvalidFromPeer(f"entry {last.path[:200]!r} has parts that do not fit together")
         file.blocks(change.first, change.blocks)
         self._file = file, replace(change, more=True)
         if not change.more:
@@ -228,8 +228,8 @@ class IncomingVersion:
         """Yield the ranges of blocks to request from the peer.
 
         Call this after the last entry. The first call also copies the blocks that this disk has
-        already. It raises Refused if the entries do not match the version's digest, and StoreError
-        if there is no room. Later calls yield the blocks that are still missing.
+        already. It raises InvalidFromPeer if the entries do not match the version's digest, and
+        StoreError if there is no room. Later calls yield the blocks that are still missing.
         """
         if self._shadow is None:
             try:
@@ -284,17 +284,17 @@ class IncomingVersion:
 
     def _check(self) -> None:
         if self._file is not None:
-            raise Refused(f"entry {self._file[1].path[:200]!r} breaks off")
+            raise InvalidFromPeer(f"entry {self._file[1].path[:200]!r} breaks off")
         if not self._relative:
             for row in self._parts.reader.rows.unlisted(self._pending.number):
                 self._pending.drop(row)
         orphan = self._pending.orphan()
         if orphan is not None:
-            raise Refused(f"entry {orphan[:200]!r} is not in a directory")
+            raise InvalidFromPeer(f"entry {orphan[:200]!r} is not in a directory")
         digest = self._pending.digest()
         wanted = self.lineage.version
         if digest != wanted.digest:
-            raise Refused(
+            raise InvalidFromPeer(
                 f"the entries of version {wanted} make digest {digest[:16]}..., not "
                 f"{wanted.digest[:16]}...: fetched again"
             )
@@ -332,23 +332,25 @@ class IncomingVersion:
     def block(self, ref: BlockRef, data: bytes | memoryview) -> None:
         """Verify and write one range of blocks that missing() has listed and the peer has sent.
 
-        Ranges may come in any order, and a duplicate is ignored. Raises Refused, and writes
+        Ranges may come in any order, and a duplicate is ignored. Raises InvalidFromPeer, and writes
         nothing, if the range was not requested or has the wrong length or digest.
         """
         query = "SELECT count, here FROM wanted WHERE root = ? AND path = ? AND first = ?"
         found = self._db.execute(query, (ref.root, ref.path, ref.index)).fetchone()
         if self._shadow is None or found is None or found[0] != ref.count:
-            raise Refused(f"blocks of {ref.path[:200]!r} that nobody asked for")
+            raise InvalidFromPeer(f"blocks of {ref.path[:200]!r} that nobody asked for")
         if found[1]:
             return
         row = self._parts.reader.rows.at(self._pending.number, ref.root, ref.path)
         assert row is not None
         length = length_of(ref, row.size)
         if len(data) != length:
-            raise Refused(f"{len(data)} bytes of {ref.path[:200]!r}, {length} were asked for")
+            raise InvalidFromPeer(
+                f"{len(data)} bytes of {ref.path[:200]!r}, {length} were asked for"
+            )
         wanted = self._parts.reader.wanted(row, self._pending.number, ref)
         if wanted is None or digests_of(data) != wanted.digests:
-            raise Refused(f"a block of {ref.path[:200]!r} has the wrong digest")
+            raise InvalidFromPeer(f"a block of {ref.path[:200]!r} has the wrong digest")
         try:
             if not self._shadow.create_small(row, data):
                 self._write(ref, data)

@@ -8,7 +8,7 @@ A job's files that have vanished by then stay in the version, because it may sti
 import os
 from collections.abc import Iterable
 
-from hadelect.replication.files.file_tree import EntryPath, Found, Tree
+from hadelect.replication.files.file_tree import EntryPath, ScannedEntry, Tree
 from hadelect.replication.watching.watches import EVERYWHERE, Paths, union
 from hadelect.schedulers.habits import Habits
 
@@ -34,11 +34,11 @@ class JobFiles:
             self.postponed = EVERYWHERE
         return every - jobs
 
-    def without_draft(self, found: Found, tree: Tree) -> Found:
+    def without_draft(self, found: ScannedEntry, tree: Tree) -> ScannedEntry:
         """Present a draft as missing, so that a large file is not copied under two names."""
         if found.stat is None or not self._suffix or not found.path.endswith(self._suffix):
             return found
         if tree.stat(found.path.removesuffix(self._suffix)) is None:
             return found
         self.drafts.add((found.root, found.path))
-        return Found(found.root, found.path, None, found.row)
+        return ScannedEntry(found.root, found.path, None, found.row)

@@ -18,7 +18,7 @@ because nobody changes them. All other files are read, and nothing is searched i
 import math
 import time
 
-from hadelect.replication.files.file_tree import EntryPath, Scan
+from hadelect.replication.files.file_tree import EntryPath, TreeScan
 from hadelect.replication.store.store_parts import StoreParts
 from hadelect.replication.watching.watches import is_small
 
@@ -72,7 +72,7 @@ class LastWrites:
         watches = self._parts.watches
         if self._job_directories:
             for scan in self._parts.scans():
-                beside_jobs = Scan(scan.view, exact=True, left_out=self._job_directories)
+                beside_jobs = TreeScan(scan.view, exact=True, left_out=self._job_directories)
                 watches.unseen.add([(found.root, found.path) for found in beside_jobs.everything()])
         watches.unseen.add([*self._linked, *watches.journals.suspect_all()])
         self._compared_at = -math.inf

@@ -9,7 +9,7 @@ checked afterwards. They are then the shadow copy, to which no path of STATE_FIL
 
 import stat
 
-from hadelect.replication.files.file_tree import Found
+from hadelect.replication.files.file_tree import ScannedEntry
 from hadelect.replication.store.saved_copies import has_entry
 from hadelect.replication.store.store_parts import StoreParts
 from hadelect.replication.watching.watches import EVERYWHERE
@@ -35,12 +35,12 @@ def has_late_write(parts: StoreParts, before: frozenset[int]) -> bool:
     return any(_fingerprint(it) not in before and not _is_kept(parts, it) for it in changed)
 
 
-def _has_content(entry: Found) -> bool:
+def _has_content(entry: ScannedEntry) -> bool:
     found = entry.stat
     return found is not None and found.st_size > 0 and not stat.S_ISDIR(found.st_mode)
 
 
-def _fingerprint(entry: Found) -> int:
+def _fingerprint(entry: ScannedEntry) -> int:
     """Return a hash of the file's path, inode, size and times, to notice a later write."""
     found = entry.stat
     assert found is not None
@@ -49,7 +49,7 @@ def _fingerprint(entry: Found) -> int:
     return hash((entry.root, entry.path, found.st_ino, found.st_size, times))
 
 
-def _is_kept(parts: StoreParts, entry: Found) -> bool:
+def _is_kept(parts: StoreParts, entry: ScannedEntry) -> bool:
     rows, tree = parts.reader.rows, parts.roots[entry.root].shadow
     return any(
         (row := rows.at(number, entry.root, entry.path)) and has_entry(tree, rows, number, row)

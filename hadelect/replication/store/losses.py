@@ -24,7 +24,7 @@ from hadelect.core.replication.accidents import (
 from hadelect.replication.files.catalog import PendingVersion, Row, VersionRow
 from hadelect.replication.files.disk import GoneError
 from hadelect.replication.files.file_tree import inode_in
-from hadelect.replication.files.manifest import BlockRef, Kind
+from hadelect.replication.files.manifest import BlockRef, EntryKind
 from hadelect.replication.store.store_parts import MIN_KEPT_SECONDS, StoreParts
 
 SECOND_NS = 1_000_000_000
@@ -95,7 +95,7 @@ def _emptied(parts: StoreParts, since: int, number: int) -> list[tuple[int, byte
         "WHERE new.born > ?1 AND new.born <= ?2 AND new.died > ?2 AND new.kind = ?3 "
         "AND new.size = 0 AND old.died > ?1 AND old.died <= new.born AND old.kind = ?3 "
         "AND old.size > 0 GROUP BY new.id",
-        (since, number, Kind.FILE),
+        (since, number, EntryKind.FILE),
     ).fetchall()
 
 
@@ -175,7 +175,7 @@ class LossFinder:
             for row in self._rows.below(before.id, root, b""):
                 now = self._pending.at(row.root, row.path)
                 is_gone = now is None or now.kind != row.kind
-                if is_gone and row.kind == Kind.DIRECTORY:
+                if is_gone and row.kind == EntryKind.DIRECTORY:
                     return True
                 top, gone = top + 1, gone + is_gone
         return 2 * gone > top
@@ -205,7 +205,7 @@ class LossFinder:
             "ON new.root = old.root AND new.path = old.path "
             "WHERE new.born = ?1 AND old.born <= ?2 AND old.died > ?2 AND new.kind = ?3 "
             f"AND old.kind = ?3 AND {condition}",
-            (self._pending.number, self._held.id, Kind.FILE),
+            (self._pending.number, self._held.id, EntryKind.FILE),
         )
         for root, path in found.fetchall():
             if row := self._rows.at(self._held.id, root, path):
@@ -229,7 +229,9 @@ class LossFinder:
     def _is_cut(self, old: Row) -> bool:
         now = self._pending.at(old.root, old.path)
         query = "SELECT 1 FROM entries WHERE born <= ?1 AND died > ?1 AND kind = ?2 LIMIT 2"
-        is_only = len(self._pending.db.execute(query, (self._held.id, Kind.FILE)).fetchall()) == 1
+        is_only = (
+            len(self._pending.db.execute(query, (self._held.id, EntryKind.FILE)).fetchall()) == 1
+        )
         size = now.size if now else 0
         return has_collapsed(old.size, size, is_only=is_only) or self._is_journal(old)
 

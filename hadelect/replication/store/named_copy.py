@@ -29,8 +29,8 @@ from hadelect.replication.files.manifest import (
     RUN,
     BlockRef,
     EntryChange,
-    Kind,
-    Refused,
+    EntryKind,
+    InvalidFromPeer,
     blocks_of,
     bucket_digest,
     bucket_of,
@@ -39,7 +39,13 @@ from hadelect.replication.files.manifest import (
     header_hash,
     version_digest,
 )
-from hadelect.replication.store.saved_copies import Fill, SavedCopies, SavedCopy, Source, files_in
+from hadelect.replication.store.saved_copies import (
+    CopySource,
+    Fill,
+    SavedCopies,
+    SavedCopy,
+    files_in,
+)
 from hadelect.replication.store.version_store import Store
 
 # The bytes of content in one item. The last piece of a file may be shorter.
@@ -102,7 +108,7 @@ def items_of(store: Store, source: Version | SavedCopy) -> Generator[Item, None,
         return
     with store_errors(source.path), store.copies.trees_of(source.path) as trees:
         for entry, _ in files_in(trees, source.name).entries:
-            if entry.kind is Kind.FILE:
+            if entry.kind is EntryKind.FILE:
                 yield from _file(trees[entry.root], entry)
             else:
                 yield entry
@@ -144,14 +150,14 @@ class Delivery:
     name: str  # The name that the saved copy gets on this member.
     because: str
     content: Content  # As the peer has announced it in an authenticated message.
-    taken_at: float = 0.0  # As in Source.
+    taken_at: float = 0.0  # As in CopySource.
 
 
 def receive(store: Store, roots: Sequence[Path], wanted: Delivery, items: Iterator[Item]) -> None:
     """Store the stream of files `items` from a peer as a new saved copy.
 
-    If the stream does not match `wanted.content`, raise Refused and leave nothing behind. Also
-    raises StoreError, and any error from reading `items`.
+    If the stream does not match `wanted.content`, raise InvalidFromPeer and leave nothing behind.
+    Also raises StoreError, and any error from reading `items`.
     """
     home = store.copies.path.with_name(INCOMING)
     with store_errors(home), contextlib.ExitStack() as opened:
@@ -161,12 +167,12 @@ def receive(store: Store, roots: Sequence[Path], wanted: Delivery, items: Iterat
             incoming.forget(left_over.name)
         _require_room(home, wanted.content)
         entries = _checked_entries(items, wanted.content, len(roots))
-        source = Source(wanted.name, wanted.content.size, entries, taken_at=wanted.taken_at)
+        source = CopySource(wanted.name, wanted.content.size, entries, taken_at=wanted.taken_at)
         try:
             copy = incoming.save(source, Save(wanted.because, Concern.KEPT))
         except OSError as error:
             if error.errno in {errno.EEXIST, errno.ENOENT, errno.ENOTDIR, errno.ELOOP}:
-                raise Refused("its entries do not form a file tree") from error
+                raise InvalidFromPeer("its entries do not form a file tree") from error
             raise
         copy.path.rename(store.copies.path / copy.name)
 
@@ -182,20 +188,20 @@ def _checked_entries(
 ) -> Iterator[tuple[EntryChange, Fill]]:
     """Yield each entry of a peer's stream, with a function that writes the file's content.
 
-    Call that function before taking the next entry. Raises Refused if an entry is invalid, or if
-    the stream does not match `promised`.
+    Call that function before taking the next entry. Raises InvalidFromPeer if an entry is invalid,
+    or if the stream does not match `promised`.
     """
     tally = Tally()
     for entry in items:
-        if not isinstance(entry, EntryChange) or entry.kind is Kind.GONE:
-            raise Refused("something else came where an entry was expected")
+        if not isinstance(entry, EntryChange) or entry.kind is EntryKind.GONE:
+            raise InvalidFromPeer("something else came where an entry was expected")
         check_entry(entry, roots)
         tally.add(entry)
         if tally.entries > promised.entries or tally.size > promised.size:
-            raise Refused("it is larger than was said")
+            raise InvalidFromPeer("it is larger than was said")
         yield entry, _filler(entry, items, tally.add)
     if tally.content() != promised:
-        raise Refused("it does not match its digest")
+        raise InvalidFromPeer("it does not match its digest")
 
 
 def _filler(entry: EntryChange, items: Iterator[Item], count: Callable[[Item], None]) -> Fill:
@@ -204,7 +210,7 @@ def _filler(entry: EntryChange, items: Iterator[Item], count: Callable[[Item], N
             range(0, entry.size, PIECE), itertools.chain(items, [b""]), strict=False
         ):
             if not isinstance(piece, bytes) or len(piece) != min(PIECE, entry.size - at):
-                raise Refused(f"the content of {entry.path[:200]!r} breaks off")
+                raise InvalidFromPeer(f"the content of {entry.path[:200]!r} breaks off")
             count(piece)
             disk.fill(into, piece, at)
         disk.truncate(into, entry.size)  # The file may end with a hole.

@@ -26,7 +26,7 @@ from hadelect.replication.files.manifest import (
     PART,
     BlockRef,
     EntryChange,
-    Kind,
+    EntryKind,
     length_of,
 )
 from hadelect.replication.files.small_files import SmallFiles
@@ -70,7 +70,7 @@ def _file_changes(row: Row, blocks: Iterable[tuple[int, bytes]]) -> Iterator[Ent
 def _changed_blocks(
     rows: Rows, row: Row, number: int, old: Row | None, base: int
 ) -> Iterator[tuple[int, bytes]]:
-    if old is None or old.kind != Kind.FILE:
+    if old is None or old.kind != EntryKind.FILE:
         yield from rows.digests(row.file, number)
         return
     for chunk in rows.changed_chunks(old, base, row, number):
@@ -133,7 +133,7 @@ class ReadOnlyStore:
             rows = (
                 row for top in (None, b"") for row in self._reader.rows.below(number, index, top)
             )
-            for row in islice((row for row in rows if row.kind == Kind.FILE), MAX_OPEN_FILES):
+            for row in islice((row for row in rows if row.kind == EntryKind.FILE), MAX_OPEN_FILES):
                 with contextlib.suppress(OSError):
                     yield (index, row.path), root.live.open(row.path, disk.READ)
 
@@ -162,9 +162,9 @@ class ReadOnlyStore:
         rows, self._listed = self._reader.rows, {}
         for row in rows.only_in(base, number):
             if rows.at(number, row.root, row.path) is None:
-                yield EntryChange(row.root, row.path, Kind.GONE)
+                yield EntryChange(row.root, row.path, EntryKind.GONE)
         for row, old in _with_old_rows(rows, number, base):
-            if row.kind != Kind.FILE:
+            if row.kind != EntryKind.FILE:
                 yield change_of(row)
             elif old is None and (small := self._small_files.get(row.digest)):
                 self._listed[number, BlockRef(row.root, row.path, 0)] = row.digest

@@ -25,9 +25,9 @@ from hadelect.replication.files.disk import NoRoomToSaveError, StoreError
 from hadelect.replication.files.file_tree import Root
 from hadelect.replication.files.manifest import BLOCK, RUN
 from hadelect.replication.store.saved_copies import (
+    CopySource,
     SavedCopies,
     SavedCopy,
-    Source,
     bytes_on_disk,
     room_for,
 )
@@ -94,13 +94,13 @@ class Room:
             return True
         return room.is_small_pack(self._measure(self._store), size)
 
-    def has_plenty_for(self, source: Source) -> bool:
+    def has_plenty_for(self, source: CopySource) -> bool:
         """Return whether a saved copy of `source` fits on the disk without making room short."""
         found = self._measure(self._store)
         is_ample = found.free - source.size >= max(found.ample, room.LEAST_AFTER_COPY)
         return is_ample and not room.inodes_lacking(found, source.count)
 
-    def _for_copy(self, source: Source) -> None:
+    def _for_copy(self, source: CopySource) -> None:
         """Make room for a saved copy of `source`, or raise NoRoomToSaveError.
 
         Nothing is deleted if deleting cannot free enough, because the old versions may be the only

@@ -38,7 +38,7 @@ from hadelect.replication.files.manifest import (
     ZERO_DIGEST,
     BlockRef,
     EntryChange,
-    Kind,
+    EntryKind,
     digests_of,
     length_of,
 )
@@ -85,7 +85,7 @@ Fill = Callable[[int], None]  # Writes a file's content to an open descriptor.
 
 
 @dataclass(frozen=True, slots=True)
-class Source:
+class CopySource:
     """The input from which SavedCopies.save() writes a saved copy."""
 
     name: str
@@ -97,11 +97,11 @@ class Source:
     taken_at: float = 0.0  # In seconds since 1970. With 0, the copy gets the time of its saving.
 
 
-def files_in(trees: list[Tree], name: str) -> Source:
+def files_in(trees: list[Tree], name: str) -> CopySource:
     """Return the input for a saved copy of `trees`, one tree for each root. Raises OSError."""
     sizes = [found.st_blocks * 512 for tree in trees for _, found in tree.walk()]
     entries = (one for index, tree in enumerate(trees) for one in _entries_of(index, tree))
-    return Source(name, sum(sizes), entries, count=len(sizes))
+    return CopySource(name, sum(sizes), entries, count=len(sizes))
 
 
 def bytes_on_disk(tree: Tree, path: bytes) -> int:
@@ -119,7 +119,7 @@ def _entries_of(root: int, tree: Tree) -> Iterator[tuple[EntryChange, Fill]]:
             continue
         place = tree.place(path)
         target, mode = b"", 0
-        if kind is Kind.SYMLINK:
+        if kind is EntryKind.SYMLINK:
             target = os.readlink(place.name, dir_fd=place.directory)
         else:
             mode = mode_of(found, f"/proc/self/fd/{place.directory}/{os.fsdecode(place.name)}")
@@ -157,7 +157,7 @@ def _pieces_with_data(fd: int, size: int) -> Iterator[tuple[int, int]]:
         yield from ((at, min(RUN * BLOCK, end - at)) for at in range(start, end, RUN * BLOCK))
 
 
-def kept_version(reader: Reader, version: VersionRow) -> Source:
+def kept_version(reader: Reader, version: VersionRow) -> CopySource:
     """Return the input for a saved copy of this stored version.
 
     The content is read and verified only when the copy is written. That raises GoneError if this
@@ -169,7 +169,7 @@ def kept_version(reader: Reader, version: VersionRow) -> Source:
         (change_of(row), partial(write_file, reader, number, row)) for row in rows.of(number)
     )
     taken, position = version.lineage.version, position_of(version.lineage, version.entries)
-    return Source(str(taken), size, entries, taken.digest, version.entries, position)
+    return CopySource(str(taken), size, entries, taken.digest, version.entries, position)
 
 
 def room_for(rows: Rows, number: int, row: Row) -> int:
@@ -177,7 +177,7 @@ def room_for(rows: Rows, number: int, row: Row) -> int:
     size = row.size
     if size > RUN * BLOCK:
         size = sum(length_of(ref, row.size) for ref, _ in _runs_with_data(rows, number, row))
-    return DISK_PAGE if row.kind == Kind.DIRECTORY else -(-size // DISK_PAGE) * DISK_PAGE
+    return DISK_PAGE if row.kind == EntryKind.DIRECTORY else -(-size // DISK_PAGE) * DISK_PAGE
 
 
 def _runs_with_data(rows: Rows, number: int, row: Row) -> Iterator[tuple[BlockRef, bytes]]:
@@ -213,10 +213,10 @@ def has_entry(tree: Tree, rows: Rows, number: int, row: Row) -> bool:
     found = tree.stat(row.path)
     if found is None or kind_of(found) != row.kind:
         return False
-    if row.kind == Kind.SYMLINK:
+    if row.kind == EntryKind.SYMLINK:
         place = tree.place(row.path)
         return os.readlink(place.name, dir_fd=place.directory) == row.target
-    if row.kind == Kind.DIRECTORY:
+    if row.kind == EntryKind.DIRECTORY:
         return True
     with contextlib.closing(OpenFile()) as file:
         return found.st_size == row.size and all(
@@ -234,7 +234,7 @@ class SavedCopies:
         directory.mkdir(mode=0o700, exist_ok=True)
         self.path = directory
         # Room (room.py) replaces this by a function that frees disk space for a new copy.
-        self.make_room: Callable[[Source], None] = lambda _: None
+        self.make_room: Callable[[CopySource], None] = lambda _: None
         self._names = [f"{index}.{root.path.name}" for index, root in enumerate(roots)]
         self._fd = os.open(directory, disk.DIRECTORY)
         self._remove_partial()
@@ -295,7 +295,7 @@ class SavedCopies:
             return files.size, files.count
         return copy.size, 0
 
-    def save(self, source: Source, how: Save, cause: BreakCause | None = None) -> SavedCopy:
+    def save(self, source: CopySource, how: Save, cause: BreakCause | None = None) -> SavedCopy:
         """Write a new saved copy of `source`, sync it to disk, and return its description.
 
         Raises NoRoomToSaveError, GoneError or OSError, and then leaves no partial copy behind.
@@ -315,16 +315,16 @@ class SavedCopies:
         disk.sync(self._fd)
         return _read_saved_copy(self.path / name)
 
-    def _no_room(self, source: Source, why: str) -> NoRoomToSaveError:
+    def _no_room(self, source: CopySource, why: str) -> NoRoomToSaveError:
         return NoRoomToSaveError(f"{source.name} cannot be saved in {self.path} ({why})")
 
-    def _write_partial(self, source: Source, how: Save, cause: BreakCause | None) -> None:
+    def _write_partial(self, source: CopySource, how: Save, cause: BreakCause | None) -> None:
         disk.make_directory(self._fd, PARTIAL.encode())
         with self.trees_of(self.path / PARTIAL) as trees:
             directories = []
             for entry, fill in source.entries:
                 _make(trees[entry.root], entry, fill)
-                directories += [entry] if entry.kind is Kind.DIRECTORY else []
+                directories += [entry] if entry.kind is EntryKind.DIRECTORY else []
             for entry in reversed(directories):  # This comes last, because a mode may lock us out.
                 fd = trees[entry.root].directory(entry.path)
                 disk.set_mode(fd, entry.mode, entry.uid, entry.gid)
@@ -393,9 +393,9 @@ class SavedCopies:
 
 def _make(tree: Tree, entry: EntryChange, fill: Fill) -> None:
     place = tree.place(entry.path)
-    if entry.kind is Kind.DIRECTORY:
+    if entry.kind is EntryKind.DIRECTORY:
         disk.make_directory(place.directory, place.name)
-    elif entry.kind is Kind.SYMLINK:
+    elif entry.kind is EntryKind.SYMLINK:
         disk.make_link(place.directory, place.name, entry.target)
         disk.set_link_owner(place.directory, place.name, entry.uid, entry.gid)
     else:

@@ -24,18 +24,18 @@ from hadelect.core.replication.versions import (
 )
 from hadelect.replication.files.catalog import NOTHING, PendingVersion, VersionRow
 from hadelect.replication.files.disk import GoneError, NoRoomToSaveError, StoreError, store_error
-from hadelect.replication.files.manifest import Kind
+from hadelect.replication.files.manifest import EntryKind
 from hadelect.replication.store import damage, late_writes
 from hadelect.replication.store.losses import Inodes, LossFinder, before_deletion, fullest_recent
 from hadelect.replication.store.saved_copies import (
     PREFIXES,
+    CopySource,
     SavedCopy,
-    Source,
     files_in,
     has_entry,
     kept_version,
 )
-from hadelect.replication.store.snapshot import LineageOf, PathsToCheck, Snapshot
+from hadelect.replication.store.snapshot import LineageOf, PathsToCheck, SnapshotTaker
 from hadelect.replication.store.store_parts import StoreParts
 
 
@@ -255,7 +255,7 @@ class Saver:
         except GoneError:
             return False
 
-    def _source(self, version: VersionRow, series: Series | None = None) -> Source:
+    def _source(self, version: VersionRow, series: Series | None = None) -> CopySource:
         self._parts.reader.forget()
         source = kept_version(self._parts.reader, version)
         prefix = PREFIXES[series] if series else ""
@@ -272,7 +272,7 @@ class Saver:
         self._compared = late_writes.fingerprints_of_changes(self._parts)
         alike = [copy for copy in self._copies.all() if copy.name.startswith(name)]
         with catalog.transaction():
-            snapshot = Snapshot(self._parts)
+            snapshot = SnapshotTaker(self._parts)
             snapshot.collect(PathsToCheck(exact=True))
             pending = snapshot.pending.number
             is_safe = not _has_more_than(snapshot, others) or self._reuse_copy(alike, pending, how)
@@ -319,7 +319,7 @@ class Saver:
         return saving.after_last_write(how, written_ms)
 
     def _save(
-        self, source: Callable[[], Source], how: Save, cause: BreakCause | None = None
+        self, source: Callable[[], CopySource], how: Save, cause: BreakCause | None = None
     ) -> bool:
         """Make a saved copy of the files that `source` returns, and return True.
 
@@ -346,7 +346,7 @@ class Saver:
         self._room.spared_copies.add(copy.name)
 
 
-def _has_more_than(snapshot: Snapshot, numbers: tuple[int, ...]) -> bool:
+def _has_more_than(snapshot: SnapshotTaker, numbers: tuple[int, ...]) -> bool:
     """Return whether the snapshot has a file or link that would be lost without a saved copy.
 
     A file is safe if one of the versions with these `numbers` has it unchanged. Empty files are
@@ -360,5 +360,7 @@ def _has_more_than(snapshot: Snapshot, numbers: tuple[int, ...]) -> bool:
             if number != NOTHING
         )
         for row in rows.of(snapshot.pending.number)
-        if row.size or row.kind == Kind.SYMLINK or (row.kind == Kind.FILE and snapshot.held)
+        if row.size
+        or row.kind == EntryKind.SYMLINK
+        or (row.kind == EntryKind.FILE and snapshot.held)
     )

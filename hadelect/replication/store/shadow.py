@@ -26,7 +26,7 @@ from hadelect.replication.files.file_tree import (
     SIGNATURE,
     EntryPath,
     Root,
-    Scan,
+    TreeScan,
     View,
     parent_of,
     signature,
@@ -36,7 +36,7 @@ from hadelect.replication.files.manifest import (
     DIGEST,
     RUN,
     ZERO_DIGEST,
-    Kind,
+    EntryKind,
     blocks_of,
     digest_of,
     digests_of,
@@ -93,7 +93,7 @@ class Shadow:
         """
         for root, tree in enumerate(self.trees):
             tree.forget()
-            scan = Scan(View(self.rows, self.have, self.side, root, tree))
+            scan = TreeScan(View(self.rows, self.have, self.side, root, tree))
             self.doubt((root, found.path) for found in scan.among(paths))
             self.doubt((root, path) for path in (*scan.skipped, *scan.unreadable))
 
@@ -170,13 +170,13 @@ class Shadow:
     def _to_preserve(
         self, packs: Packs, file: OpenFile, old: Row, new: Row | None
     ) -> Iterator[tuple[bytes, bytes]]:
-        if old.kind != Kind.FILE:
+        if old.kind != EntryKind.FILE:
             return
         tree = self.trees[old.root]
         packed = b""  # Remembering the last packed digest saves a query for each block of a hole.
         for start, had in self.rows.digests(old.file, self.have):
             now = b""
-            if new is not None and new.kind == Kind.FILE:
+            if new is not None and new.kind == EntryKind.FILE:
                 now = self.rows.chunk(new.file, self.number, start // CHUNK)
             for first, _ in runs(had, now, 1):
                 digest = had[first * DIGEST : (first + 1) * DIGEST]
@@ -216,9 +216,9 @@ class Shadow:
 
     def _make(self, row: Row, fill: Fill, copies: EarlyCopies | None) -> Iterator[None]:
         match row.kind:
-            case Kind.DIRECTORY:
+            case EntryKind.DIRECTORY:
                 self._directory(row)
-            case Kind.SYMLINK:
+            case EntryKind.SYMLINK:
                 self._link(row)
             case _ if self._is_small(row) and self._is_missing(row):
                 for _, data in self._only_block(row, fill):
@@ -413,7 +413,7 @@ class Shadow:
         _lock_directories() sets that mode at the end.
         """
         for row in self._touched():
-            if row.kind == Kind.DIRECTORY and row.mode & _READ_AND_ENTER != _READ_AND_ENTER:
+            if row.kind == EntryKind.DIRECTORY and row.mode & _READ_AND_ENTER != _READ_AND_ENTER:
                 self.trees[row.root].unlocked.add(row.path)
             else:
                 yield row
@@ -429,7 +429,7 @@ class Shadow:
             while tree.unlocked:
                 path = max(tree.unlocked)
                 row = self.rows.at(self.number, root, path)
-                if row is not None and row.kind == Kind.DIRECTORY:
+                if row is not None and row.kind == EntryKind.DIRECTORY:
                     with tree.path_in_errors(path):
                         self._set(row, tree.directory(path))
                     is_locked = True
@@ -448,9 +448,9 @@ class Shadow:
 
     def _open_to_finish(self, row: Row) -> int | None:
         """Return a descriptor, or None for a symbolic link, which cannot be opened."""
-        if row.kind == Kind.SYMLINK:
+        if row.kind == EntryKind.SYMLINK:
             return None
-        flags = disk.READ if row.kind == Kind.FILE else disk.DIRECTORY
+        flags = disk.READ if row.kind == EntryKind.FILE else disk.DIRECTORY
         return self.trees[row.root].open(row.path, flags)
 
     def _set(self, row: Row, fd: int | None) -> None:
@@ -475,7 +475,7 @@ class Shadow:
 def _set_header(row: Row, fd: int) -> bytes:
     """Set the mode, the owner and a file's time from `row`, and return the new signature."""
     disk.set_mode(fd, row.mode, row.uid, row.gid)
-    if row.kind == Kind.FILE:
+    if row.kind == EntryKind.FILE:
         disk.set_time(fd, row.mtime_ns)
     return signature(os.fstat(fd))
 

@@ -42,9 +42,9 @@ from hadelect.replication.files.disk import EmptyStateError, StoreError, Unstabl
 from hadelect.replication.files.file_tree import (
     NOT_PERMITTED,
     EntryPath,
-    Found,
-    Scan,
+    ScannedEntry,
     Tree,
+    TreeScan,
     View,
     kind_of,
     mode_of,
@@ -58,7 +58,7 @@ from hadelect.replication.files.manifest import (
     SUM,
     BlockRef,
     EntryChange,
-    Kind,
+    EntryKind,
     blocks_of,
     digest_of,
     digests_of,
@@ -122,7 +122,7 @@ class Collector:
         self.watches: Watches | None = None
         self._seed: int = pending.catalog.get("seed")
 
-    def collect(self, found: Found) -> bool:
+    def collect(self, found: ScannedEntry) -> bool:
         """Update one entry of the pending version from the disk. Raises OSError.
 
         `found` must come from a scan of that version. Return True if the entry has changed, or if
@@ -136,9 +136,9 @@ class Collector:
             return row is not None
         try:
             match kind_of(found.stat):
-                case Kind.FILE:
+                case EntryKind.FILE:
                     return self._file(found, row)
-                case Kind.SYMLINK:
+                case EntryKind.SYMLINK:
                     return self._link(found)
                 case _:
                     return self._directory(found)
@@ -152,7 +152,7 @@ class Collector:
             error.filename = self.trees[found.root].full_path(found.path)
             raise
 
-    def _leave_out(self, found: Found, why: str) -> bool:
+    def _leave_out(self, found: ScannedEntry, why: str) -> bool:
         """Record `why` this file cannot be copied, for a warning, and leave its new content out.
 
         If the pending version already has a file at this path, that older content stays. An entry
@@ -160,7 +160,7 @@ class Collector:
         """
         self.unreadable[found.root, found.path] = why
         row = self.pending.at(found.root, found.path)
-        if row is None or row.kind == Kind.FILE:
+        if row is None or row.kind == EntryKind.FILE:
             return False
         self.pending.drop(row)
         return True
@@ -176,7 +176,7 @@ class Collector:
             "SELECT DISTINCT root, parent FROM entries WHERE born <= ?1 AND died > ?1 "
             "AND parent NOTNULL EXCEPT "
             "SELECT root, path FROM entries WHERE born <= ?1 AND died > ?1 AND kind = ?2",
-            (number, Kind.DIRECTORY),
+            (number, EntryKind.DIRECTORY),
         ).fetchall()
         found = bool(waiting)
         while waiting:
@@ -185,17 +185,19 @@ class Collector:
                 waiting.append((row.root, row.path))
         return found
 
-    def _header(self, found: Found, stat: os.stat_result, kind: Kind, mode: int = 0) -> EntryChange:
+    def _header(
+        self, found: ScannedEntry, stat: os.stat_result, kind: EntryKind, mode: int = 0
+    ) -> EntryChange:
         return EntryChange(found.root, found.path, kind, mode, stat.st_uid, stat.st_gid, mtime_ns=0)
 
-    def _directory(self, found: Found) -> bool:
+    def _directory(self, found: ScannedEntry) -> bool:
         assert found.stat is not None
         mode = mode_of(found.stat, self.trees[found.root].directory(found.path))
-        change = self._header(found, found.stat, Kind.DIRECTORY, mode)
+        change = self._header(found, found.stat, EntryKind.DIRECTORY, mode)
         sign = self.side, signature(found.stat)
         return self.pending.put(change, header_hash(change).digest(), 0, sign)
 
-    def _link(self, found: Found) -> bool:
+    def _link(self, found: ScannedEntry) -> bool:
         assert found.stat is not None
         place = self.trees[found.root].place(found.path)
         try:
@@ -204,24 +206,24 @@ class Collector:
             if error.errno != errno.EINVAL:
                 raise
             return True  # The entry is no longer a link.
-        header = self._header(found, found.stat, Kind.SYMLINK)
+        header = self._header(found, found.stat, EntryKind.SYMLINK)
         change = replace(header, target=os.fsencode(target))
         sign = self._sign(found, found.stat)
         return self.pending.put(change, header_hash(change).digest(), 0, sign)
 
-    def _sign(self, found: Found, stat: os.stat_result) -> tuple[int, bytes | None]:
+    def _sign(self, found: ScannedEntry, stat: os.stat_result) -> tuple[int, bytes | None]:
         if not recent(stat):
             return self.side, signature(stat)
         self.unproven.add((found.root, found.path))
         return self.side, None
 
-    def read_growing(self, found: Found) -> None:
+    def read_growing(self, found: ScannedEntry) -> None:
         """Read a file that is still growing, but only up to the size in `found.stat`."""
         # If the file has gone or cannot be read, the next round notices that.
         with contextlib.suppress(FileNotFoundError, NotADirectoryError, PermissionError):
             self._file(found, None)
 
-    def _file(self, found: Found, row: Row | None) -> bool:
+    def _file(self, found: ScannedEntry, row: Row | None) -> bool:
         try:
             fd = self.trees[found.root].open(found.path, disk.READ)
         except OSError as error:
@@ -230,7 +232,7 @@ class Collector:
             return True  # The entry has become a symbolic link or a socket.
         try:
             stat = _stat_before_growth(found, os.fstat(fd))
-            if kind_of(stat) is not Kind.FILE:
+            if kind_of(stat) is not EntryKind.FILE:
                 return True
             if stat.st_size > min(MAX_SIZE, stat.st_blocks * 512 + MAX_HOLES):
                 return self._leave_out(found, f"its size of {stat.st_size} bytes is too large")
@@ -267,7 +269,7 @@ class Collector:
 
         return KnownBlocks(self._seed, known, self._fresh)
 
-    def _read(self, fd: int, stat: os.stat_result, found: Found, sign: Sign) -> bool:
+    def _read(self, fd: int, stat: os.stat_result, found: ScannedEntry, sign: Sign) -> bool:
         blocks = PendingFile(self.pending, found.root, found.path)
         known = KnownBlocks(self._seed, NOTHING_KNOWN.since, self._fresh)
         entry = found.root, found.path
@@ -287,7 +289,9 @@ class Collector:
                 self.early_copies.drop(entry)
         return blocks.end(self._file_header(fd, stat, found, size), sign)
 
-    def _read_new_block(self, fd: int, stat: os.stat_result, found: Found, sign: Sign) -> bool:
+    def _read_new_block(
+        self, fd: int, stat: os.stat_result, found: ScannedEntry, sign: Sign
+    ) -> bool:
         """Read a new file of one block, such as a job's script, with less work than _read()."""
         data = os.pread(fd, stat.st_size, 0)
         if len(data) < stat.st_size or self.pending.at(found.root, found.path) is not None:
@@ -302,8 +306,10 @@ class Collector:
         self.pending.catalog.small_files.put(entry_digest, SmallFile(digest, data))
         return self.pending.put(change, entry_digest, file, sign)
 
-    def _file_header(self, fd: int, stat: os.stat_result, found: Found, size: int) -> EntryChange:
-        header = self._header(found, stat, Kind.FILE, mode_of(stat, fd))
+    def _file_header(
+        self, fd: int, stat: os.stat_result, found: ScannedEntry, size: int
+    ) -> EntryChange:
+        header = self._header(found, stat, EntryKind.FILE, mode_of(stat, fd))
         return replace(header, size=size, mtime_ns=nearest_time(stat.st_mtime_ns))
 
     # --- Journals ---
@@ -311,7 +317,9 @@ class Collector:
     def _journal(self, fd: int, entry: EntryPath) -> Journal | None:
         return self.watches.journals.find(entry, fd) if self.watches else None
 
-    def _read_journal(self, fd: int, stat: os.stat_result, found: Found, journal: Journal) -> bool:
+    def _read_journal(
+        self, fd: int, stat: os.stat_result, found: ScannedEntry, journal: Journal
+    ) -> bool:
         old, sign = self.pending.at(found.root, found.path), self._sign(found, stat)
         if old is not None and old.born < self.pending.number and old.digest == journal.digest:
             journal.is_held = True
@@ -374,7 +382,7 @@ def _put_pieces(blocks: PendingFile, first: int, found: Iterable[Piece]) -> int:
     return size
 
 
-def _stat_before_growth(found: Found, now: os.stat_result) -> os.stat_result:
+def _stat_before_growth(found: ScannedEntry, now: os.stat_result) -> os.stat_result:
     """Return the scan's stat() if the file has grown since the scan, and otherwise `now`."""
     then = found.stat
     if then is not None and then.st_ino == now.st_ino and then.st_size < now.st_size:
@@ -415,12 +423,12 @@ class PathsToCheck:
 def has_content(tree: Tree) -> bool:
     """Return whether the file tree has a file that is not empty, or a part we may not search."""
     try:
-        return any(kind_of(found) is Kind.FILE and found.st_size for _, found in tree.walk())
+        return any(kind_of(found) is EntryKind.FILE and found.st_size for _, found in tree.walk())
     except PermissionError:
         return True
 
 
-class Snapshot:
+class SnapshotTaker:
     """Reads the scheduler's changed files, and lists a new version in the catalog.
 
     It does not copy the files to the shadow copy. Use it within a transaction of the catalog.
@@ -476,13 +484,15 @@ class Snapshot:
             self._linked |= found.stat is not None and _is_linked(found.stat)
         return changed
 
-    def _found(self, to_check: PathsToCheck) -> Iterator[Found]:
+    def _found(self, to_check: PathsToCheck) -> Iterator[ScannedEntry]:
         rows = self.pending.rows
         for index, tree in enumerate(self.trees):
             tree.forget()
             view = View(rows, self.pending.number, self.side, index, tree)
             notified = frozenset(path for root, path in to_check.notified if root == index)
-            scan = Scan(view, exact=to_check.exact, notified=notified, left_out=to_check.left_out)
+            scan = TreeScan(
+                view, exact=to_check.exact, notified=notified, left_out=to_check.left_out
+            )
             yield from scan.among(to_check.paths)
             self.skipped |= {(index, path) for path in scan.skipped}
             for path, why in scan.unreadable.items():
@@ -559,9 +569,13 @@ class Snapshot:
         for one in found:
             self._collector.read_growing(one)
 
-    def _growing(self) -> list[Found]:
+    def _growing(self) -> list[ScannedEntry]:
         every = [(root, path, self.trees[root].stat(path)) for root, path in sorted(self.growing)]
-        return [Found(root, path, found, None) for root, path, found in every if found is not None]
+        return [
+            ScannedEntry(root, path, found, None)
+            for root, path, found in every
+            if found is not None
+        ]
 
     def dirty(self, to_check: PathsToCheck) -> bool:
         """Return whether the files at these paths differ from the held version."""
@@ -620,7 +634,7 @@ class Snapshot:
         return SnapshotResult(lineage, self.warnings(), self.not_copied(), again, shadow)
 
 
-def _sizes(found: list[Found]) -> list[int]:
+def _sizes(found: list[ScannedEntry]) -> list[int]:
     return [one.stat.st_size for one in found if one.stat is not None]
 
 
@@ -722,7 +736,7 @@ def _make_pending_version(parts: StoreParts, order: Order) -> SnapshotResult:
     The result has no `shadow` if there is no new version, or while room is short. The content that
     the copying will overwrite is put aside first, because older versions need it.
     """
-    snapshot = Snapshot(parts, parts.early_copies)
+    snapshot = SnapshotTaker(parts, parts.early_copies)
     snapshot.prepare_copy(order.habits)
     if order.exact:
         parts.watches.journals.suspect_all()

@@ -8,7 +8,7 @@ from hadelect.core.frozen import frozen_struct
 from hadelect.core.replication.versions import BreakCause
 from hadelect.replication.files.blocks import BlockCache, EarlyCopies, Packs, Reader
 from hadelect.replication.files.catalog import Catalog, Row, Rows, VersionRow
-from hadelect.replication.files.file_tree import Found, Root, Scan, View
+from hadelect.replication.files.file_tree import Root, ScannedEntry, TreeScan, View
 from hadelect.replication.files.manifest import DIGEST, BlockRef, digests_of
 from hadelect.replication.store.room import Patch, Room
 from hadelect.replication.store.saved_copies import SavedCopies
@@ -127,19 +127,19 @@ class StoreParts:
             )
         self.catalog.finish(shadow.number, sides)
 
-    def differences(self, paths: Paths, *, shadow: bool = False) -> Iterator[Found]:
+    def differences(self, paths: Paths, *, shadow: bool = False) -> Iterator[ScannedEntry]:
         """Yield the entries at `paths` whose stat() differs from their version's record."""
         for scan in self.scans(shadow=shadow):
             yield from scan.among(paths)
 
-    def scans(self, *, shadow: bool = False) -> Iterator[Scan]:
-        """Yield a Scan of each root's live files, or of its shadow copy if `shadow` is true."""
+    def scans(self, *, shadow: bool = False) -> Iterator[TreeScan]:
+        """Yield a TreeScan of each root's live files, or of its shadow copy if `shadow` is true."""
         side = self.catalog.live ^ shadow
         number = self.catalog.version_of(side)
         for index, root in enumerate(self.roots):
             tree = root.shadow if shadow else root.live
             tree.forget()
-            yield Scan(View(self.reader.rows, number, side, index, tree))
+            yield TreeScan(View(self.reader.rows, number, side, index, tree))
 
     def abandon(self, number: int) -> None:
         """Remove an unfinished version, and mark what it may have written as doubtful."""

@@ -24,10 +24,17 @@ from hadelect.replication.files.disk import (
     StoreError,
 )
 from hadelect.replication.files.file_tree import Root, Tree, signature
-from hadelect.replication.files.manifest import BLOCK, DIGEST, BlockRef, Kind, digests_of, length_of
+from hadelect.replication.files.manifest import (
+    BLOCK,
+    DIGEST,
+    BlockRef,
+    EntryKind,
+    digests_of,
+    length_of,
+)
 from hadelect.replication.store.room import Patch
 from hadelect.replication.store.shadow import Fill, Shadow
-from hadelect.replication.store.snapshot import LineageOf, PathsToCheck, Snapshot
+from hadelect.replication.store.snapshot import LineageOf, PathsToCheck, SnapshotTaker
 from hadelect.replication.store.store_parts import StoreParts
 from hadelect.supervisor import state_lock
 
@@ -184,7 +191,7 @@ class Switch:
             self.catalog.db.execute(
                 "INSERT OR IGNORE INTO doubtful SELECT root, path FROM entries "
                 "WHERE kind = ? AND born <= ? AND died > ?",
-                (Kind.FILE, number, number),
+                (EntryKind.FILE, number, number),
             )
 
     def _roll_back(self, plan: Plan) -> None:
@@ -246,7 +253,7 @@ def restore_files(parts: StoreParts, trees: list[Tree], lineage_of: LineageOf) -
         raise EmptyStateError(f"{disk.printable(trees[0].full_path(b''))} has nothing to restore")
     try:
         with parts.catalog.transaction():
-            snapshot = Snapshot(parts, trees=trees)
+            snapshot = SnapshotTaker(parts, trees=trees)
             snapshot.collect(PathsToCheck(exact=True))
             # If a file cannot be read, the result would be a mixture with the held version.
             for why in snapshot.not_copied():

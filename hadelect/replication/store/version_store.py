@@ -45,7 +45,7 @@ from hadelect.replication.files.disk import (
     store_errors,
 )
 from hadelect.replication.files.file_tree import Root
-from hadelect.replication.files.manifest import EntryChange, Refused
+from hadelect.replication.files.manifest import EntryChange, InvalidFromPeer
 from hadelect.replication.store import damage, deleted_store, late_writes
 from hadelect.replication.store.background_comparison import BackgroundComparison, Compared
 from hadelect.replication.store.incoming import IncomingVersion
@@ -54,14 +54,14 @@ from hadelect.replication.store.last_writes import LastWrites
 from hadelect.replication.store.provenance_file import ProvenanceFile
 from hadelect.replication.store.read_only_store import ReadOnlyStore
 from hadelect.replication.store.room import Room, RoomReport
-from hadelect.replication.store.saved_copies import SavedCopies, SavedCopy, Source
+from hadelect.replication.store.saved_copies import CopySource, SavedCopies, SavedCopy
 from hadelect.replication.store.saver import Saver
 from hadelect.replication.store.shadow import RotCheck
 from hadelect.replication.store.snapshot import (
     LineageOf,
     Order,
     PathsToCheck,
-    Snapshot,
+    SnapshotTaker,
     has_content,
     take_snapshot,
 )
@@ -378,7 +378,7 @@ class Store:
             return False
         try:
             catalog.begin()
-            snapshot = Snapshot(self._parts)
+            snapshot = SnapshotTaker(self._parts)
             snapshot.collect(PathsToCheck())
             is_gone = snapshot.missing_root() or snapshot.emptied() or snapshot.not_copied()
             return not is_gone and not self._saver.suspects_accident(snapshot.pending)
@@ -448,7 +448,7 @@ class Store:
         self._end_unfinished_work(shadow=False)
         catalog = self._parts.catalog
         with store_errors("STATE_FILE"), catalog.transaction():
-            snapshot = Snapshot(self._parts)
+            snapshot = SnapshotTaker(self._parts)
             if snapshot.held == NOTHING:
                 dirty = any(root.live.stat(b"") is not None for root in self._parts.roots)
             else:
@@ -671,8 +671,8 @@ class Store:
         If `base` is None, the peer sends all entries. An earlier, unfinished reception is
         abandoned. The held version may be received again, to repair it.
 
-        Raises GoneError if `base` is not stored here. Raises Refused if the version is older than
-        the held version or has no digest.
+        Raises GoneError if `base` is not stored here. Raises InvalidFromPeer if the version is
+        older than the held version or has no digest.
         """
         self._refuse_if_unsafe(replaces=True)
         self._end_unfinished_work()
@@ -680,11 +680,13 @@ class Store:
         # Compare versions and not lineages, because an earlier release may have stored the held
         # lineage without `last_break`.
         if lineage.version != held and not newer(lineage.version, held):
-            raise Refused(f"version {lineage.version} is not newer than {held}, which is held")
+            raise InvalidFromPeer(
+                f"version {lineage.version} is not newer than {held}, which is held"
+            )
         if len(lineage.version.digest) != 64 or set(lineage.version.digest) - set(
             "0123456789abcdef"
         ):
-            raise Refused(f"version {lineage.version} has no digest")
+            raise InvalidFromPeer(f"version {lineage.version} has no digest")
         number = self._parts.catalog.need(base).id if base is not None else None
         with store_errors("the catalog"):
             self._incoming = IncomingVersion(self._parts, lineage, number, self._read_held)
@@ -863,7 +865,7 @@ class Store:
         with store_errors("the second copy of STATE_FILE"):
             return late_writes.has_late_write(self._parts, frozenset())
 
-    def save_other_files(self, source: Source, how: Save) -> SavedCopy:
+    def save_other_files(self, source: CopySource, how: Save) -> SavedCopy:
         """Make a saved copy of the files of `source`. Raises NoRoomToSaveError and OSError."""
         return self._copies.save(source, how)
 

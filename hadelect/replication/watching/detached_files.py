@@ -26,12 +26,12 @@ from pathlib import Path
 from hadelect.config.bind_mounts import StatePaths, second_copy_of
 from hadelect.replication.watching.handles import Handle, Way, handles_of
 from hadelect.replication.watching.open_files import Inode
-from hadelect.replication.watching.scheduler_processes import Run
+from hadelect.replication.watching.scheduler_processes import SchedulerRun
 from hadelect.supervisor.linux import boot_id
 
 
 @dataclass(frozen=True, slots=True)
-class Origin:
+class FormerPath:
     """The path that an open file of the scheduler had within the state."""
 
     root: int  # The index of an entry of STATE_FILE.
@@ -48,7 +48,7 @@ class Detached:
     # The file is, or lies in, the shadow copy.
     is_second_copy = False
 
-    def __init__(self, handle: Handle, inode: Inode, origin: Origin, path: str) -> None:
+    def __init__(self, handle: Handle, inode: Inode, origin: FormerPath, path: str) -> None:
         """Open the file through `handle`. `path` is `origin` as a full path. Raises OSError."""
         self.way, self.inode, self.origin, self.path = handle.way, inode, origin, path
         # A path in our own namespace is preferred, because a descriptor that was opened through the
@@ -82,13 +82,15 @@ FILE = "replication.open"
 FORMAT = 1
 ROOT = "root"  # This label stands for a directory that was an entry of STATE_FILE itself.
 
-Origins = dict[tuple[str, Inode], Origin]  # The key is the label of a handle, and the file's inode.
+Origins = dict[
+    tuple[str, Inode], FormerPath
+]  # The key is the label of a handle, and the file's inode.
 
 
 class OriginsFile:
     """Stores the origins on disk. An error is ignored; the daemon then finds fewer files."""
 
-    def __init__(self, state_dir: Path, run: Run, roots: Sequence[Path]) -> None:
+    def __init__(self, state_dir: Path, run: SchedulerRun, roots: Sequence[Path]) -> None:
         self._path = state_dir / FILE
         self._head = {"format": FORMAT, "boot": boot_id(), "run": [run.pid, run.start_ticks]}
         self._head["roots"] = list(map(str, roots))
@@ -99,7 +101,7 @@ class OriginsFile:
             stored = json.loads(self._path.read_bytes())
             if all(stored[key] == value for key, value in self._head.items()):
                 return {
-                    (label, (device, inode)): Origin(root, path, seen_at)
+                    (label, (device, inode)): FormerPath(root, path, seen_at)
                     for label, device, inode, root, path, seen_at in stored["files"]
                 }
         return {}
@@ -128,7 +130,7 @@ class OriginsFile:
 class DetachedFiles:
     """Make a new object for each start of the scheduler. Use it in one thread at a time."""
 
-    def __init__(self, state_dir: Path, run: Run, roots: Sequence[Path]) -> None:
+    def __init__(self, state_dir: Path, run: SchedulerRun, roots: Sequence[Path]) -> None:
         self.run = run
         self._state = StatePaths(roots)
         self._roots = [str(root) for root in self._state.roots]
@@ -146,7 +148,7 @@ class DetachedFiles:
         origins, former = self._note_roots(now)
         labels = {label for label, _ in self._origins}
         opened: set[Inode] = set()
-        suspects: dict[Inode, tuple[Handle, Origin, Inode | None]] = {}
+        suspects: dict[Inode, tuple[Handle, FormerPath, Inode | None]] = {}
         for handle in handles_of(pids, self._state):
             named = _place_among(self._roots, handle)
             hidden = _place_among(self._second_copies, handle)
@@ -155,7 +157,7 @@ class DetachedFiles:
                 continue
             inode = _inode(found)
             if named and self._inode_at(*named) == inode:
-                origins[handle.label, inode] = Origin(*named, now)
+                origins[handle.label, inode] = FormerPath(*named, now)
                 opened.update([inode] if handle.way is Way.DESCRIPTOR else [])
             elif origin := self._origin(handle, inode, named or hidden, former):
                 origins[handle.label, inode] = origin
@@ -171,7 +173,7 @@ class DetachedFiles:
         )
         return [file for file in held if file is not None]
 
-    def _note_roots(self, now: float) -> tuple[Origins, dict[Inode, Origin]]:
+    def _note_roots(self, now: float) -> tuple[Origins, dict[Inode, FormerPath]]:
         """Return all directories that were at a path of STATE_FILE since the scheduler started.
 
         Return also, by inode, those among them that have been moved away or replaced. The
@@ -180,7 +182,7 @@ class DetachedFiles:
         origins = {key: origin for key, origin in self._origins.items() if key[0] == ROOT}
         for index, found in enumerate(map(_lstat, self._roots)):
             if found is not None and stat.S_ISDIR(found.st_mode):
-                origins[ROOT, _inode(found)] = Origin(index, "", now)
+                origins[ROOT, _inode(found)] = FormerPath(index, "", now)
         return origins, {inode: one for (_, inode), one in origins.items() if one.seen_at != now}
 
     def _origin(
@@ -188,8 +190,8 @@ class DetachedFiles:
         handle: Handle,
         inode: Inode,
         place: tuple[int, str] | None,
-        former: dict[Inode, Origin],
-    ) -> Origin | None:
+        former: dict[Inode, FormerPath],
+    ) -> FormerPath | None:
         """Return which path in the state a moved or replaced file had, or None if that is unknown.
 
         `place` is the file's last path according to /proc, or None if that path is outside the
@@ -197,7 +199,7 @@ class DetachedFiles:
         """
         known = self._origins.get((handle.label, inode))
         if place is not None:
-            return Origin(*place, known.seen_at if known else self.run.began_at)
+            return FormerPath(*place, known.seen_at if known else self.run.began_at)
         return known or next(_below(former, handle), None)
 
     def _path_of(self, root: int, path: str) -> str:
@@ -207,7 +209,7 @@ class DetachedFiles:
         found = _lstat(self._path_of(root, path))
         return _inode(found) if found else None
 
-    def _open_detached(self, handle: Handle, inode: Inode, origin: Origin) -> Detached | None:
+    def _open_detached(self, handle: Handle, inode: Inode, origin: FormerPath) -> Detached | None:
         with contextlib.suppress(OSError):  # The scheduler has closed the file meanwhile.
             file = Detached(handle, inode, origin, self._path_of(origin.root, origin.path))
             file.is_second_copy = _place_among(self._second_copies, handle) is not None
@@ -227,13 +229,13 @@ def _place_among(tops: Sequence[str], handle: Handle) -> tuple[int, str] | None:
     return None
 
 
-def _below(former: dict[Inode, Origin], handle: Handle) -> Iterator[Origin]:
+def _below(former: dict[Inode, FormerPath], handle: Handle) -> Iterator[FormerPath]:
     """Yield the path that a file had in the state, if it lies in one of the `former` roots."""
     for path in map(Path, handle.paths if former else ()):
         for above in (path, *path.parents):
             found = _lstat(str(above)) if above.is_absolute() else None
             if found and (top := former.get(_inode(found))):
-                yield Origin(top.root, "/".join(path.relative_to(above).parts), top.seen_at)
+                yield FormerPath(top.root, "/".join(path.relative_to(above).parts), top.seen_at)
 
 
 def _is_unused(handle: Handle) -> bool:

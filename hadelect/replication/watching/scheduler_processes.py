@@ -14,13 +14,13 @@ from pathlib import Path
 from hadelect.core.frozen import frozen_struct
 from hadelect.schedulers.owners import real_uid, users_of_state
 from hadelect.supervisor import previous_run
-from hadelect.supervisor.double_slot_file import NewerError
+from hadelect.supervisor.double_slot_file import NewerSlotError
 from hadelect.supervisor.linux import boot_id, start_time
 from hadelect.supervisor.packets import number
 
 
 @frozen_struct
-class Run:
+class SchedulerRun:
     """One run of the scheduler, identified by the init process that exits with the scheduler."""
 
     pid: int
@@ -40,17 +40,17 @@ class Run:
         return booted_at + self.start_ticks / os.sysconf("SC_CLK_TCK")
 
 
-def current_run(state_dir: Path) -> Run | None:
+def current_run(state_dir: Path) -> SchedulerRun | None:
     """Return the run that the supervisor has recorded, or None if it is over or cannot be read."""
     try:
         record = previous_run.read(str(state_dir / previous_run.FILE))
-        run = Run(number(record, "pid"), number(record, "start_time"))
-    except (OSError, ValueError, NewerError):
+        run = SchedulerRun(number(record, "pid"), number(record, "start_time"))
+    except (OSError, ValueError, NewerSlotError):
         return None
     return run if record.get("boot_id") == boot_id() and not run.is_over else None
 
 
-def processes_of(run: Run, cgroup: str) -> list[int]:
+def processes_of(run: SchedulerRun, cgroup: str) -> list[int]:
     """Return the pids of the scheduler's processes. `cgroup` is its unit's cgroup, or ""."""
     if cgroup:
         lists = (Path(directory, "cgroup.procs") for directory, _, _ in os.walk(cgroup))

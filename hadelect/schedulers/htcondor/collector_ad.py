@@ -37,7 +37,7 @@ Value = str | int | bool | None
 
 
 @frozen_struct
-class Identity:
+class AdIdentity:
     """The parts of a head node's ad that never change."""
 
     name: str  # A collector stores one ad for each name.
@@ -66,7 +66,7 @@ class CollectorAd:
     def __init__(self) -> None:
         self._started = int(time.time())
         self._sent = 0
-        self._identity: Identity | None = None
+        self._identity: AdIdentity | None = None
         self._turn = threading.Lock()  # One condor_advertise runs at a time.
         self._process: subprocess.Popen[str] | None = None
         self._over = False
@@ -126,7 +126,7 @@ class CollectorAd:
 # --- The content of the ad ---
 
 
-def identity_of(config: Config, version: str) -> Identity:
+def identity_of(config: Config, version: str) -> AdIdentity:
     """Return the name, machine and address for this head node's ad. This resolves host names.
 
     `version` is the output of `condor_advertise -version`.
@@ -135,7 +135,7 @@ def identity_of(config: Config, version: str) -> Identity:
     machine = socket.getfqdn(me.host)
     alone = sum(entry.host == me.host for entry in config.voters) == 1
     name = f"had{SUFFIX}@{machine}" if alone else f"had{SUFFIX}-{me.port}@{machine}"
-    return Identity(name, machine, sinful(me), version.partition("\n")[0])
+    return AdIdentity(name, machine, sinful(me), version.partition("\n")[0])
 
 
 def sinful(entry: Address) -> str:
@@ -148,7 +148,7 @@ def sinful(entry: Address) -> str:
     return f"<[{ip}]:{entry.port}>" if ":" in ip else f"<{ip}:{entry.port}>"
 
 
-def had_ad(config: Config, rules: Rules, identity: Identity, *, leads: bool) -> dict[str, Value]:
+def had_ad(config: Config, rules: Rules, identity: AdIdentity, *, leads: bool) -> dict[str, Value]:
     """Return the attributes that condor_had sends, plus HadelectVersion and ClassAdLifetime."""
     members = rules.identity.members
     return {

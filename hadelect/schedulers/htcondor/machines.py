@@ -18,7 +18,7 @@ from ipaddress import ip_address, ip_network
 from hadelect.config.model import PoolView
 from hadelect.config.own_entry import resolve_within_limit
 from hadelect.config.values import is_literal
-from hadelect.schedulers.interface import Findings
+from hadelect.schedulers.interface import ClusterFindings
 from hadelect.system.text import printable
 
 AT_ONCE = 8  # At most so many condor_config_val processes run at the same time.
@@ -55,7 +55,7 @@ class ToolError(Exception):
     """A failure of one of HTCondor's tools."""
 
 
-async def check_htcondor(pool: PoolView, seconds: float) -> Findings:
+async def check_htcondor(pool: PoolView, seconds: float) -> ClusterFindings:
     """Ask all HTCondor machines for their settings within `seconds`, and return what is wrong.
 
     The result is empty if the pool runs no negotiator, or if HTCondor's tools are missing.
@@ -63,13 +63,13 @@ async def check_htcondor(pool: PoolView, seconds: float) -> Findings:
     if not pool.runs_negotiator or not all(
         map(shutil.which, ("condor_status", "condor_config_val"))
     ):
-        return Findings()
+        return ClusterFindings()
     end = asyncio.get_running_loop().time() + seconds
     hosts = {entry.host for entry in pool.members}
     try:
         listed = await list_machines(hosts, end - seconds / 2)
     except ToolError as error:
-        return Findings(warnings=(f"condor_status: {error}",))
+        return ClusterFindings(warnings=(f"condor_status: {error}",))
     turns = asyncio.Semaphore(AT_ONCE)
     machines = await asyncio.gather(*(ask_machine(one, turns, end) for one in listed))
     named = hosts.union(*(map(host_of, machine.words("COLLECTOR_HOST")) for machine in machines))
@@ -159,7 +159,9 @@ async def ask_machine(machine: Machine, turns: asyncio.Semaphore, end: float) ->
 # --- Judging their answers ---
 
 
-def judge_machines(hosts: list[str], machines: Iterable[Machine], known: Addresses) -> Findings:
+def judge_machines(
+    hosts: list[str], machines: Iterable[Machine], known: Addresses
+) -> ClusterFindings:
     """Return what is wrong in the machines' settings. `hosts` are the head nodes."""
     machines = sorted(machines, key=lambda machine: machine.name)
     answered = [machine for machine in machines if machine.values is not None]
@@ -204,7 +206,7 @@ def judge_machines(hosts: list[str], machines: Iterable[Machine], known: Address
     asked = f"HTCondor: {len(answered)} of {len(machines)} machines answered condor_config_val"
     if critical or warnings:
         asked += "; on a machine, `condor_config_val -verbose NAME` names the file that sets NAME"
-    return Findings(tuple(critical), tuple(warnings), (asked,))
+    return ClusterFindings(tuple(critical), tuple(warnings), (asked,))
 
 
 def is_same_machine(host: str, name: str, ip: str, known: Addresses) -> bool:

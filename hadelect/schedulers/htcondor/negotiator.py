@@ -20,10 +20,10 @@ from hadelect.schedulers.htcondor.program import NEGOTIATOR
 from hadelect.schedulers.htcondor.refusals import Refusals
 from hadelect.schedulers.htcondor.service import CondorService, journal_obstacles
 from hadelect.schedulers.htcondor.startds import Startds
-from hadelect.schedulers.htcondor.tools import Definition, Tools, collector_entry
+from hadelect.schedulers.htcondor.tools import CondorDefinition, Tools, collector_entry
 from hadelect.schedulers.machine import ToolResult, listening_ports
 from hadelect.schedulers.owners import real_uid
-from hadelect.schedulers.service import Answer, Obstacle, Severity
+from hadelect.schedulers.service import Obstacle, QueryResult, Severity
 from hadelect.system import proc
 
 # condor_master must not start these daemons, because hadelect runs or replaces them.
@@ -71,7 +71,7 @@ class NegotiatorService(CondorService):
 
     # --- Are users served? ---
 
-    def ask(self, *, leads: bool) -> Answer:
+    def ask(self, *, leads: bool) -> QueryResult:
         """Check that a collector knows the negotiator, and on the leader that it is not frozen.
 
         The negotiator itself is not asked, because a healthy one answers nothing during a long
@@ -81,7 +81,7 @@ class NegotiatorService(CondorService):
         if not leads:
             return self._ask_collectors([member.host for member in config.members])
         if not self._wait_for_activity(config.check.timeout):
-            return Answer(Outcome.FAILED, f"it has not run for {config.check.timeout:g} s")
+            return QueryResult(Outcome.FAILED, f"it has not run for {config.check.timeout:g} s")
         # The first probe comes before the negotiator's first ad, and the next probe comes only much
         # later. So the first probe waits for that ad.
         pid, deadline = self.pid, time.monotonic() + REPORT_SECONDS
@@ -92,19 +92,19 @@ class NegotiatorService(CondorService):
         self._reported_pid = pid
         return answer
 
-    def _ask_collectors(self, hosts: list[str]) -> Answer:
+    def _ask_collectors(self, hosts: list[str]) -> QueryResult:
         config, tools = self._config(), self._tools
         collectors, because = tools.collectors_of(hosts), ""
         for host in sorted(hosts, key=lambda one: (one != self._answering, one != config.me.host)):
             ran = _negotiators(tools, collectors[host])
             if ran.code == 0 and ran.output.strip():
                 self._answering = host
-                return Answer(Outcome.DONE)
+                return QueryResult(Outcome.DONE)
             unknown = (
                 f"the collector on {host} knows no negotiator; see NegotiatorLog on the leader"
             )
             because = because or (unknown if ran.code == 0 else _silent(host, ran))
-        return Answer(Outcome.UNKNOWN, because)
+        return QueryResult(Outcome.UNKNOWN, because)
 
     def _wait_for_activity(self, seconds: float) -> bool:
         """Wait until the kernel has run the negotiator since the last call.
@@ -197,7 +197,7 @@ def _silent(host: str, ran: ToolResult) -> str:
 
 def _daemons_of_the_master(tools: Tools, settings: Mapping[str, str]) -> Iterator[Obstacle]:
     for name in MASTERS_LISTS:
-        if not Definition(name, settings[name]).among(*NOT_FOR_THE_MASTER):
+        if not CondorDefinition(name, settings[name]).among(*NOT_FOR_THE_MASTER):
             continue
         line = tools.definition(name, "MASTER")
         if named := line.among(*NOT_FOR_THE_MASTER):

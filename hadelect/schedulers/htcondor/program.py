@@ -8,7 +8,7 @@ from pathlib import Path
 from hadelect.config.model import ActionSpec, Address, CheckSpec, ControlleeSpec, PoolView
 from hadelect.schedulers.htcondor import collectors, condor_had, defaults, machines
 from hadelect.schedulers.htcondor.tools import Tools
-from hadelect.schedulers.interface import Findings, Program, StatePlace, is_path
+from hadelect.schedulers.interface import ClusterFindings, Program, StatePlace, is_path
 from hadelect.schedulers.machine import run_tool
 
 NEGOTIATOR, SCHEDD = "condor_negotiator", "condor_schedd"
@@ -93,7 +93,7 @@ class CondorDaemon(Program):
         return collectors.could_match_instead(self._tools, me, members), because
 
     @staticmethod
-    async def check_machines(pool: PoolView, seconds: float) -> Findings:
+    async def check_machines(pool: PoolView, seconds: float) -> ClusterFindings:
         return await machines.check_htcondor(pool, seconds)
 
     @staticmethod

@@ -15,13 +15,13 @@ from hadelect.core.texts.pool_name import HADELECT
 from hadelect.schedulers.htcondor.machines import host_of
 from hadelect.schedulers.htcondor.negotiator import NOT_FOR_THE_MASTER
 from hadelect.schedulers.htcondor.program import JOB_LOG, NEGOTIATOR, SCHEDD, port_in
-from hadelect.schedulers.htcondor.tools import Definition, Tools, collector_entry
+from hadelect.schedulers.htcondor.tools import CondorDefinition, Tools, collector_entry
 from hadelect.schedulers.recipe import (
-    Check,
+    CheckCommand,
+    Instruction,
     Pool,
     Recipe,
     SetupError,
-    Step,
     deploy,
     environ_of,
     guard_lines,
@@ -80,7 +80,7 @@ class CondorRecipe(Recipe):
     def _list(self, name: str) -> list[str]:
         return list(values.entries(self._settings[name]))
 
-    def _definition(self, name: str, daemon: str = "") -> Definition:
+    def _definition(self, name: str, daemon: str = "") -> CondorDefinition:
         try:
             return self._tools.definition(name, daemon)
         except OSError as error:
@@ -107,13 +107,13 @@ class CondorRecipe(Recipe):
         make = "" if home.is_dir() else f"mkdir -p {shlex.quote(str(home))}; "
         return make + (f"{{ cat {ours};{added} }} > {place}" if more else f"cp {ours} {place}")
 
-    def _overrides(self, line: Definition, name: str) -> bool:
+    def _overrides(self, line: CondorDefinition, name: str) -> bool:
         """Return whether HTCondor is known to read `line` after hadelect's file `name`."""
         ours, source = self._place_of(name), Path(line.source)
         is_later = source.parent == ours.parent and source.name > name
         return is_later or source in map(Path, self._list("LOCAL_CONFIG_FILE"))
 
-    def required_changes(self, pool: Pool) -> list[Step]:
+    def required_changes(self, pool: Pool) -> list[Instruction]:
         if self._list("LOCAL_CONFIG_DIR"):
             return []
         source = self._definition("LOCAL_CONFIG_DIR").source or self._tools.first_file()
@@ -121,7 +121,7 @@ class CondorRecipe(Recipe):
             "hadelect installs one file of its own, and needs a directory for it. On every head"
             f" node, write this line at the end of {source or 'condor_config'}:"
         )
-        return [Step(text, ("LOCAL_CONFIG_DIR = /etc/condor/config.d",))]
+        return [Instruction(text, ("LOCAL_CONFIG_DIR = /etc/condor/config.d",))]
 
 
 class NegotiatorRecipe(CondorRecipe):
@@ -155,14 +155,16 @@ NEGOTIATOR_ARGS = -f
 {"HAD_USE_PRIMARY = true" * has_primary}
 {guard_lines(guard)}"""
 
-    def _collector_line(self, pool: Pool) -> list[tuple[Definition, str]]:
+    def _collector_line(self, pool: Pool) -> list[tuple[CondorDefinition, str]]:
         """Return COLLECTOR_HOST and its value with all head nodes, or [] if it lacks none."""
         known = self._list("COLLECTOR_HOST")
         hosts = [one.host for one in pool.members if not _is_listed(one.host, known)]
         wanted = ", ".join([*known, *(collector_entry(host, known) for host in hosts)])
         return [(self._definition("COLLECTOR_HOST"), wanted)] if hosts else []
 
-    def _on_every_machine(self, changes: Iterable[tuple[Definition, str]]) -> list[Step]:
+    def _on_every_machine(
+        self, changes: Iterable[tuple[CondorDefinition, str]]
+    ) -> list[Instruction]:
         """Return the steps that give these settings these values, with one step for each file."""
         *packaged, usual = map(Path, self._list("LOCAL_CONFIG_DIR") or ["config.d"])
         lines: dict[str, list[str]] = {}
@@ -171,7 +173,7 @@ NEGOTIATOR_ARGS = -f
             where = f"into a file in {usual}" if is_free else line.where
             lines.setdefault(where, []).append(f"{line.name} = {value}")
         steps = [
-            Step(f"On every machine of HTCondor's pool, write this {where}:", tuple(some))
+            Instruction(f"On every machine of HTCondor's pool, write this {where}:", tuple(some))
             for where, some in lines.items()
         ]
         names = " ".join(line.partition(" ")[0] for step in steps for line in step.commands)
@@ -180,27 +182,27 @@ NEGOTIATOR_ARGS = -f
             " If it shows an old value, write the new line at the end of the file that it names:"
         )
         check = (f"condor_config_val -verbose {names}", "condor_reconfig")
-        return [*steps, Step(text, check)] if steps else []
+        return [*steps, Instruction(text, check)] if steps else []
 
-    def required_changes(self, pool: Pool) -> list[Step]:
+    def required_changes(self, pool: Pool) -> list[Instruction]:
         collectors = self._on_every_machine(self._collector_line(pool))
         return [*self._central_manager(pool), *self._own_failover(), *collectors]
 
-    def _own_failover(self) -> list[Step]:
+    def _own_failover(self) -> list[Instruction]:
         line = self._definition("MASTER_HA_LIST", "MASTER")
         text = (
             "With MASTER_HA_LIST, condor_master would start a second negotiator. On every head"
             f" node, write this {line.where}. Do not run condor_reconfig, because `activate` does:"
         )
         named = line.among(*NOT_FOR_THE_MASTER)
-        return [Step(text, (line.without(*named),))] if named else []
+        return [Instruction(text, (line.without(*named),))] if named else []
 
     @property
     def _include(self) -> str:
         """Return the line that makes HTCondor read hadelect's file again, if that file exists."""
         return f"include ifexist : {self._place_of(FOR_THE_MASTER)}"
 
-    def _read_ours_last(self, line: Definition) -> list[Step]:
+    def _read_ours_last(self, line: CondorDefinition) -> list[Instruction]:
         """Return the step that lets hadelect's file win over `line`, unless that is done."""
         text = (
             f"HTCondor reads the DAEMON_LIST of {line.source} after hadelect's file. On every head"
@@ -208,9 +210,9 @@ NEGOTIATOR_ARGS = -f
         )
         is_done = self._include in text_of(Path(line.source)).splitlines()
         is_needed = self._overrides(line, FOR_THE_MASTER) and not is_done
-        return [Step(text, (self._include,))] if is_needed else []
+        return [Instruction(text, (self._include,))] if is_needed else []
 
-    def _central_manager(self, pool: Pool) -> list[Step]:
+    def _central_manager(self, pool: Pool) -> list[Instruction]:
         """Return the steps that this machine still needs to become a central manager of HTCondor.
 
         If the directory of the users' priorities is missing, HTCondor has never run here, because
@@ -225,13 +227,13 @@ NEGOTIATOR_ARGS = -f
         )
         show = "condor_config_val -verbose DAEMON_LIST"
         start = (self._install_command(FOR_THE_MASTER), show, "systemctl enable --now condor")
-        return [*super().required_changes(pool), Step(text, start)]
+        return [*super().required_changes(pool), Instruction(text, start)]
 
-    def clients(self, pool: Pool) -> list[Step]:
+    def clients(self, pool: Pool) -> list[Instruction]:
         text = "Check that every machine of HTCondor's pool knows all central managers:"
-        return [Step(text, (f"{HADELECT} check pool",))]
+        return [Instruction(text, (f"{HADELECT} check pool",))]
 
-    def preparations(self, pool: Pool) -> list[Step]:
+    def preparations(self, pool: Pool) -> list[Instruction]:
         return [
             *self._read_ours_last(self._definition("DAEMON_LIST", "MASTER")),
             *self._central_manager(pool),
@@ -239,7 +241,7 @@ NEGOTIATOR_ARGS = -f
             *self.preparations_everywhere(pool),
         ]
 
-    def preparations_everywhere(self, pool: Pool) -> list[Step]:
+    def preparations_everywhere(self, pool: Pool) -> list[Instruction]:
         restart = (
             "Restart every schedd, now or later. Running jobs go on, but DAGMan, jobs of the local"
             " universe and jobs without a lease are restarted. Until its restart, a schedd may"
@@ -251,10 +253,10 @@ NEGOTIATOR_ARGS = -f
         )
         return [
             *self._on_every_machine([*self._collector_line(pool), *timeouts]),
-            Step(restart, ("condor_restart -schedd",)),
+            Instruction(restart, ("condor_restart -schedd",)),
         ]
 
-    def required_changes_without_pool(self, pool: Pool) -> list[Step]:
+    def required_changes_without_pool(self, pool: Pool) -> list[Instruction]:
         line = self._definition("DAEMON_LIST", "MASTER")
         return [] if line.among("NEGOTIATOR") else self._read_ours_last(line)
 
@@ -304,7 +306,7 @@ NEGOTIATOR_ARGS = -f
             f"This line overrides the file of hadelect. Write `{self._include}` at the end of its"
             f" file, or take {', '.join(NOT_FOR_THE_MASTER)} out of the line:"
         )
-        return Check(
+        return CheckCommand(
             f"if {ask} DAEMON_LIST | grep -qiwE '{'|'.join(NOT_FOR_THE_MASTER)}'; then"
             f" echo {shlex.quote(advice)}; {ask} -verbose DAEMON_LIST; exit 1; fi"
         )
@@ -384,7 +386,7 @@ SCHEDD_STOP_TIMEOUT = 120
     def _port(self, pool: Pool) -> int:
         return (port_in(pool.controllee.argv) or [self.PORT])[0]
 
-    def preparations(self, pool: Pool) -> list[Step]:
+    def preparations(self, pool: Pool) -> list[Instruction]:
         ports = self._shadow_ports(pool.controllee.environment)
         shadows = f"the TCP ports {ports}" if ports else "all TCP ports"
         text = (
@@ -393,9 +395,9 @@ SCHEDD_STOP_TIMEOUT = 120
             " transfers its files through one of them."
         )
         others = self.required_changes(pool) or self._beside_own_failover()
-        return [*others, *self._access_of_users(), Step(text)]
+        return [*others, *self._access_of_users(), Instruction(text)]
 
-    def required_changes(self, pool: Pool) -> list[Step]:
+    def required_changes(self, pool: Pool) -> list[Instruction]:
         """Refuse the queue and the name of a schedd that condor_master fails over."""
         steps, line = super().required_changes(pool), self._definition("MASTER_HA_LIST", "MASTER")
         if not line.among("SCHEDD"):
@@ -407,33 +409,33 @@ SCHEDD_STOP_TIMEOUT = 120
                 f" {'spool directory' if is_same_queue else 'name'}. On every machine that has that"
                 f" setting, write this {line.where}, and restart HTCondor:"
             )
-            steps.append(Step(text, (line.without("SCHEDD"),)))
+            steps.append(Instruction(text, (line.without("SCHEDD"),)))
         return steps
 
-    def _beside_own_failover(self) -> list[Step]:
+    def _beside_own_failover(self) -> list[Instruction]:
         line = self._definition("MASTER_HA_LIST", "MASTER")
         text = (
             f"Advice: with the MASTER_HA_LIST of {line.source}, HTCondor fails over a schedd of its"
             " own. That schedd goes on, and keeps its jobs. hadelect makes another schedd, with an"
             " empty queue."
         )
-        return [Step(text)] if line.among("SCHEDD") else []
+        return [Instruction(text)] if line.among("SCHEDD") else []
 
-    def _access_of_users(self) -> list[Step]:
+    def _access_of_users(self) -> list[Instruction]:
         line = self._definition("ALLOW_WRITE_SCHEDD")
         text = (
             f"The {line.name} of {line.source} overrides hadelect's file. Unless it admits the"
             f" users of the new schedd, write this {line.where} on every head node:"
         )
         admit = f"{line.name} = $({line.name}) *@$(UID_DOMAIN)"
-        return [Step(text, (admit,))] if self._overrides(line, self.FOR_USERS) else []
+        return [Instruction(text, (admit,))] if self._overrides(line, self.FOR_USERS) else []
 
     def takeover(self, pool: Pool) -> list[str]:
         spool = f"install -d -o condor -g condor {shlex.quote(str(pool.state[0]))}"
         is_there = self._place_of(self.FOR_USERS).exists()
         return [spool, *([] if is_there else [self._install_command(self.FOR_USERS)])]
 
-    def clients(self, pool: Pool) -> list[Step]:
+    def clients(self, pool: Pool) -> list[Instruction]:
         steps = []
         if pool.address is not None:
             ip = pool.address.interface.ip
@@ -444,11 +446,11 @@ SCHEDD_STOP_TIMEOUT = 120
             version = '"CondorVersion = \\"$(condor_version | head -n 1)\\""'
             write = f"printf '%s\\n' {lines} {version} > {self._ad}"
             where = "On every machine where users submit, and on the head nodes,"
-            steps.append(Step(f"{where} describe the schedd:", (write,)))
+            steps.append(Instruction(f"{where} describe the schedd:", (write,)))
             text = (
                 "Each user needs a token from `condor_token_create -identity USER@UID_DOMAIN` in"
                 " ~/.condor/tokens.d/, and this line in the shell's profile:"
             )
             choice = f"export _CONDOR_SCHEDD_DAEMON_AD_FILE={self._ad} {self.NOTICES_A_MOVE}"
-            steps.append(Step(text, (choice,)))
+            steps.append(Instruction(text, (choice,)))
         return steps

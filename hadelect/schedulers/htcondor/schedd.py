@@ -32,7 +32,7 @@ from hadelect.schedulers.htcondor.tools import Tools
 from hadelect.schedulers.id_range import IdRange
 from hadelect.schedulers.machine import closed_directory
 from hadelect.schedulers.recipe import short_name
-from hadelect.schedulers.service import Answer, Counter, LostJob, Obstacle, Severity, StartPlan
+from hadelect.schedulers.service import Counter, LostJob, Obstacle, QueryResult, Severity, StartPlan
 
 CLUSTERS_PER_SECOND = 1_000  # A schedd has one thread, and needed 3 ms for a cluster in our trial.
 UNKNOWN_SECONDS = 30  # The other members may not have learned the ids of this time before a crash.
@@ -135,7 +135,7 @@ class ScheddService(CondorService):
         ip = address.interface.ip
         return f"[{ip}]:{ports[-1]}" if ip.version == 6 else f"{ip}:{ports[-1]}"
 
-    def ask(self, *, leads: bool) -> Answer:
+    def ask(self, *, leads: bool) -> QueryResult:
         """Query the schedd with `condor_q` and `condor_ping`.
 
         Anybody may read the queue, so only the ping for WRITE proves that the schedd trusts this
@@ -143,19 +143,19 @@ class ScheddService(CondorService):
         """
         endpoint, tools, seconds = self._endpoint(), self._tools, self._config().check.timeout
         if not endpoint:
-            return Answer(Outcome.UNKNOWN, NO_ADDRESS)
+            return QueryResult(Outcome.UNKNOWN, NO_ADDRESS)
         words = ("condor_q", "-allusers", "-limit", "1", "-af", "ClusterId")
         ran = tools.run(*words, seconds=seconds, SCHEDD_HOST=endpoint, **PATIENT)
         if ran.code != 0:
             is_silent = ran.code is None or "Failed to connect" in ran.errors
-            return Answer(
+            return QueryResult(
                 Outcome.FAILED if is_silent else Outcome.UNKNOWN, f"`condor_q`: {ran.complaint}"
             )
         ping = ("condor_ping", "-address", f"<{endpoint}>", "WRITE")
         if (code := tools.run(*ping, seconds=seconds, **PATIENT).code) != 0:
             outcome = Outcome.FAILED if code is None else Outcome.UNKNOWN
-            return Answer(outcome, f"`{shlex.join(ping)}` fails")
-        return Answer(Outcome.DONE)
+            return QueryResult(outcome, f"`{shlex.join(ping)}` fails")
+        return QueryResult(Outcome.DONE)
 
     def tend(self) -> None:
         """Check that a collector knows the schedd, and that no earlier schedd blocks a slot."""

@@ -18,7 +18,7 @@ DEFAULT = "<Default>"
 
 
 @dataclass(frozen=True, slots=True)
-class Definition:
+class CondorDefinition:
     """The line of HTCondor's configuration that gives a setting its value."""
 
     name: str  # With the prefix that the line has, as in SCHEDD.QUERY_TIMEOUT.
@@ -84,7 +84,7 @@ class Tools:
             raise OSError(f"condor_config_val: {ran.complaint or 'its answer is not understood'}")
         return dict.fromkeys(names, "") | dict(zip(defined, map(str.strip, lines), strict=True))
 
-    def definition(self, name: str, daemon: str = "") -> Definition:
+    def definition(self, name: str, daemon: str = "") -> CondorDefinition:
         """Return the line that sets `name` for the scheduler, or for `daemon`. Raises OSError."""
         reader = ("-subsystem", daemon) if daemon else self._reader
         ran = self.run("condor_config_val", *reader, "-verbose", name)
@@ -95,7 +95,9 @@ class Tools:
         at = re.search(r"^ # at: (.*?)(?:, line \d+.*)?$", ran.output, re.MULTILINE)
         source = at[1] if at and at[1] != DEFAULT else ""
         return (
-            Definition(line[1], line[2].strip(), source) if line else Definition(name, "", source)
+            CondorDefinition(line[1], line[2].strip(), source)
+            if line
+            else CondorDefinition(name, "", source)
         )
 
     def first_file(self) -> str:

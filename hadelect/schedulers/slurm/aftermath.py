@@ -14,7 +14,7 @@ from dataclasses import replace
 from hadelect.schedulers.id_range import IdRange
 from hadelect.schedulers.service import Fate, Loss, LostJob, Survey
 from hadelect.schedulers.slurm.job_ids import CLOCKS_APART, DAY
-from hadelect.schedulers.slurm.job_lists import ACTIVE, REQUEUED, Job, JobLists, array_of
+from hadelect.schedulers.slurm.job_lists import ACTIVE, REQUEUED, JobLists, ListedJob, array_of
 from hadelect.schedulers.slurm.stuck_jobs import commands_for, cut_off, stuck_jobs
 
 IDS_AT_ONCE = 10_000  # One argument of a command may have 128 kB.
@@ -49,7 +49,7 @@ class Aftermath:
         # The ids of all jobs that were ever harmed. Slurm purges an ended job after MinJobAge.
         self._causes: set[int] = set()
         self._reading = threading.Lock()
-        self._records: list[Job] | None = None
+        self._records: list[ListedJob] | None = None
         self._is_late = True
         self._gap = ""
 
@@ -92,7 +92,7 @@ class Aftermath:
 
     # --- The records of the lost seconds ---
 
-    def _known_records(self) -> tuple[list[Job], str]:
+    def _known_records(self) -> tuple[list[ListedJob], str]:
         """Return the records, and why they may be incomplete."""
         with self._reading:
             try:
@@ -107,14 +107,14 @@ class Aftermath:
         since = self._since or self._loss.at - HOUR
         return since, min(self._loss.at, since + DAY)
 
-    def _ran(self) -> list[Job]:
+    def _ran(self) -> list[ListedJob]:
         now, (since, until) = int(time.time()), self._window
         ran = self._lists.ran_between(now - since, max(0, now - until))
         if any(job.id >= LOCAL_IDS for job in ran):
             self._gap = FEDERATED
         return ran
 
-    def _with_void(self, ran: Sequence[Job], mended_until: int) -> list[Job]:
+    def _with_void(self, ran: Sequence[ListedJob], mended_until: int) -> list[ListedJob]:
         """Return the runs from before the loss, and the last record of each void id."""
         void = [*self._void_records(), *(job for job in ran if self._is_void(job.id))]
         if any(job.submit > self._window[1] for job in void):
@@ -125,8 +125,8 @@ class Aftermath:
         earlier = (job for job in ran if job.id not in last and job.start < self._loss.at)
         return [*earlier, *(_doubted(job, mended_until) for job in last.values())]
 
-    def _void_records(self) -> list[Job]:
-        loss, ids, found = self._loss, self._ids, list[Job]()
+    def _void_records(self) -> list[ListedJob]:
+        loss, ids, found = self._loss, self._ids, list[ListedJob]()
         count = ids.steps(loss.first, loss.last) + 1 if loss.last else 0
         oldest = (self._since or loss.at - DAY) - CLOCKS_APART
         for begin in range(0, count, IDS_AT_ONCE):
@@ -144,7 +144,7 @@ class Aftermath:
         is_inside = steps(loss.first, number % LOCAL_IDS) <= steps(loss.first, loss.last)
         return bool(loss.last) and is_inside
 
-    def _fate(self, record: Job, queued: Job | None) -> Fate | None:
+    def _fate(self, record: ListedJob, queued: ListedJob | None) -> Fate | None:
         """Compare a record with what the queue has under its id now."""
         if self._is_void(array_of(record.name)):
             return Fate.FINISHED if record.has_ended and record.state != UNKNOWN else Fate.LOST
@@ -162,7 +162,7 @@ class Aftermath:
         is_requeued_for_it = was_in_loss and queued.submit >= self._loss.at
         return Fate.RAN_TWICE if queued.submit == record.submit or is_requeued_for_it else None
 
-    def _has_runaways(self, records: Sequence[Job], queued: Container[int]) -> bool:
+    def _has_runaways(self, records: Sequence[ListedJob], queued: Container[int]) -> bool:
         """Return whether slurmdbd shows a job from before the loss as active, but it is gone."""
         ids = [job.id for job in records if self._is_void(job.id) and job.state in ACTIVE]
         try:
@@ -178,7 +178,7 @@ class Aftermath:
         )
 
 
-def _second_start_may_fail(harmed: Sequence[LostJob], queue: Sequence[Job]) -> bool:
+def _second_start_may_fail(harmed: Sequence[LostJob], queue: Sequence[ListedJob]) -> bool:
     """A second start may fail and drain the node, however late it comes."""
     again = {job.id for job in harmed if job.fate is Fate.RAN_TWICE}
     recent = time.time() - LAUNCH_SECONDS
@@ -187,12 +187,12 @@ def _second_start_may_fail(harmed: Sequence[LostJob], queue: Sequence[Job]) -> b
     )
 
 
-def _doubted(job: Job, mended_until: int) -> Job:
+def _doubted(job: ListedJob, mended_until: int) -> ListedJob:
     """A mended runaway record looks like a job that has completed within a second."""
     is_short = not job.start or (job.start >= job.end and job.submit <= mended_until)
     return replace(job, state=UNKNOWN) if job.state == "COMPLETED" and is_short else job
 
 
-def _named(job: Job, fate: Fate) -> LostJob:
+def _named(job: ListedJob, fate: Fate) -> LostJob:
     state = job.reason if fate is Fate.STUCK and job.state == "PENDING" else job.state
     return LostJob(array_of(job.name), job.user, job.directory, "", job.name, fate, state)

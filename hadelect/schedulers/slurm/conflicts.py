@@ -1,7 +1,8 @@
 """Finds the settings in slurm.conf that work against hadelect, such as a wrong SlurmctldAddr.
 
-A setting that breaks the pool gives a `Step`. A setting that may be on purpose gives a sentence of
-advice, which never makes a command refuse. controllers.py handles the lines that name controllers.
+A setting that breaks the pool gives an `Instruction`. A setting that may be on purpose gives a
+sentence of advice, which never makes a command refuse. controllers.py handles the lines that name
+controllers.
 """
 
 import contextlib
@@ -11,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from hadelect.schedulers.machine import account_of, find_tool, run_tool
-from hadelect.schedulers.recipe import Step, short_name
+from hadelect.schedulers.recipe import Instruction, short_name
 from hadelect.schedulers.slurm.conf import DEFAULT_STATE, HOST_SETTINGS, Line, SlurmConf, number_in
 from hadelect.schedulers.slurm.controllers import Ip, controllers_in, in_place_of, ips_of
 
@@ -25,7 +26,7 @@ SACKD_SOCKET = "/run/slurm/sack.socket"
 CLEANED = ("/tmp", "/var/tmp", "/run", "/var/run", "/dev/shm")  # noqa: S108 - No file is made.
 
 
-def required_edits(conf: SlurmConf, ip: Ip) -> Iterator[Step]:
+def required_edits(conf: SlurmConf, ip: Ip) -> Iterator[Instruction]:
     """Yield a step for each setting in slurm.conf that works against the service address `ip`."""
     if (named := conf.values.get("slurmctldaddr")) and ip not in ips_of(named):
         yield removal_step(conf.lines("slurmctldaddr"), f"commands go there, and not to {ip}")
@@ -35,11 +36,11 @@ def required_edits(conf: SlurmConf, ip: Ip) -> Iterator[Step]:
         yield removal_step(programs, f"only hadelect may add and remove {ip}")
 
 
-def removal_step(lines: list[Line], because: str) -> Step:
-    return Step(f"On every machine, remove {' and '.join(map(str, lines))}: {because}.")
+def removal_step(lines: list[Line], because: str) -> Instruction:
+    return Instruction(f"On every machine, remove {' and '.join(map(str, lines))}: {because}.")
 
 
-def _communication(conf: SlurmConf, ip: Ip) -> Iterator[Step]:
+def _communication(conf: SlurmConf, ip: Ip) -> Iterator[Instruction]:
     """Yield a step if CommunicationParameters keeps slurmctld from listening at `ip`."""
     name = "communicationparameters"
     harmful = ["NoCtldInAddrAny", *["DisableIPv4"] * (ip.version == 4)]
@@ -52,7 +53,7 @@ def _communication(conf: SlurmConf, ip: Ip) -> Iterator[Step]:
     because = f"{' and '.join(causes)}, slurmctld does not listen at {ip}"
     if causes and kept:
         text = f"On every machine, write this line{in_place_of(conf, name)}; {because}:"
-        yield Step(text, (f"CommunicationParameters={','.join(kept)}",))
+        yield Instruction(text, (f"CommunicationParameters={','.join(kept)}",))
     elif causes:
         yield removal_step(conf.lines(name), because)
 
@@ -67,20 +68,22 @@ def _mentions(script: Path, ip: Ip) -> bool:
     return False
 
 
-def missing_prerequisites(conf: SlurmConf, environ: Mapping[str, str]) -> Iterator[Step]:
+def missing_prerequisites(conf: SlurmConf, environ: Mapping[str, str]) -> Iterator[Instruction]:
     """Yield a step if slurmctld cannot start here for lack of SlurmUser or auth/slurm's key."""
     for line in conf.lines("slurmuser")[-1:]:
         if account_of(line.value) is None:
-            yield Step(f"Make the user of {line} here, with the same uid as on the other machines.")
+            yield Instruction(
+                f"Make the user of {line} here, with the same uid as on the other machines."
+            )
     keys = [conf.path.with_name(name) for name in ("slurm.key", "slurm.jwks")]
     is_named = "SLURM_SACK_KEY" in environ or "SLURM_SACK_JWKS" in environ
     if _has_own_auth(conf) and not is_named and not any(map(os.path.exists, keys)):
-        yield Step(f"auth/slurm needs {keys[0]}. Copy it here, with its owner and mode.")
+        yield Instruction(f"auth/slurm needs {keys[0]}. Copy it here, with its owner and mode.")
 
 
 def parse_errors(
     conf: SlurmConf, program: str, environ: Mapping[str, str], user: str
-) -> Iterator[Step]:
+) -> Iterator[Instruction]:
     """Yield a step if `scontrol` cannot parse slurm.conf.
 
     Nothing is checked unless `scontrol` is of the same installation as the slurmctld `program`.
@@ -93,7 +96,7 @@ def parse_errors(
     asked = (tool, "show", "hostnames", "any")  # This command needs no running slurmctld.
     ran = run_tool(asked, ANSWER_SECONDS, {**environ, "SLURM_CONF": str(conf.path)}, user=user)
     if ran.code and (lines := re.findall(r"error: (.*Pars(?:e|ing) error.*)", ran.errors)):
-        yield Step(f"Correct the line that Slurm cannot read: {'; '.join(lines[:2])}")
+        yield Instruction(f"Correct the line that Slurm cannot read: {'; '.join(lines[:2])}")
 
 
 def _has_own_auth(conf: SlurmConf) -> bool:

@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv6Address, ip_address
 
 from hadelect.config import own_entry
-from hadelect.config.errors import Refused
+from hadelect.config.errors import InvalidValue
 from hadelect.config.model import Address
 from hadelect.config.values import is_literal
-from hadelect.schedulers.recipe import Step, short_name
+from hadelect.schedulers.recipe import Instruction, short_name
 from hadelect.schedulers.slurm.conf import HOST_SETTINGS, SlurmConf
 
 Ip = IPv4Address | IPv6Address
@@ -81,7 +81,7 @@ def ips_of(host: str) -> set[Ip]:
 
 
 def own_member(members: Sequence[Address]) -> Address | None:
-    with contextlib.suppress(Refused):
+    with contextlib.suppress(InvalidValue):
         return own_entry.find(tuple(members), None, own_entry.this_host())
     return None
 
@@ -100,14 +100,14 @@ def has_only_address(conf: SlurmConf, ip: Ip) -> bool:
     return len(controllers) == 1 and ip in ips_of(controllers[0].address)
 
 
-def wrong_address(conf: SlurmConf, members: Sequence[Address], ip: Ip) -> Iterator[Step]:
+def wrong_address(conf: SlurmConf, members: Sequence[Address], ip: Ip) -> Iterator[Instruction]:
     """Yield the step that corrects SlurmctldHost, unless the only controller is at `ip` already."""
     if not has_only_address(conf, ip):
         text = (
             f"slurm.conf must have one controller, at the service address {ip}. On every machine,"
             f" write this line{in_place_of(conf, *HOST_SETTINGS)}:"
         )
-        yield Step(text, (str(moving_controller(conf, members, ip)),))
+        yield Instruction(text, (str(moving_controller(conf, members, ip)),))
 
 
 def moving_controller(conf: SlurmConf, members: Sequence[Address], ip: Ip) -> Controller:

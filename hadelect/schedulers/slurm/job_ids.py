@@ -66,7 +66,7 @@ def unknown_format(path: Path) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class Planner:
+class SlurmIdPlanner:
     """Decides which job ids the next start of slurmctld skips, and finds the lost jobs."""
 
     state: Path  # StateSaveLocation.

@@ -15,7 +15,7 @@ REQUEUED = ("REQUEUED", "PREEMPTED", "NODE_FAIL", "RESIZING")  # Slurm itself ha
 
 
 @dataclass(frozen=True, slots=True)
-class Job:
+class ListedJob:
     """One line of `sacct` or `squeue`. A time is in seconds since 1970, or 0 if there is none."""
 
     id: int  # Each task of an array gets an id of its own when it starts.
@@ -46,24 +46,24 @@ class JobLists:
     def __init__(self, run: Callable[..., ToolResult]) -> None:
         self._run = run
 
-    def queue(self) -> list[Job]:
+    def queue(self) -> list[ListedJob]:
         lines = self._output(*SQUEUE, "--format=%A|%i|%u|%T|%V|%S|%e||%r|%E")
         return list(_jobs(lines, "|", 10))
 
-    def ran_between(self, earliest_ago: int, latest_ago: int) -> list[Job]:
+    def ran_between(self, earliest_ago: int, latest_ago: int) -> list[ListedJob]:
         """Return the records of the jobs that ran in this period, which is given in seconds ago."""
         times = (f"--starttime=now-{earliest_ago}", f"--endtime=now-{latest_ago}")
         return self._records("--state=RUNNING", *times)
 
-    def active_records(self) -> list[Job]:
+    def active_records(self) -> list[ListedJob]:
         """Return the records of the jobs that wait or run now, but not of held ones."""
         return self._records(f"--state={','.join(ACTIVE)}", "--starttime=now", "--endtime=now")
 
-    def records_of(self, ids: Sequence[int]) -> list[Job]:
+    def records_of(self, ids: Sequence[int]) -> list[ListedJob]:
         """Ask by id, because a search by time omits held jobs."""
         return self._records(f"--jobs={','.join(map(str, ids))}") if ids else []
 
-    def _records(self, *options: str) -> list[Job]:
+    def _records(self, *options: str) -> list[ListedJob]:
         # A user chooses the directory, and must not be able to forge a line with it.
         delimiter = secrets.token_hex(4)
         fields = "--format=JobIDRaw,JobID,User,State,Submit,Start,End,WorkDir"
@@ -77,11 +77,11 @@ class JobLists:
         return ran.output.split("\n")
 
 
-def _jobs(lines: Sequence[str], delimiter: str, count: int) -> Iterator[Job]:
+def _jobs(lines: Sequence[str], delimiter: str, count: int) -> Iterator[ListedJob]:
     for line in lines:
         fields = line.split(delimiter)
         if len(fields) == count and fields[0].isdecimal():
             number, name, user, state = fields[:4]
             submit, start, end = (int(text) if text.isdecimal() else 0 for text in fields[4:7])
             state = state.partition(" ")[0]  # As in "CANCELLED by 1000".
-            yield Job(int(number), name, user, state, submit, start, end, *fields[7:])
+            yield ListedJob(int(number), name, user, state, submit, start, end, *fields[7:])

@@ -10,10 +10,10 @@ from hadelect.config.model import ControlleeSpec
 from hadelect.schedulers.machine import find_tool
 from hadelect.schedulers.recipe import (
     SYSTEM_PATH,
+    Instruction,
     Pool,
     Recipe,
     SetupError,
-    Step,
     guard_lines,
     installed,
     quoted_list,
@@ -26,7 +26,7 @@ from hadelect.schedulers.slurm.sessions import sessions_at
 # `init` does not copy these options from slurmctld's unit. -D and -d choose the foreground or the
 # background. -c and -i could discard jobs at each move.
 OF_THE_UNIT, HARMFUL_OPTIONS = "Dd", "ci"
-WAIT_FOR_SESSIONS = Step(
+WAIT_FOR_SESSIONS = Instruction(
     "An srun, salloc or `sbatch --wait` that began before that change breaks when slurmctld first"
     " moves. Let these sessions end before a drill or a handover. This lists them on a login node:",
     ("ps -o user,lstart,args -C srun,salloc,sbatch",),
@@ -126,15 +126,18 @@ SLURMCTLD_START_GRACE  = 120
     def state_move(self, pool: Pool) -> list[str]:
         return state_directory.how_to_move(self._conf) if pool.state == self.state else []
 
-    def preparations(self, pool: Pool) -> list[Step]:
+    def preparations(self, pool: Pool) -> list[Instruction]:
         conf, ip = self._conf, _ip_of(pool)
         advice = [*conflicts.doubtful_settings(conf), *self._advice_on_unit_settings()]
-        steps = [*(Step(f"Advice: {text}.") for text in advice), *self.required_changes(pool)]
+        steps = [
+            *(Instruction(f"Advice: {text}.") for text in advice),
+            *self.required_changes(pool),
+        ]
         if ip is not None and self._names_the_pool(ip):
             steps += self._edit(self._missing_names(pool, ip))
         return steps
 
-    def required_changes(self, pool: Pool) -> list[Step]:
+    def required_changes(self, pool: Pool) -> list[Instruction]:
         """A short MessageTimeout or UnkillableStepTimeout alone requires no change."""
         conf, ip = self._conf, _ip_of(pool)
         steps = list(conflicts.missing_prerequisites(conf, self.environ))
@@ -149,7 +152,7 @@ SLURMCTLD_START_GRACE  = 120
             steps += self._edit(controllers.moving_controller(conf, pool.members, ip))
         return steps
 
-    def clients(self, pool: Pool) -> list[Step]:
+    def clients(self, pool: Pool) -> list[Instruction]:
         conf, ip = self._conf, _ip_of(pool)
         if ip is None:
             return []
@@ -182,7 +185,7 @@ SLURMCTLD_START_GRACE  = 120
             return controllers.moving_controller(self._conf, pool.members, ip)
         return None
 
-    def _edit(self, controller: Controller | None) -> list[Step]:
+    def _edit(self, controller: Controller | None) -> list[Instruction]:
         """Return one step for each file of Slurm's configuration that needs new lines.
 
         The lines are `controller`, and a longer value for each timeout that is too short for a
@@ -197,10 +200,10 @@ SLURMCTLD_START_GRACE  = 120
             if controller and str(controller) in some:
                 text += f" {_about_the_names(controller)}. The slurmctld that runs does not notice"
                 text += " it. Commands that read this file work only while hadelect runs slurmctld."
-            steps.append(Step(text, tuple(some)))
+            steps.append(Instruction(text, tuple(some)))
         return steps
 
-    def _without_address(self, pool: Pool) -> list[Step]:
+    def _without_address(self, pool: Pool) -> list[Instruction]:
         """Return the step that makes this machine the primary controller, or [] if it is already.
 
         Without a service address, each head node needs a slurm.conf that names only that head node.
@@ -212,9 +215,9 @@ SLURMCTLD_START_GRACE  = 120
             f' machine: see "Head nodes in different networks" in docs/admin/slurm.md. That file'
             f" has this line{in_place_of(self._conf, *HOST_SETTINGS)}:"
         )
-        return [Step(text, (str(controllers.own_controller(pool.members)),))]
+        return [Instruction(text, (str(controllers.own_controller(pool.members)),))]
 
-    def _old_controllers(self, pool: Pool) -> Iterator[Step]:
+    def _old_controllers(self, pool: Pool) -> Iterator[Instruction]:
         """Yield a step that stops slurmctld on each controller that is not a head node.
 
         The administrator must stop it and fetch its state by hand, because `activate` reaches only
@@ -235,7 +238,7 @@ SLURMCTLD_START_GRACE  = 120
                 state = self.state[0]
                 commands.append(state_directory.make_directory(self._conf, state))
                 commands.append(shlex.join(["rsync", "-a", f"{host}:{state}/", f"{state}/"]))
-            yield Step(f"{text}:", tuple(commands))
+            yield Instruction(f"{text}:", tuple(commands))
 
     def _advice_on_unit_settings(self) -> Iterator[str]:
         """Yield advice about the options and variables of slurmctld's unit that `init` leaves out.
@@ -254,12 +257,15 @@ SLURMCTLD_START_GRACE  = 120
                 " that to SLURMCTLD_ENVIRONMENT in hadelect.conf"
             )
 
-    def _on_clients(self, server: str, text: str, lines: list[str]) -> list[Step]:
+    def _on_clients(self, server: str, text: str, lines: list[str]) -> list[Instruction]:
         """Return the step `text` for machines with a slurm.conf, and one for configless ones."""
         if not conflicts.is_configless(self._conf):
-            return [Step(text, tuple(lines))]
+            return [Instruction(text, tuple(lines))]
         fetch = f"From now on, {conflicts.configless_advice(self._conf, server)}. Restart them."
-        return [Step(fetch), Step(f"Skip this step on configless machines. {text}", tuple(lines))]
+        return [
+            Instruction(fetch),
+            Instruction(f"Skip this step on configless machines. {text}", tuple(lines)),
+        ]
 
     # --- Steps for `deactivate` ---
 
@@ -275,7 +281,7 @@ SLURMCTLD_START_GRACE  = 120
                 return other
         return self._conf
 
-    def required_changes_without_pool(self, pool: Pool) -> list[Step]:
+    def required_changes_without_pool(self, pool: Pool) -> list[Instruction]:
         conf, ip = self._conf_without_pool(), _ip_of(pool)
         steps = []
         named = conf.values.get("slurmctldaddr")
@@ -286,14 +292,14 @@ SLURMCTLD_START_GRACE  = 120
         if state_directory.state_of(conf) != self.state[0]:
             name = "statesavelocation"
             text = f"In {conf.file_of(name)}, write this line{in_place_of(conf, name)}:"
-            steps.append(Step(text, (f"StateSaveLocation={self.state[0]}",)))
+            steps.append(Instruction(text, (f"StateSaveLocation={self.state[0]}",)))
         if not self._names_this_machine(conf, pool):
             file = conf.file_of(*HOST_SETTINGS)
             text = f"In {file}, write this line{in_place_of(conf, *HOST_SETTINGS)}."
             if not pool.replicates:
                 text += " Lines for Slurm's own backup controllers may follow it."
             text += " Machines that share this file follow this head node from then on."
-            steps.append(Step(text, (str(controllers.own_controller(pool.members)),)))
+            steps.append(Instruction(text, (str(controllers.own_controller(pool.members)),)))
         return steps
 
     @staticmethod
@@ -311,7 +317,7 @@ SLURMCTLD_START_GRACE  = 120
             and not any(ip in controllers.ips_of(one.address) for one in present[1:])
         )
 
-    def clients_without_pool(self, pool: Pool) -> list[Step]:
+    def clients_without_pool(self, pool: Pool) -> list[Instruction]:
         conf = self._conf_without_pool()
         present = controllers_in(conf)
         if not self._names_this_machine(conf, pool) or present[0].names == ("localhost",):

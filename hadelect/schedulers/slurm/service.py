@@ -29,11 +29,11 @@ from hadelect.schedulers.machine import (
     run_tool,
 )
 from hadelect.schedulers.service import (
-    Answer,
     Counter,
     Loss,
     LostJob,
     Obstacle,
+    QueryResult,
     Service,
     Severity,
     StartPlan,
@@ -50,7 +50,13 @@ from hadelect.schedulers.slurm.fitness import (
     usable_files,
 )
 from hadelect.schedulers.slurm.header_check import HeaderCheck
-from hadelect.schedulers.slurm.job_ids import DAY, Planner, counter_in, id_range_of, unknown_format
+from hadelect.schedulers.slurm.job_ids import (
+    DAY,
+    SlurmIdPlanner,
+    counter_in,
+    id_range_of,
+    unknown_format,
+)
 from hadelect.schedulers.slurm.job_lists import JobLists
 from hadelect.schedulers.slurm.program import Slurmctld
 from hadelect.schedulers.slurm.repair import JOB_STATE
@@ -165,7 +171,7 @@ class SlurmService(Service):
 
     # --- Are users served? ---
 
-    def ask(self, *, leads: bool) -> Answer:
+    def ask(self, *, leads: bool) -> QueryResult:
         """Query slurmctld with `squeue`.
 
         `scontrol ping` would not do, because it passes on a slurmctld whose jobs are locked for
@@ -179,19 +185,21 @@ class SlurmService(Service):
         if ran.code == 0:
             self._answered_with = conf
             self._has_served |= leads
-            return Answer(Outcome.DONE)
+            return QueryResult(Outcome.DONE)
         because = f"`squeue`: {ran.complaint or f'exit code {ran.code}'}"
         if ran.code is not None and not NO_ANSWER.search(ran.complaint):
-            return Answer(Outcome.UNKNOWN, because)
+            return QueryResult(Outcome.UNKNOWN, because)
         if munge := next(self._munge(conf), None):
-            return Answer(Outcome.UNKNOWN, munge.text)
+            return QueryResult(Outcome.UNKNOWN, munge.text)
         is_new = leads and not self._has_served
         if is_new and has_accounting(conf) and self._accounting.has_hung(time.monotonic()):
-            return Answer(Outcome.UNKNOWN, HANGS)
+            return QueryResult(Outcome.UNKNOWN, HANGS)
         known = self._answered_with
         if conf and known and conf.address_lines() != known.address_lines():
-            return Answer(Outcome.UNKNOWN, f"{because}; {conf.path} names another host or port now")
-        return Answer(Outcome.FAILED, because)
+            return QueryResult(
+                Outcome.UNKNOWN, f"{because}; {conf.path} names another host or port now"
+            )
+        return QueryResult(Outcome.FAILED, because)
 
     def patience(self) -> float:
         """Return the longest of Slurm's own limits for a controller or a connection that is silent.
@@ -450,9 +458,9 @@ class SlurmService(Service):
         self._saved_at = counter.saved_at if (counter := self.counter()) else 0.0
         return self._planner(conf, self._state(conf)).plan(given, is_unplanned=is_unplanned)
 
-    def _planner(self, conf: SlurmConf, state: Path) -> Planner:
+    def _planner(self, conf: SlurmConf, state: Path) -> SlurmIdPlanner:
         copies, owner = self._config().state_dir / LOST_JOBS, locked_out_user(conf, state)
-        return Planner(state, id_range_of(conf.values), copies, owner, self.is_misread)
+        return SlurmIdPlanner(state, id_range_of(conf.values), copies, owner, self.is_misread)
 
     def lost_in(self, copy: Path, void: tuple[int, int]) -> Iterator[LostJob]:
         for job_state in copy.glob(f"*/{JOB_STATE}"):

@@ -7,7 +7,7 @@ import re
 from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Sequence
 
-from hadelect.schedulers.slurm.job_lists import Job, array_of
+from hadelect.schedulers.slurm.job_lists import ListedJob, array_of
 
 NEAR_LOSS_SECONDS = 600
 HELD = re.compile(r"launch.failed.requeued.held")
@@ -24,16 +24,18 @@ OTHERWISE = "# Otherwise cancel them with scancel."
 REQUEUE = f"{IF_AGAIN}: scontrol update JobId=WHOLE Requeue=1; scontrol requeue WHOLE  {OTHERWISE}"
 RELEASE = "scontrol release JOBS  # Their second start has failed."
 
-Stuck = tuple[Job, str]  # A job in the queue, and the command that frees it, with JOBS for its id.
+Stuck = tuple[
+    ListedJob, str
+]  # A job in the queue, and the command that frees it, with JOBS for its id.
 
 
-def cut_off(jobs: Iterable[Job], lost_at: int) -> Iterator[str]:
+def cut_off(jobs: Iterable[ListedJob], lost_at: int) -> Iterator[str]:
     """Yield the jobs that ran at the time of the loss, and did not end by themselves."""
     return (job.name for job in jobs if job.state in CUT_OFF and job.start < lost_at <= job.end)
 
 
 def stuck_jobs(
-    queue: Sequence[Job], records: Sequence[Job], causes: Container[int], lost_at: int
+    queue: Sequence[ListedJob], records: Sequence[ListedJob], causes: Container[int], lost_at: int
 ) -> Iterator[Stuck]:
     """Yield the stuck jobs, each one before the jobs whose end would fail its dependency.
 
@@ -71,17 +73,17 @@ def stuck_jobs(
         yield job, REQUEUE if job.name in belied and _is_needed(job, needed) else CANCEL
 
 
-def _names(job: Job) -> set[str]:
+def _names(job: ListedJob) -> set[str]:
     """A dependency names the part 11+0 of a heterogeneous job by its plain id."""
     return {job.name, str(job.id)} if "+" in job.name else {job.name}
 
 
-def _waits_for(job: Job, names: Iterable[str]) -> bool:
+def _waits_for(job: ListedJob, names: Iterable[str]) -> bool:
     awaited = {array_of(name) for _, name, _ in CONDITION.findall(job.dependency)}
     return not awaited.isdisjoint(map(array_of, names))
 
 
-def _needed_results(pending: Iterable[Job]) -> Iterator[str]:
+def _needed_results(pending: Iterable[ListedJob]) -> Iterator[str]:
     """Yield the jobs whose cancellation would decide a condition that we cannot just remove."""
     for job in pending:
         for kind, name, result in CONDITION.findall(job.dependency):
@@ -90,13 +92,15 @@ def _needed_results(pending: Iterable[Job]) -> Iterator[str]:
                 yield name
 
 
-def _is_needed(job: Job, needed: set[str]) -> bool:
+def _is_needed(job: ListedJob, needed: set[str]) -> bool:
     """`scancel` ends all parts of a heterogeneous job."""
     whole = array_of(job.name)
     return bool(needed & {*_names(job), str(whole) if "+" in job.name else f"{whole}_*"})
 
 
-def _broken(job: Job, ending: Container[str], causes: Container[int]) -> list[tuple[str, str]]:
+def _broken(
+    job: ListedJob, ending: Container[str], causes: Container[int]
+) -> list[tuple[str, str]]:
     """Return the conditions that have failed, or will fail once the jobs in `ending` are cancelled.
 
     The list is empty unless the loss is why `job` waits for ever.
@@ -110,7 +114,7 @@ def _broken(job: Job, ending: Container[str], causes: Container[int]) -> list[tu
     return broken if is_blocked and any(array_of(name) in causes for _, name in broken) else []
 
 
-def _update(job: Job, broken: Sequence[tuple[str, str]], completed: Container[str]) -> str:
+def _update(job: ListedJob, broken: Sequence[tuple[str, str]], completed: Container[str]) -> str:
     """Return the command that removes the `broken` conditions."""
     rest = [
         f"{kind}:{name.removesuffix('_*')}".rstrip(":")

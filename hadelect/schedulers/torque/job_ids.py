@@ -87,7 +87,7 @@ def unknown_format(state: Path) -> str:
 
 
 @dataclass(slots=True)
-class JobFiles:
+class IdsInState:
     """The job ids in the state, by the files that each job has. An array has only one id."""
 
     whole: set[int] = field(default_factory=set)  # The job file is intact.
@@ -96,7 +96,7 @@ class JobFiles:
 
 
 @dataclass(frozen=True, slots=True)
-class Planner:
+class TorqueIdPlanner:
     """Decides which job ids the next start of pbs_server skips, and finds the lost jobs."""
 
     state: Path  # The directory server_priv.
@@ -140,13 +140,13 @@ class Planner:
 
     def _classify(
         self, files: Iterable[tuple[int, os.DirEntry[str]]], counter: Counter, deadline: float
-    ) -> JobFiles:
+    ) -> IdsInState:
         """Sort the jobs into those with an intact job file, a damaged one, or a recent script.
 
         Only a recent job file (RECENT_SECONDS) is read to see whether it is damaged. After
         `deadline`, the remaining job files are taken for intact.
         """
-        by_id, mended = JobFiles(), set[Path | None]()
+        by_id, mended = IdsInState(), set[Path | None]()
         for number, entry in sorted(files, key=lambda file: -file[0]):
             path, has_time = Path(entry), time.monotonic() < deadline
             with contextlib.suppress(OSError):
@@ -189,7 +189,7 @@ class Planner:
 
         This is for a saved copy, which may still have the jobs that the pool has lost.
         """
-        by_id, deadline = JobFiles(), time.monotonic() + NAMING_SECONDS
+        by_id, deadline = IdsInState(), time.monotonic() + NAMING_SECONDS
         for entry in repair.job_files(self.state):
             found = NUMBER.match(entry.name)
             is_void = found and (int(found[0]) - first) % IDS <= (last - first) % IDS
@@ -197,7 +197,7 @@ class Planner:
                 by_id.scripts[int(found[0])] = Path(entry)
         return self._lost_jobs(set(by_id.scripts), by_id, deadline)
 
-    def _lost_jobs(self, lost: set[int], by_id: JobFiles, deadline: float) -> tuple[LostJob, ...]:
+    def _lost_jobs(self, lost: set[int], by_id: IdsInState, deadline: float) -> tuple[LostJob, ...]:
         """Copy the scripts of these lost jobs to `self.copies`, and describe each job.
 
         Copies that are older than KEPT_SECONDS are deleted first. If the disk is full, the jobs are
@@ -211,7 +211,7 @@ class Planner:
         named = _until(deadline + 1, sorted(lost)[:MOST_NAMED])
         return tuple([self._lost_job(number, by_id) for number in named])
 
-    def _lost_job(self, number: int, by_id: JobFiles) -> LostJob:
+    def _lost_job(self, number: int, by_id: IdsInState) -> LostJob:
         path, text, script = by_id.damaged.get(number) or by_id.scripts[number], "", ""
         for suffix in (JOB, ARRAY, COPY):
             with contextlib.suppress(OSError):

@@ -9,10 +9,10 @@ from hadelect.config.model import ControlleeSpec
 from hadelect.config.own_entry import resolve_within_limit
 from hadelect.schedulers.machine import run_tool
 from hadelect.schedulers.recipe import (
+    Instruction,
     Pool,
     Recipe,
     SetupError,
-    Step,
     guard_lines,
     host_in,
     installed,
@@ -74,7 +74,7 @@ PBS_SERVER_START_GRACE  = 120
         """Return the path of `name` below PBS_HOME, quoted for a shell."""
         return shlex.quote(str(self._home / name))
 
-    def preparations(self, pool: Pool) -> list[Step]:
+    def preparations(self, pool: Pool) -> list[Instruction]:
         """Return the steps that tell the compute nodes and the clients about all head nodes.
 
         These steps do no harm while the old pbs_server runs.
@@ -85,7 +85,7 @@ PBS_SERVER_START_GRACE  = 120
             name = name_of(ip)
             if not name:
                 text = f"Give {ip} a name on every machine, in DNS or /etc/hosts. It is NAME below."
-                steps.append(Step(text))
+                steps.append(Instruction(text))
             hosts.insert(0, name or "NAME")
             steps.append(_as_manager(hosts[0]))
         config = self._quoted("mom_priv/config")
@@ -97,12 +97,14 @@ PBS_SERVER_START_GRACE  = 120
         retry = f"printf '\\nCLIENTRETRY {CLIENT_RETRY}\\n' >> {self._quoted('torque.cfg')}"
         return [
             *steps,
-            Step("On every compute node, let pbs_mom report to each head node:", tell_mom),
-            Step("On every machine where users submit jobs, let qsub wait for a move:", (retry,)),
+            Instruction("On every compute node, let pbs_mom report to each head node:", tell_mom),
+            Instruction(
+                "On every machine where users submit jobs, let qsub wait for a move:", (retry,)
+            ),
             *self._server_name_of_heads(pool),
         ]
 
-    def required_changes(self, pool: Pool) -> list[Step]:
+    def required_changes(self, pool: Pool) -> list[Instruction]:
         """Check the file server_name, and that root at the service address may start jobs.
 
         The second point is checked only on the machine where pbs_server runs.
@@ -115,22 +117,24 @@ PBS_SERVER_START_GRACE  = 120
             steps += [_as_manager(name)] if settings and not may_start_jobs(name, settings) else []
         return steps
 
-    def clients(self, pool: Pool) -> list[Step]:
+    def clients(self, pool: Pool) -> list[Instruction]:
         text = "When hadelect runs pbs_server, tell the clients on every other machine:"
-        return [Step(text, (self._name_servers(self._wanted_servers(pool)), RESTART_TRQAUTHD))]
+        return [
+            Instruction(text, (self._name_servers(self._wanted_servers(pool)), RESTART_TRQAUTHD))
+        ]
 
-    def required_changes_without_pool(self, pool: Pool) -> list[Step]:
+    def required_changes_without_pool(self, pool: Pool) -> list[Instruction]:
         first = host_in(self._servers[0]) if self._servers else ""
         addresses = resolve_within_limit([first]).get(first, frozenset())
         moving = {str(pool.address.interface.ip)} if pool.address else set()
         if addresses.isdisjoint(moving):
             return []
         text = "Name this machine in server_name, instead of the service address:"
-        return [Step(text, (self._name_servers([socket.gethostname()]),))]
+        return [Instruction(text, (self._name_servers([socket.gethostname()]),))]
 
-    def clients_without_pool(self, pool: Pool) -> list[Step]:
+    def clients_without_pool(self, pool: Pool) -> list[Instruction]:
         text = "Tell the clients on every other machine where pbs_server is:"
-        return [Step(text, (self._name_servers([socket.gethostname()]), RESTART_TRQAUTHD))]
+        return [Instruction(text, (self._name_servers([socket.gethostname()]), RESTART_TRQAUTHD))]
 
     def stop(self, pool: Pool) -> list[str]:
         """Return the commands that stop pbs_server with `qterm`, and then stop its unit.
@@ -161,7 +165,7 @@ PBS_SERVER_START_GRACE  = 120
         """Return the shell command that writes these hosts into the file server_name."""
         return f"echo {','.join(host + self._port for host in hosts)} > {self._quoted(SERVER_NAME)}"
 
-    def _server_name_of_heads(self, pool: Pool) -> list[Step]:
+    def _server_name_of_heads(self, pool: Pool) -> list[Instruction]:
         """Return the step that corrects the file server_name, or [] if that file is right.
 
         Another name for the right address is accepted.
@@ -171,12 +175,12 @@ PBS_SERVER_START_GRACE  = 120
         if {found.get(host, host) for host in wanted} == {found.get(host, host) for host in named}:
             return []
         text = "On every head node, just before the next step, say where pbs_server will be:"
-        return [Step(text, (self._name_servers(wanted),))]
+        return [Instruction(text, (self._name_servers(wanted),))]
 
 
-def _as_manager(name: str) -> Step:
+def _as_manager(name: str) -> Instruction:
     text = "Once, while pbs_server runs. Without this, no job starts:"
-    return Step(text, (f"qmgr -c 'set server managers += root@{name}'",))
+    return Instruction(text, (f"qmgr -c 'set server managers += root@{name}'",))
 
 
 def _starter() -> str:

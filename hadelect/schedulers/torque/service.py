@@ -24,10 +24,10 @@ from hadelect.schedulers.machine import (
     run_tool,
 )
 from hadelect.schedulers.service import (
-    Answer,
     Counter,
     LostJob,
     Obstacle,
+    QueryResult,
     Service,
     Severity,
     StartPlan,
@@ -115,24 +115,28 @@ class TorqueService(Service):
 
     # --- Are users served? ---
 
-    def ask(self, *, leads: bool) -> Answer:
+    def ask(self, *, leads: bool) -> QueryResult:
         """The leader asks its own pbs_server. The other members find the server as users do."""
         ran = self._stat_of_own_server() if leads else self._stat()
         settings = dict(SETTING.findall(ran.output.replace("\n\t", "")))
         if ran.code != 0 or "server_state" not in settings:
             return self._failure(ran)
         if settings["server_state"] == "Terminating_Delay":
-            return Answer(Outcome.UNKNOWN, "after `qterm -t delay`, pbs_server refuses new jobs")
+            return QueryResult(
+                Outcome.UNKNOWN, "after `qterm -t delay`, pbs_server refuses new jobs"
+            )
         if settings["server_state"] == "Terminating":
             because = f"pbs_server has had a SIGTERM, and refuses jobs; run `{HADELECT} restart`"
-            return Answer(Outcome.FAILED, because, is_ending=True)
+            return QueryResult(Outcome.FAILED, because, is_ending=True)
         if self._are_jobs_locked(f"@{self._own_server()}" if leads else ""):
-            return Answer(Outcome.FAILED, "`qstat -B` works, but `qstat` for a job does not end")
+            return QueryResult(
+                Outcome.FAILED, "`qstat -B` works, but `qstat` for a job does not end"
+            )
         if leads:
             self._has_served, self._settings = True, settings
         if not self._config().witness:
             self._nodes.refresh(*(("-s", self._own_server()) if leads else ()))
-        return Answer(Outcome.DONE)
+        return QueryResult(Outcome.DONE)
 
     def _stat(self, *server: str) -> ToolResult:
         return self._run("qstat", "-B", "-f", *server, seconds=self._patience)
@@ -158,14 +162,14 @@ class TorqueService(Service):
                 return ran
             time.sleep(RETRY_SECONDS)
 
-    def _failure(self, ran: ToolResult) -> Answer:
+    def _failure(self, ran: ToolResult) -> QueryResult:
         if AUTHORIZER not in self._daemons.running():
-            return Answer(Outcome.UNKNOWN, next(self._daemons.obstacles(leads=False)).text)
+            return QueryResult(Outcome.UNKNOWN, next(self._daemons.obstacles(leads=False)).text)
         is_silent = ran.code is None or NO_ANSWER.search(ran.complaint)
         because = f"`qstat -B`: {ran.complaint.removeprefix('qstat: ') or f'exit code {ran.code}'}"
         if TOO_BUSY in ran.complaint:
             because += f" If that lasts, it may be deadlocked; then run `{HADELECT} restart`"
-        return Answer(Outcome.FAILED if is_silent else Outcome.UNKNOWN, because)
+        return QueryResult(Outcome.FAILED if is_silent else Outcome.UNKNOWN, because)
 
     def patience(self) -> float:
         """Return how long pbs_server waits for a silent node or client, maybe holding a lock."""
@@ -324,12 +328,12 @@ class TorqueService(Service):
 
     def plan_start(self, given: int, *, is_unplanned: bool) -> StartPlan:
         self._begin_run()
-        planner = job_ids.Planner(self._home / STATE, self._config().state_dir / LOST_JOBS)
+        planner = job_ids.TorqueIdPlanner(self._home / STATE, self._config().state_dir / LOST_JOBS)
         return planner.plan(given, is_unplanned=is_unplanned)
 
     def lost_in(self, copy: Path, void: tuple[int, int]) -> Iterator[LostJob]:
         for serverdb in copy.glob(f"*/{SERVERDB}"):
-            planner = job_ids.Planner(serverdb.parent, self._config().state_dir / LOST_JOBS)
+            planner = job_ids.TorqueIdPlanner(serverdb.parent, self._config().state_dir / LOST_JOBS)
             yield from planner.jobs_between(*void)
 
 

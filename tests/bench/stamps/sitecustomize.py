@@ -26,8 +26,8 @@ SUPERVISOR = (
 )
 DAEMON = (
     ("net.ports", "Datagrams", "datagram_received", "datagram"),
-    ("state_dir.record_file", "Store", "persist", "persist"),
-    ("state_dir.record_file", "Store", "_write", "write"),
+    ("state_dir.record_file", "RecordFile", "persist", "persist"),
+    ("state_dir.record_file", "RecordFile", "_write", "write"),
     ("had.driver", "Driver", "_written_elsewhere", "written"),
     ("had.driver", "Driver", "_written", "durable"),
     ("had.supervision.client", "SupervisorClient", "start", "start"),

@@ -3,18 +3,18 @@
 import pytest
 
 from hadelect.core.vocabulary import Outcome
-from hadelect.had.service.findings import Comparison, Findings, Match, Timing
-from hadelect.schedulers.service import Answer, Obstacle, Severity
+from hadelect.had.service.findings import CheckTiming, Comparison, Findings, SetupMatch
+from hadelect.schedulers.service import Obstacle, QueryResult, Severity
 
-DONE, SILENT = Answer(Outcome.DONE), Answer(Outcome.FAILED, "timed out")
+DONE, SILENT = QueryResult(Outcome.DONE), QueryResult(Outcome.FAILED, "timed out")
 NO_MUNGE = Obstacle(Severity.UNABLE, "no munge", "munge_fails")
-SAME, DIFFERS = Comparison(Match.SAME), Comparison(Match.DIFFERENT, "differs")
+SAME, DIFFERS = Comparison(SetupMatch.SAME), Comparison(SetupMatch.DIFFERENT, "differs")
 
 
 @pytest.fixture
 def findings():
     """This member was served at second 0, and has compared itself with the leader."""
-    findings = Findings(Timing())
+    findings = Findings(CheckTiming())
     findings.begin_run(0, runs=True)
     findings.note(0, DONE)
     assert findings.confirmed(0, (), SAME, others=False).has_fitted
@@ -65,7 +65,7 @@ def test_files_that_are_being_distributed_alarm_nobody(findings):
 
 
 def test_a_difference_counts_at_once_on_a_member_that_has_just_started():
-    findings = Findings(Timing())
+    findings = Findings(CheckTiming())
     findings.begin_run(0, runs=True)
     findings.note(0, DONE)
     confirmed = findings.confirmed(0, (), DIFFERS, others=False)

@@ -11,16 +11,16 @@ from hadelect.core.events import ControlleeChanged
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import ControlleeState, Outcome
 from hadelect.had import member
-from hadelect.had.service.findings import Timing
+from hadelect.had.service.findings import CheckTiming
 from hadelect.had.service.hangs import Remedy, remedy_for
 from hadelect.had.service.stuck import SAMPLES, Sign
 from hadelect.had.service.watch import WatchDeps
-from hadelect.schedulers.service import Answer
+from hadelect.schedulers.service import QueryResult
 from tests.had.members import StandInSupervisor, led, pool_of, until
 from tests.had.service.test_stuck_scheduler import running, tell
 from tests.had.service.test_watch import Module, report
 
-FAST = Timing(ask=0.01, local_check=0.01, unserved=0.05, obstacle=0.02, hung=0.1)
+FAST = CheckTiming(ask=0.01, local_check=0.01, unserved=0.05, obstacle=0.02, hung=0.1)
 
 
 class Silent(Module):
@@ -30,7 +30,9 @@ class Silent(Module):
         self.looks = self.wait = 0
 
     def ask(self, *, leads):
-        return Answer(Outcome.FAILED if leads in self.silent_for else Outcome.DONE, "timed out")
+        return QueryResult(
+            Outcome.FAILED if leads in self.silent_for else Outcome.DONE, "timed out"
+        )
 
     def patience(self):
         self.looks += 1

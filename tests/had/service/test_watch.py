@@ -11,15 +11,15 @@ from hadelect.core.fault_names import FaultName
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Outcome
 from hadelect.had import member
-from hadelect.had.service.findings import Timing
+from hadelect.had.service.findings import CheckTiming
 from hadelect.had.service.watch import WatchDeps
 from hadelect.pb.control_pb2 import RestartRequest
 from hadelect.pb.control_pb2_grpc import ControlStub
 from hadelect.schedulers.service import (
-    Answer,
     Counter,
     LostJob,
     Obstacle,
+    QueryResult,
     Service,
     Severity,
     StartPlan,
@@ -29,7 +29,7 @@ from hadelect.startup import start_needs
 from tests.had.members import led, pool_of, until
 from tests.had.test_member import unix
 
-FAST = Timing(ask=0.05, local_check=0.02, clean_up=0.02, tend=0.02)
+FAST = CheckTiming(ask=0.05, local_check=0.02, clean_up=0.02, tend=0.02)
 
 
 class Module(Service):
@@ -41,7 +41,7 @@ class Module(Service):
         self.release = "old"
 
     def ask(self, *, leads):
-        return self.answers.pop(0) if self.answers else Answer(Outcome.DONE)
+        return self.answers.pop(0) if self.answers else QueryResult(Outcome.DONE)
 
     def obstacles(self, *, leads, in_doubt):
         if self.error:
@@ -111,7 +111,7 @@ def lose(running, seconds_ago):
 
 
 async def test_a_clean_up_follows_only_a_loss(module, leader):
-    module.answers += [Answer(Outcome.FAILED, "timed out"), *[Answer(Outcome.DONE)] * 5]
+    module.answers += [QueryResult(Outcome.FAILED, "timed out"), *[QueryResult(Outcome.DONE)] * 5]
     await until(lambda: not module.answers)
     assert not module.clean_ups
     lost_at = lose(leader, 0)
@@ -178,7 +178,7 @@ async def test_a_restart_that_would_end_the_service_needs_force(module, leader, 
 
 
 async def test_a_silent_scheduler_is_restarted_despite_a_fault_of_its_machine(module, leader):
-    module.ask = lambda **_: Answer(Outcome.FAILED, "timed out")
+    module.ask = lambda **_: QueryResult(Outcome.FAILED, "timed out")
     full = Obstacle(Severity.UNABLE, "full", FaultName.DISK_FILLING)
     module.obstacles = lambda leads, **_: [] if leads else [full]
     watch = leader.member._service

@@ -16,8 +16,8 @@ from hadelect.config.model import Config, ControlleeSpec
 from hadelect.core.frozen import replace
 from hadelect.core.vocabulary import Name
 from hadelect.schedulers.htcondor.collector_ad import (
+    AdIdentity,
     CollectorAd,
-    Identity,
     had_ad,
     identity_of,
     text_of,
@@ -145,7 +145,7 @@ async def test_a_witness_has_no_place_in_the_list(tmp_path: Path) -> None:
     async with pool_of(tmp_path, 1) as (running,):
         rules = running.member.rules
         removed = replace(rules, identity=replace(rules.identity, members=(Name("cm2:1"),)))
-        identity = Identity("had@cm1", "cm1", "", "")
+        identity = AdIdentity("had@cm1", "cm1", "", "")
         text = text_of(had_ad(running.config, removed, identity, leads=False))
         assert 'HadList = "cm2:1"' in text
         assert "HadIndex" not in text
