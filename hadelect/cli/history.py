@@ -26,7 +26,7 @@ from hadelect.cli.client import (
     require_no_other_pool,
     warn_of_hold,
 )
-from hadelect.cli.moves import Move, move_line, moves_in
+from hadelect.cli.moves import move_line
 from hadelect.cli.options import TIME_HELP, ConfigSource, Time, config_options, format_option
 from hadelect.cli.output import Exit, Failure, counted, print_line, print_wrapped
 from hadelect.cli.targets import pool_to_ask
@@ -38,6 +38,7 @@ from hadelect.history.history_file import FILE, Excerpt, for_anybody, for_operat
 from hadelect.history.history_file import entry_of as change_of
 from hadelect.history.leaders import Answers, in_order
 from hadelect.history.milestones import MemberSource, Milestone, milestone_of
+from hadelect.history.moves import Move, moves_in
 from hadelect.pb.control_pb2 import HistoryReply, HistoryRequest, StatusReply, StatusRequest
 from hadelect.system.clock import seconds_of
 

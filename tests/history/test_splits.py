@@ -4,12 +4,13 @@ import json
 
 import pytest
 
-from hadelect.cli.moves import move_line, moves_in
+from hadelect.cli.moves import move_line
 from hadelect.core.frozen import replace
 from hadelect.had.admin.split_watch import CurrentLeader, last_split, notes
 from hadelect.had.admin.timeline import DAY, ReadHistory
 from hadelect.history.leaders import Answers, in_order, leaderships, scheduler_runs
 from hadelect.history.milestones import Mark, Milestone
+from hadelect.history.moves import moves_in
 from hadelect.history.splits import splits
 from tests.cli.monitored_days import BEGIN, lived
 
